@@ -101,15 +101,11 @@ impl FromArgMatches for NodeFlags {
 
 #[cfg(any(test, feature = "fuzzing"))]
 impl NodeFlags {
-    /// The flags of a command line.
+    /// The flags of a command line. Only those of a node are made: all commands together take a megabyte.
     pub(crate) fn of(arguments: &[&str]) -> NodeFlags {
-        use crate::cli::flags::{Command, Flags};
-        let all = ["shoal", "node"].iter().chain(arguments);
-        let flags = <Flags as clap::Parser>::try_parse_from(all).expect("flags that parse");
-        let Command::Node(flags) = flags.command else {
-            panic!("not a node");
-        };
-        *flags
+        let command = NodeFlags::augment_args(Command::new("node").no_binary_name(true));
+        let matches = command.try_get_matches_from(arguments);
+        NodeFlags::from_arg_matches(&matches.expect("flags that parse")).expect("all are known")
     }
 }
 
