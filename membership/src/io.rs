@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use shoal_api::member::MemberEvent;
-use shoal_api::{Generation, Name, NodeId};
+use shoal_api::{Generation, Name, NodeId, Timestamp};
 
 use crate::config::NodeTags;
 use crate::keyring::{KeyId, Secrecy};
@@ -27,6 +27,9 @@ pub enum Input {
     /// The deadline passed. Datagrams that wait should be given first, as they may refute what
     /// the deadline would decide.
     Wake,
+    /// What this node's clock says at this step; until the next of these it runs as the monotonic one does. It is
+    /// told to whoever probes this node, and decides nothing here.
+    Calendar(Timestamp),
     /// A datagram arrived.
     Datagram {
         /// Where it came from; answers go back there.
@@ -121,6 +124,14 @@ pub enum Output {
     },
     /// The list of members changed.
     Event(MemberEvent),
+    /// What the clock of a member says at this step, give or take half a round trip. Said once for each probe that is
+    /// answered at once.
+    Time {
+        /// Whose.
+        node: NodeId,
+        /// What.
+        time: Timestamp,
+    },
     /// A user event, told by this node or another. Each is said once, in the order of logical times:
     /// what came early has waited for those before it, for four rounds of gossip at most. One that
     /// was missed for longer comes late.

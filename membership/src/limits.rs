@@ -38,6 +38,8 @@ pub const LIFE_BYTES: usize = 9 + 9 + 6 + 11;
 pub const RUMOUR_BYTES: usize = 2 + IDENTITY_BYTES + 4 + 2;
 /// The encoded coordinate of a node.
 pub const COORDINATE_BYTES: usize = 8 * 3 + 3 + 3 + 2;
+/// The encoded time of a node.
+pub const TIME_BYTES: usize = 8;
 /// Bytes kept free for news in a datagram whose SWIM part is full. Ours.
 pub const NEWS_BYTES_KEPT: usize = 120;
 /// Bytes of one SWIM packet: what the envelope, the sender, a rumour and some news leave of it.
@@ -46,6 +48,7 @@ pub const SWIM_BYTES: usize = DATAGRAM_BYTES
     - (SECTION_HEAD_BYTES + LIFE_BYTES)
     - (SECTION_HEAD_BYTES + RUMOUR_BYTES)
     - (SECTION_HEAD_BYTES + COORDINATE_BYTES)
+    - (SECTION_HEAD_BYTES + TIME_BYTES)
     - (SECTION_HEAD_BYTES + NEWS_BYTES_KEPT)
     - SECTION_HEAD_BYTES;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use foca::State;
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
-use shoal_api::{Dice, Generation, Instant, NodeId};
+use shoal_api::{Dice, Generation, Instant, NodeId, Timestamp};
 
 use crate::config::{Config, ConfigError, NodeTags};
 use crate::coordinate::Vivaldi;
@@ -72,6 +72,8 @@ pub struct Membership {
     pub(crate) schedule: Schedule,
     pub(crate) dice: Dice,
     pub(crate) now: Instant,
+    /// What this node's clock said, and when.
+    pub(crate) calendar: Option<(Instant, Timestamp)>,
     pub(crate) phase: Phase,
     pub(crate) seeds: Vec<SocketAddr>,
     /// Seeds that have not answered since they were given last, and how often they are asked soon again.
@@ -140,6 +142,7 @@ impl Membership {
             schedule: Schedule::default(),
             dice: dice.child("choices"),
             now,
+            calendar: None,
             phase: Phase::Running,
             seeds: Vec::new(),
             unanswered: BTreeMap::new(),
@@ -185,6 +188,7 @@ impl Membership {
         self.now = self.now.max(now);
         match input {
             Input::Wake => self.wake(),
+            Input::Calendar(time) => self.calendar = Some((self.now, time)),
             Input::Datagram { from, bytes } => self.receive(Via::Datagram(from), &bytes),
             Input::Frame {
                 stream,

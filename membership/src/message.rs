@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use shoal_api::member::Tags;
-use shoal_api::{Generation, Name, NodeId};
+use shoal_api::{Generation, Name, NodeId, Timestamp};
 
 use crate::codec::SwimPacket;
 use crate::config::NodeTags;
@@ -40,6 +40,7 @@ pub(crate) mod kind {
     pub const CONFIRM: u8 = 15;
     pub const NACK: u8 = 16;
     pub const COORDINATE: u8 = 17;
+    pub const TIME: u8 = 18;
     pub const BROADCASTS: u8 = 20;
     pub const ANSWER: u8 = 21;
     pub const RELAY: u8 = 22;
@@ -153,6 +154,8 @@ pub(crate) enum Part {
     Nack(u8),
     /// Where the sender is, in round trip times.
     Coordinate(Coordinate),
+    /// What the sender's clock says.
+    Time(Timestamp),
     /// What is being spread.
     Broadcasts(Vec<Heard>),
     /// To a query of the receiver's.
@@ -266,6 +269,10 @@ fn read_part(section: Section) -> Result<Option<Part>, DropReason> {
             u8::try_from(nack.number).ok().map(Part::Nack)
         }),
         kind::COORDINATE => Coordinate::decode(&body).map(Part::Coordinate),
+        kind::TIME => {
+            let nanos = body[..].try_into().ok().map(i64::from_le_bytes);
+            nanos.map(Timestamp::from_nanos).map(Part::Time)
+        }
         kind::BROADCASTS => read(body, talk::Broadcasts::check),
         kind::ANSWER => read(body, talk::Answer::check),
         kind::RELAY => read(body, talk::Relay::check),

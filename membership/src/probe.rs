@@ -12,11 +12,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::{Header, Message};
-use shoal_api::{Instant, NodeId};
+use shoal_api::{Instant, NodeId, Timestamp};
 
 use crate::codec::SwimPacket;
 use crate::coordinate::Coordinate;
 use crate::identity::Identity;
+use crate::io::Output;
 use crate::limits;
 use crate::machine::Membership;
 use crate::message::{Life, kind, wire};
@@ -244,6 +245,14 @@ impl Membership {
         match &self.probe {
             Some(probe) if probe.target == *identity => probe.confirmed.clone(),
             Some(_) | None => BTreeSet::new(),
+        }
+    }
+
+    /// The time of a member that has just answered a ping: so it is no old word.
+    pub(crate) fn take_time(&mut self, node: NodeId, time: Timestamp) {
+        if let Some((_, trip)) = self.measured.filter(|(measured, _)| *measured == node) {
+            let time = time + trip / 2;
+            self.outputs.push_back(Output::Time { node, time });
         }
     }
 

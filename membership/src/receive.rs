@@ -111,6 +111,7 @@ impl Membership {
                 | Part::Confirm { .. }
                 | Part::Nack(_)
                 | Part::Coordinate(_)
+                | Part::Time(_)
                 | Part::Broadcasts(_)
                 | Part::Answer(_)
                 | Part::Relay { .. }
@@ -199,6 +200,7 @@ impl Membership {
             } => self.take_confirmation(sender, identity, incarnation, round),
             Part::Nack(number) => self.take_nack(number),
             Part::Coordinate(coordinate) => self.take_coordinate(sender.node, coordinate),
+            Part::Time(time) => self.take_time(sender.node, time),
             Part::Broadcasts(heard) => self.take_broadcasts(heard),
             Part::Answer(part) => self.take_answer(Some(from), part),
             Part::Relay { to, answer } => self.relay_answer(to, &answer),

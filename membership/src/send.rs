@@ -57,6 +57,11 @@ impl Membership {
         let mut writer = self.writer(via.carrier());
         writer.section(kind::SWIM, &self.amended(packet, read));
         if acknowledges {
+            // Before the coordinate, with which the measurement of the trip is used up.
+            if let Some((at, time)) = self.calendar {
+                let time = time + self.now.since(at);
+                writer.section(kind::TIME, &time.as_nanos().to_le_bytes());
+            }
             let coordinate = self.vivaldi.coordinate().to_bytes();
             writer.section(kind::COORDINATE, &coordinate);
         }

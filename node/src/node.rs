@@ -450,6 +450,7 @@ impl Node {
         let masters = masters::watch(self.gossip.watch_members(), self.me.node);
         let agent = Executor::start(config, masters, stopped);
         let mut agent = agent.map_err(|error| refused(&error))?;
+        agent.compare_clocks(self.gossip.times());
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
             tokio::spawn(serve_tunnels(api, window, program, tunnels));
@@ -700,6 +701,8 @@ async fn show_agent(mut status: watch::Receiver<executor::Status>) {
     let stale = counter(&catalogue::AGENT_STALE, &[]);
     let dials = counter(&catalogue::AGENT_DIALS, &[]);
     let strays = counter(&catalogue::AGENT_STRAYS, &[]);
+    let restarted = counter(&catalogue::AGENT_RESTARTED, &[]);
+    let trusted = gauge(&catalogue::AGENT_CLOCK_TRUSTED, &[]);
     loop {
         let now = *status.borrow_and_update();
         connected.set(f64::from(u8::from(now.connected)));
@@ -714,6 +717,8 @@ async fn show_agent(mut status: watch::Receiver<executor::Status>) {
         stale.absolute(now.counters.stale);
         dials.absolute(now.counters.dials);
         strays.absolute(now.counters.strays);
+        restarted.absolute(now.counters.restarted);
+        trusted.set(f64::from(u8::from(!now.doubts_clock)));
         tokio::time::sleep(executor::limits::SHOW_PAUSE).await;
         if status.changed().await.is_err() {
             return;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use shoal_agent::frames::{self, Frames, MAGIC};
 use shoal_agent::{
     Agent, BootId, Config, ConnectionId, End, Input, KeeperEvent, Output, Record, Recovered, Share,
-    Ticket,
+    Start, Ticket,
 };
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::{
@@ -107,7 +107,8 @@ fn update_in(record: &Record) -> Option<UpdateId> {
         | Record::Preempted { .. }
         | Record::Heard { .. }
         | Record::DiskExceeded { .. }
-        | Record::PortTaken { .. } => None,
+        | Record::PortTaken { .. }
+        | Record::Time(_) => None,
     }
 }
 
@@ -388,7 +389,7 @@ impl Cluster {
         self.step_agent(host, Input::Keeper(event));
     }
 
-    fn step_agent(&mut self, host: Host, input: Input) {
+    pub(super) fn step_agent(&mut self, host: Host, input: Input) {
         let now = self.hosts.clock(host, self.queue.now());
         let calendar = self.hosts.calendar(host, self.queue.now());
         if let Some(machine) = &mut self.agent(host).machine {
@@ -454,6 +455,7 @@ impl Cluster {
             }
             Output::Checkpoint { ticket, record } => self.checkpoint(host, ticket, record),
             Output::Spawn(spawn) => {
+                self.restarted += u64::from(spawn.start == Start::Again);
                 self.ask_keeper(host, Deed::Spawn(spawn.assignment));
                 if let Some(at) = self.aimed.started(now) {
                     self.queue.push(at, Event::Strike { host, life });
@@ -605,6 +607,7 @@ impl Cluster {
         let fact = Fact::Started {
             node: agent.node,
             task: key,
+            restarts: process.assignment.spec.restart_policy().is_some(),
             held: &held,
             total: agent.total(),
         };

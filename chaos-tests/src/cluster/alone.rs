@@ -11,7 +11,7 @@ use bytes::Bytes;
 use shoal_agent::Record;
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, JobName, JobSpec, Overlap, Schedule, Step,
-    Switch, Trigger, Urgency,
+    Switch, Trigger, UntrustedClock, Urgency,
 };
 use shoal_api::service::Backoff;
 use shoal_api::task::Assignment;
@@ -109,6 +109,7 @@ fn spec(dice: &mut Dice, trigger: Trigger) -> JobSpec {
         news: Vec::new(),
         definition: Bytes::new(),
         completion: Completion::Task,
+        untrusted_clock: any(dice, [UntrustedClock::Run, UntrustedClock::Hold]),
         kept_uris: Vec::new(),
         secrets: Vec::new(),
     }

@@ -16,7 +16,7 @@ use shoal_api::service::{
     Backoff, Constraint, Field, Rule, ServiceKind, ServicePort, Share, TaskTemplate, Trial,
     Unreachable, Upgrade, Verdict, Victim,
 };
-use shoal_api::standing::{Attempts, Finished, Priority, Restarts};
+use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_api::{Amount, Dice, InstanceId, Resources, Role, ServiceId, ServiceSpec, Timestamp};
 use shoal_builtin::jobs::{JobsCommand, Past, RunOrder};
 use shoal_builtin::services::{
@@ -182,6 +182,7 @@ fn restarts(dice: &mut Dice) -> Restarts {
     });
     Restarts {
         finished: any(dice, [Finished::Again, Finished::Again, Finished::Done]),
+        offline: any(dice, [Offline::Wait, Offline::Keep, Offline::Restart]),
         limit,
     }
 }
@@ -414,6 +415,7 @@ fn job_spec(
         news: News::ALL.to_vec(),
         definition: Bytes::new(),
         completion: Completion::Task,
+        untrusted_clock: shoal_api::job::UntrustedClock::Run,
         kept_uris: Vec::new(),
         secrets: Vec::new(),
     };

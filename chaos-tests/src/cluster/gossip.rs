@@ -135,7 +135,11 @@ impl Cluster {
 
     fn step_gossip(&mut self, host: Host, input: Input) {
         let now = self.hosts.clock(host, self.queue.now());
+        let calendar = self.hosts.calendar(host, self.queue.now());
         if let Some(machine) = &mut self.gossips[host.0].machine {
+            if matches!(input, Input::Wake) {
+                machine.step(now, Input::Calendar(calendar));
+            }
             machine.step(now, input);
         }
         self.pump_gossip(host);
@@ -172,6 +176,10 @@ impl Cluster {
                     } else {
                         self.masters_seen(host);
                     }
+                }
+                Output::Time { .. } if host.0 < MASTERS => {}
+                Output::Time { node, time } => {
+                    self.step_agent(host, shoal_agent::Input::Witness { node, time });
                 }
                 // A wiped master's name is still its old self's until that one has failed.
                 Output::NameRefused { .. } | Output::SeedAnswered { .. } => {}

@@ -181,6 +181,8 @@ pub struct Cluster {
     last_run: u64,
     /// Tasks that had to give back what they borrowed.
     preempted: u64,
+    /// Processes that agents started again by themselves.
+    restarted: u64,
     /// The newest ledger that any replica has applied.
     newest: (Index, State),
     plan: Vec<Planned>,
@@ -250,6 +252,7 @@ impl Cluster {
             last_ask: 0,
             last_run: 0,
             preempted: 0,
+            restarted: 0,
             newest: (Index(0), State::new(shoal_api::Plants::NONE)),
             plan,
             plant,
@@ -358,6 +361,7 @@ impl Cluster {
             ("ended", ended),
             ("processes", self.last_run),
             ("preempted", self.preempted),
+            ("restarted", self.restarted),
             ("settled after", self.settled_at.since(calm).as_secs()),
         ];
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));

@@ -509,6 +509,7 @@ impl World {
             | Output::NameRefused { .. }
             | Output::SeedAnswered { .. }
             | Output::SealsWith { .. }
+            | Output::Time { .. }
             | Output::Superseded { .. }
             | Output::Left => {}
         }

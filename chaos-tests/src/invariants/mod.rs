@@ -224,6 +224,8 @@ pub enum Fact<'a> {
         node: NodeId,
         /// For which task.
         task: &'a TaskKey,
+        /// Whether the task asks to be started again while no master hears of its end.
+        restarts: bool,
         /// What each process there may use, this one included.
         held: &'a [&'a Resources],
         /// What the agent has.

@@ -23,6 +23,7 @@ impl Invariant for NoOvercommit {
             task,
             held,
             total,
+            ..
         } = fact
         else {
             return Ok(());

@@ -1,6 +1,7 @@
 //! Source: issue and design section 5: launching is idempotent, "a lost message costs a retry, never
 //! a task"; a task (framework, id, launch index) is started once, on whichever side of a partition,
-//! and no id of a framework runs in two places at one time.
+//! and no id of a framework runs in two places at one time. Who asks for it is started again by its agent, but
+//! never beside itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +24,18 @@ impl Invariant for NoTaskTwice {
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
-        if let Fact::Started { node, task, .. } = fact {
+        if let Fact::Started {
+            node,
+            task,
+            restarts,
+            ..
+        } = fact
+        {
             let name = (task.framework.clone(), task.task.clone());
             if !self
                 .started
                 .insert((name.0.clone(), name.1.clone(), task.launch))
+                && !restarts
             {
                 return Err(format!("{task} is started again, on node {node}"));
             }

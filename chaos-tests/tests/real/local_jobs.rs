@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::nodes::{Nodes, SOON};
 use crate::wait::{check, until};
+use crate::{http, machine};
 
 const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
 /// Seconds between two times of the job.
@@ -32,20 +33,68 @@ fn until_more(what: &str, path: &Path, runs: usize) {
     });
 }
 
-#[test]
-fn a_job_goes_on_without_any_master() {
-    let mut nodes = Nodes::cluster(3, 1, &[]);
-    let (path, definition) = (nodes.path("marks"), nodes.path("tidy.json"));
+/// Has the agent run a job that does this while the clock is not trusted; where its runs leave their marks.
+fn begin(nodes: &Nodes, name: &str, untrusted: &str) -> PathBuf {
+    let (path, definition) = (nodes.path(name), nodes.path("job.json"));
     let job = json!({
-        "name": "tidy",
+        "name": name,
         "command": format!("echo $CHRONOS_JOB_RUN_TIME >> {}", path.display()),
         "schedule": format!("R//PT{PERIOD}S"),
         "delivery": "local",
+        "untrustedClock": untrusted,
     });
     fs::write(&definition, job.to_string()).expect("a file can be written");
-    let definition = definition.to_str().expect("the path is text");
-    nodes.run("m1", &["apply", definition]);
+    nodes.run("m1", &["apply", &definition.to_string_lossy()]);
     until_more("the agent runs the job", &path, 1);
+    path
+}
+
+fn until_trusted(nodes: &Nodes, value: u8) {
+    let line = format!("\nshoal_agent_clock_trusted {value}\n");
+    until(&line, SOON, || {
+        let text = http::get(&nodes.http("a1"), "/metrics", "text/plain")?.text();
+        check(text.contains(&line), || "it says otherwise".to_owned())
+    });
+}
+
+#[test]
+fn a_wrong_clock_holds_a_job_or_does_not_count() {
+    let library = machine::target().join("tools/libfaketime.so.1");
+    if !library.exists() {
+        let why = "libfaketime is missing, which .ci/test fetches";
+        return machine::skip("a_wrong_clock_holds_a_job_or_does_not_count", why);
+    }
+    let preload = format!("LD_PRELOAD={}", library.display());
+    let mut nodes = Nodes::cluster(1, 1, &[]);
+    let (runs, held) = (begin(&nodes, "runs", "run"), begin(&nodes, "held", "hold"));
+    // Ten years ahead beside a master, then as many behind and alone.
+    for set in ["FAKETIME=+3650d", "FAKETIME=-3650d"] {
+        nodes.stop("a1", Signal::TERM);
+        nodes.again_behind("a1", &[&preload, "DONT_FAKE_MONOTONIC=1", set]);
+        until_trusted(&nodes, 0);
+        until_more("one goes on", &runs, 1);
+        let before = marks(&held);
+        until_more("one goes on", &runs, 2);
+        assert_eq!(marks(&held), before, "{set}");
+        if set.contains('+') {
+            nodes.stop("m1", Signal::KILL);
+        }
+    }
+    nodes.stop("a1", Signal::TERM);
+    nodes.again_behind("a1", &[]);
+    until_more("the other goes on, too", &held, 1);
+    until_trusted(&nodes, 1);
+    let millis = |mark: &String| mark.parse::<u64>().expect("it is a time");
+    let all: Vec<u64> = marks(&runs).iter().map(millis).collect();
+    let is_next = |pair: &[u64]| pair[0] < pair[1] && pair[1] - pair[0] < 600_000;
+    assert!(all.windows(2).all(is_next), "{all:?}");
+    nodes.end();
+}
+
+#[test]
+fn a_job_goes_on_without_any_master() {
+    let mut nodes = Nodes::cluster(3, 1, &[]);
+    let path = begin(&nodes, "tidy", "run");
 
     for master in MASTERS {
         nodes.stop(master, Signal::KILL);

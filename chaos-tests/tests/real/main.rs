@@ -23,6 +23,7 @@ mod bad_input;
 mod command_line;
 mod containers;
 mod crowds;
+mod cut_off;
 mod data_directory;
 mod dev_ends;
 mod docker;

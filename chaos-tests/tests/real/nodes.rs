@@ -1,7 +1,7 @@
 //! Nodes that a test starts, kills and starts again by itself, each as a `shoal node` of its own.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use rustix::process::Signal;
@@ -28,6 +28,8 @@ struct Place {
     name: String,
     address: String,
     arguments: Vec<String>,
+    /// A command that becomes the one behind it, in other surroundings; none as a rule.
+    wrapper: Vec<String>,
     process: Option<Child>,
 }
 
@@ -105,6 +107,7 @@ impl Nodes {
                 name: name.to_string(),
                 address: format!("127.0.0.{last}"),
                 arguments: Vec::new(),
+                wrapper: Vec::new(),
                 process: None,
             });
         }
@@ -119,6 +122,18 @@ impl Nodes {
         let place = self.place_mut(name);
         assert!(place.process.is_none(), "{name} runs");
         place.process = Some(child);
+    }
+
+    /// Starts a node again behind a command that becomes it, from here on.
+    pub fn again_behind(&mut self, name: &str, wrapper: &[&str]) {
+        self.place_mut(name).wrapper = wrapper.iter().map(ToString::to_string).collect();
+        self.again(name);
+    }
+
+    /// Ends a node with its keeper and its tasks, as its machine's end would.
+    pub fn power_off(&mut self, name: &str) {
+        self.stop(name, Signal::KILL);
+        end_all_in(&self.data(name));
     }
 
     /// Runs a node until it ends by itself, which it must.
@@ -150,8 +165,10 @@ impl Nodes {
             .create(true)
             .append(true)
             .open(self.path(&format!("{name}.log")));
-        let mut command = Command::new(machine::shoal());
+        let mut command = Command::new("env");
         command
+            .args(&place.wrapper)
+            .arg(machine::shoal())
             .args(["node", "--name", name, "--data"])
             .arg(self.data(name))
             .args([
@@ -297,7 +314,7 @@ impl Nodes {
         for name in names {
             self.stop(&name, Signal::TERM);
         }
-        self.clear();
+        end_all_in(self.folder.path());
         self.ended = true;
         self.turn = None;
     }
@@ -306,17 +323,17 @@ impl Nodes {
         let running = self.places.iter().filter(|place| place.process.is_some());
         running.map(|place| place.name.clone()).collect()
     }
+}
 
-    /// Keepers and tasks outlive their nodes: they are ended too.
-    fn clear(&self) {
-        for (process, _) in process::in_folder(self.folder.path()) {
+/// Keepers and tasks outlive their nodes: they are ended too.
+fn end_all_in(folder: &Path) {
+    until("no process is left", END, || {
+        let left = process::in_folder(folder);
+        for (process, _) in &left {
             process.signal(Signal::KILL);
         }
-        until("no process is left", END, || {
-            let left = process::in_folder(self.folder.path());
-            check(left.is_empty(), || format!("these live: {left:?}"))
-        });
-    }
+        check(left.is_empty(), || format!("these live: {left:?}"))
+    });
 }
 
 /// The name of the leader in what `quorum list` says.

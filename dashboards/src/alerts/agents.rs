@@ -14,6 +14,7 @@ pub fn alerts() -> Vec<Alert> {
         disconnected(),
         keeper_lost(),
         disk_full(),
+        clock_untrusted(),
         tasks_wait(),
         tasks_unreachable(),
         launches_refused(),
@@ -192,6 +193,23 @@ fn disk_full() -> Alert {
             r#"shoal_agent_disk_full{job="shoal",instance="a"}"#,
             "1x80 0x80",
         )])
+}
+
+fn clock_untrusted() -> Alert {
+    let trusted = select(&catalogue::AGENT_CLOCK_TRUSTED, &[]);
+    let series = r#"shoal_agent_clock_trusted{job="shoal",instance="a"}"#;
+    Alert::warning("ShoalAgentClockUntrusted", "5m", format!("{trusted} == 0"))
+        .says(
+            "the agent {{ $labels.instance }} does not trust its clock",
+            "It is before the last time that the agent knew, or far from those of other members. Jobs that the \
+             agent runs by itself go by the best time that it has, or are held, as each says.",
+        )
+        .steps(
+            &["`shoal doctor` on that machine: how far is it from the others?"],
+            &["Let chrony or systemd-timesyncd keep it. The agent trusts it again as soon as it agrees."],
+        )
+        .fires(&[(series, "0x160")], &[("job", "shoal"), ("instance", "a")])
+        .quiet(&[(series, "0x80 1x80")])
 }
 
 fn tasks_wait() -> Alert {

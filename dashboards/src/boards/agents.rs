@@ -81,6 +81,10 @@ fn tasks() -> Row {
             .with(
                 "refused by {{instance}}",
                 of_agents(&rate(&catalogue::AGENT_REFUSED, &[])),
+            )
+            .with(
+                "started again by {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_RESTARTED, &[])),
             ),
             lines(
                 "Status updates",

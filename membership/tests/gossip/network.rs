@@ -273,6 +273,7 @@ impl Network {
                 Output::SeedAnswered { seed } => process.answered.push(seed),
                 Output::QueryEnded { .. }
                 | Output::SealsWith { .. }
+                | Output::Time { .. }
                 | Output::NameRefused { .. }
                 | Output::Superseded { .. }
                 | Output::Left => {

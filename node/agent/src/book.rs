@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::local::Progress;
 use shoal_api::task::Assignment;
 use shoal_api::{
     AgentId, ClusterId, ContainerId, Fence, Resources, Source, StatusUpdate, TaskKey, TaskState,
-    UpdateId,
+    Timestamp, UpdateId,
 };
 
 use crate::limits;
@@ -27,6 +28,8 @@ pub(crate) struct Book {
     pub boot: Option<BootId>,
     pub bound: Option<(ClusterId, AgentId)>,
     pub fence: Fence,
+    /// The last time that was noted.
+    pub time: Option<Timestamp>,
     pub tasks: BTreeMap<TaskKey, Standing>,
 }
 
@@ -84,6 +87,22 @@ impl Standing {
 
     pub fn latest(&self) -> Option<&StatusUpdate> {
         self.pending.back().or(self.durable.as_ref())
+    }
+
+    /// How far the agent is with the job that this is the pin of, by what it told last.
+    pub fn progress(&self) -> Option<Progress> {
+        let job = self.assignment.spec.local_job()?;
+        let mut updates = self.pending.iter().rev().chain(&self.durable);
+        let told = updates.find_map(|update| match &update.source {
+            Source::Ran(report) => Some(report.progress),
+            Source::Master
+            | Source::Agent
+            | Source::Executor
+            | Source::Checked(_)
+            | Source::Told(_)
+            | Source::Attached(_) => None,
+        });
+        Some(told.unwrap_or(job.progress))
     }
 
     pub fn state(&self) -> TaskState {
@@ -150,6 +169,7 @@ impl Book {
             Record::Booted(boot) => self.boot = Some(*boot),
             Record::Bound { cluster, agent } => self.bound = Some((*cluster, *agent)),
             Record::Fenced(fence) => self.raise(*fence),
+            Record::Time(time) => self.time = Some(*time),
             Record::Launched {
                 fence,
                 assignment,
@@ -213,6 +233,15 @@ impl Book {
         }
     }
 
+    /// The last time that the agent knows of: one that it noted, or took of a job.
+    pub fn last_time(&self) -> Timestamp {
+        let taken = self.tasks.values().filter_map(|standing| {
+            let run = standing.assignment.spec.local_run();
+            run.map(|run| run.progress).or(standing.progress())?.taken
+        });
+        taken.chain(self.time).max().unwrap_or_default()
+    }
+
     /// A planted bug: how far the agent is with jobs that it runs by itself is gone.
     pub fn forget_times(&mut self) {
         for standing in self.tasks.values_mut() {
@@ -246,6 +275,7 @@ impl Book {
                 .map(|(cluster, agent)| Record::Bound { cluster, agent }),
         );
         image.push(Record::Fenced(self.fence));
+        image.extend(self.time.map(Record::Time));
         for standing in self.tasks.values() {
             image.push(Record::Standing {
                 assignment: Arc::clone(&standing.assignment),

@@ -179,7 +179,7 @@ impl Agent {
         let message = format!("the health check{which} failed, {failures} of {most} times: {why}");
         self.say_found(task, findings, Reason::HealthCheckStatusUpdated, &message);
         if failures >= most {
-            self.kill(self.book.fence, task, None, Saying::Killing);
+            self.kill_or_hold(task);
         }
     }
 

@@ -7,13 +7,15 @@
 //! disk and processes.
 //!
 //! # Rules that hold at every step
-//! - a task's process is asked for only once its launch is on disk, and never again once it ran;
+//! - a task's process is asked for only once its launch is on disk, and never again once it ran, unless the task asks
+//!   for that and no master hears of its end;
 //! - an update is sent only once it is on disk, and until the ledger has it;
 //! - a command with a fence below the highest one obeyed changes nothing;
 //! - absence never ends a task: only an explicit kill does.
 
 mod book;
 mod callers;
+mod clock;
 mod config;
 mod executors;
 pub mod frames;
@@ -29,6 +31,7 @@ mod port;
 mod process;
 mod quota;
 mod record;
+mod restart;
 mod session;
 mod text;
 mod timer;
@@ -40,7 +43,7 @@ pub use config::{Config, Recovered, Share};
 pub use machine::{Agent, Counters};
 pub use port::{
     ConnectionId, End, Failure, Input, KeeperEvent, KeeperTask, Output, Process, SessionChange,
-    Signal, Spawn, Use,
+    Signal, Spawn, Start, Use,
 };
 pub use record::{BootId, Record, RecordError, Ticket};
 pub use view::{AgentView, TaskView};

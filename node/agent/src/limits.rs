@@ -83,6 +83,24 @@ pub const ON_TIME: Duration = Duration::from_secs(5);
 pub const CLOCK_SET: Duration = Duration::from_secs(1);
 /// How long a job waits for its next time until the clock is read again, which may have been set. Ours.
 pub const CLOCK_LOOK: Duration = Duration::from_secs(10);
+/// Clocks that are further apart do not agree. Ours: far more than any that is kept by NTP is off, and less than the
+/// minute that schedules count in.
+pub const CLOCK_APART: Duration = Duration::from_secs(30);
+/// Other members whose clocks are remembered; the one that was heard longest ago makes room. Ours.
+pub const WITNESSES: usize = 5;
+/// How long each of them counts. Ours.
+pub const WITNESS_AGE: Duration = Duration::from_secs(60);
+/// An agent that starts with its clock so far after the last time that it knew waits for a witness before it begins
+/// runs. Ours.
+pub const CLOCK_LEAP: Duration = Duration::from_secs(3_600);
+/// For so long at most; an agent that has a master for so long and no witness is the only node. Ours: two probes of
+/// the slowest profile.
+pub const WITNESS_WAIT: Duration = Duration::from_secs(10);
+/// How often an agent with jobs of its own writes down what time it is. Ours: less than a megabyte a day.
+pub const TIME_NOTED: Duration = Duration::from_secs(900);
+/// How long an agent waits at least for the ledger to hear of a task's end before it starts that again by itself.
+/// Ours: as long as it has to find another master.
+pub const HELD: Duration = Duration::from_secs(5);
 /// How often the calendar is asked for one job in a row, where very many of its times are over. Ours.
 pub const TIMES_AT_ONCE: u32 = 100;
 /// The pause after that, in which others have their turn. Ours.

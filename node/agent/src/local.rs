@@ -8,19 +8,16 @@
 //!
 //! What deliberately does not live here: the calendar, which needs time zone data ([`shoal_api::local::Calendar`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::job::{CatchUp, JobSpec, Overlap};
+use shoal_api::job::{CatchUp, JobSpec, Overlap, UntrustedClock};
 use shoal_api::local::{
     Again, Coming, LocalJob, LocalReport, LocalResult, LocalRun, Progress, Times,
 };
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{
-    Instant, LaunchIndex, Resources, Room, Source, StatusUpdate, TaskKey, TaskSpec, TaskState,
-    Timestamp,
-};
+use shoal_api::{LaunchIndex, Resources, Room, Source, TaskKey, TaskSpec, TaskState, Timestamp};
 
 use crate::book::{Book, Standing};
 use crate::limits;
@@ -43,6 +40,8 @@ const OWN_LAUNCH: u64 = 1 << 63;
 pub(crate) struct Pins {
     /// The run of each pin that has one.
     runs: BTreeMap<TaskKey, TaskKey>,
+    /// Those that were held for the clock, until the times of that while are taken.
+    held: BTreeSet<TaskKey>,
 }
 
 impl Pins {
@@ -54,6 +53,7 @@ impl Pins {
         });
         Pins {
             runs: runs.collect(),
+            held: BTreeSet::new(),
         }
     }
 }
@@ -69,18 +69,13 @@ enum Next {
     Over,
 }
 
-fn later(at: Timestamp, by: Duration) -> Timestamp {
-    let nanos = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
-    Timestamp::from_nanos(at.as_nanos().saturating_add(nanos))
-}
-
 /// Whether a time that is due waits for the run that is there, and is not left out.
 fn waits(job: &JobSpec, at: Option<Timestamp>, now: Timestamp) -> bool {
     match job.overlap {
         Overlap::Queue | Overlap::Replace | Overlap::Allow => true,
         // Times that are made up for run one after the other.
         Overlap::Skip => {
-            let is_late = at.is_some_and(|at| later(at, limits::ON_TIME) < now);
+            let is_late = at.is_some_and(|at| at + limits::ON_TIME < now);
             job.catch_up == CatchUp::All && is_late
         }
     }
@@ -108,14 +103,14 @@ fn began(standing: &Standing) -> Option<Timestamp> {
 }
 
 /// The attempt that follows a failure, if one does.
-fn again(job: &JobSpec, run: &LocalRun, end: &StatusUpdate) -> Option<Again> {
+fn again(job: &JobSpec, run: &LocalRun, ended: Timestamp) -> Option<Again> {
     // The wait is at its longest after so many already.
     let waits =
         (0..=run.attempt.min(1_000)).fold(Duration::ZERO, |last, _| job.retry_wait.after(last));
     (run.attempt < job.retries).then(|| Again {
         due: run.due,
         attempt: run.attempt + 1,
-        at: later(end.timestamp, waits),
+        at: ended + waits,
     })
 }
 
@@ -154,6 +149,7 @@ impl Agent {
     /// The agent is to give a job up. It takes no more times; the run that is there has the grace of that to end by
     /// itself.
     pub(crate) fn end_pin(&mut self, pin: &TaskKey) {
+        self.pins.held.remove(pin);
         self.timers.stop(&Timer::Job(pin.clone()));
         let standing = &self.book.tasks[pin];
         if standing.is_ended() {
@@ -212,6 +208,18 @@ impl Agent {
         let Some(job) = job else {
             return;
         };
+        if let Some(until) = self.clock.doubted_until(self.now, job.written) {
+            self.timers.set(Timer::Job(pin.clone()), until);
+            return;
+        }
+        self.note_time();
+        // Nobody tells when the clock is set. Where no master is known, nothing else may happen for long.
+        let look = self.now + limits::CLOCK_LOOK;
+        if job.spec.untrusted_clock == UntrustedClock::Hold && !self.clock.is_trusted() {
+            self.pins.held.insert(pin.clone());
+            self.timers.set(Timer::Job(pin.clone()), look);
+            return;
+        }
         // Other tasks have their turn between so many times.
         let mut wake = self.now + limits::TIMES_AGAIN;
         for _ in 0..limits::TIMES_AT_ONCE {
@@ -219,7 +227,7 @@ impl Agent {
                 Next::More => {}
                 Next::Wait(None) => return,
                 Next::Wait(Some(at)) => {
-                    wake = self.instant(at);
+                    wake = self.now + self.clock.until(self.now, at);
                     break;
                 }
                 Next::Over => {
@@ -230,33 +238,23 @@ impl Agent {
                 }
             }
         }
-        // Nobody tells when the clock is set. Where no master is known, nothing else may happen for long.
-        let look = self.now + limits::CLOCK_LOOK;
         self.timers.set(Timer::Job(pin.clone()), wake.min(look));
     }
 
-    /// When a time of the calendar comes, should nobody set the clock.
-    fn instant(&self, at: Timestamp) -> Instant {
-        let ahead = at.as_nanos().saturating_sub(self.timestamp().as_nanos());
-        self.now + Duration::from_nanos(u64::try_from(ahead).unwrap_or(0))
+    /// Writes down what time it is, every now and then.
+    fn note_time(&mut self) {
+        let time = self.clock.best(self.now);
+        let is_recent = |noted: Timestamp| {
+            u128::from(noted.as_nanos().abs_diff(time.as_nanos())) < limits::TIME_NOTED.as_nanos()
+        };
+        if !self.book.time.is_some_and(is_recent) {
+            self.record(Record::Time(time));
+        }
     }
 
     /// How far this agent is with a job: by what was written down last.
     fn progress(&self, pin: &TaskKey) -> Progress {
-        let standing = &self.book.tasks[pin];
-        let mut updates = standing.pending.iter().rev().chain(&standing.durable);
-        let told = updates.find_map(|update| match &update.source {
-            Source::Ran(report) => Some(report.progress),
-            Source::Master
-            | Source::Agent
-            | Source::Executor
-            | Source::Checked(_)
-            | Source::Told(_)
-            | Source::Attached(_) => None,
-        });
-        let job = standing.assignment.spec.local_job();
-        let told = told.or_else(|| job.map(|job| job.progress));
-        let told = told.unwrap_or_default();
+        let told = self.book.tasks[pin].progress().unwrap_or_default();
         let run = self.pins.runs.get(pin);
         let run = run.and_then(|run| self.book.tasks[run].assignment.spec.local_run());
         match run {
@@ -268,7 +266,7 @@ impl Agent {
 
     /// Does the next thing about a job.
     fn go_on(&mut self, pin: &TaskKey, job: &LocalJob) -> Next {
-        let (mut progress, now) = (self.progress(pin), self.timestamp());
+        let (mut progress, now) = (self.progress(pin), self.clock.best(self.now));
         let run = self.pins.runs.get(pin);
         let runs = run.is_some();
         if run.is_some_and(|run| self.book.tasks[run].is_ended()) {
@@ -282,6 +280,7 @@ impl Agent {
             return Next::More;
         }
         let Coming { over, at, next } = (self.config.calendar)(job, &progress, now);
+        let was_held = self.pins.held.remove(pin);
         if over.is_empty() && at.is_none() {
             let first = next.into_iter().chain(again.map(|again| again.at)).min();
             return match first {
@@ -300,6 +299,7 @@ impl Agent {
         for (times, result) in over {
             progress.take(&times);
             let (result, why) = match job.spec.catch_up {
+                _ if was_held => (result, "the agent did not trust its clock"),
                 _ if !runs => (result, why(result)),
                 CatchUp::All => (result, "the run before it took too long"),
                 CatchUp::None | CatchUp::Last => (LocalResult::Skipped, HELD),
@@ -340,7 +340,7 @@ impl Agent {
             message: Arc::from(why),
             progress,
         };
-        self.tell(pin, report, self.timestamp());
+        self.tell(pin, report, self.clock.best(self.now));
     }
 
     fn tell(&mut self, pin: &TaskKey, report: LocalReport, at: Timestamp) {
@@ -425,7 +425,10 @@ impl Agent {
         let Some(end) = standing.latest().cloned() else {
             return;
         };
-        let started = began(standing);
+        let corrected = |time| self.clock.corrected(self.now, time);
+        let started = began(standing).map(corrected);
+        // The clock may have been set since.
+        let ended = corrected(end.timestamp).min(self.clock.best(self.now));
         if !end.state.is_terminal() || self.written_sequence(task) < end.sequence {
             return;
         }
@@ -446,7 +449,7 @@ impl Agent {
         };
         let mut progress = self.progress(pin);
         if result == LocalResult::Failed && !is_given_up {
-            progress.again = again(&job.spec, &run, &end);
+            progress.again = again(&job.spec, &run, ended);
         }
         let report = LocalReport {
             written: job.written,
@@ -462,7 +465,7 @@ impl Agent {
         let view = TaskView::of(&self.book.tasks[task], true);
         self.remember(view);
         self.pins.runs.remove(pin);
-        self.tell(pin, report, end.timestamp);
+        self.tell(pin, report, ended);
         self.runtime.remove(task);
         self.output(Output::Forget { task: task.clone() });
         match is_given_up {

@@ -11,6 +11,7 @@ use shoal_api::{
 
 use crate::book::Book;
 use crate::callers::{ExecutorAnswer, ExecutorRequest};
+use crate::clock::{Clock, Company};
 use crate::config::{Config, Recovered};
 use crate::executors::Executors;
 use crate::lending::Lending;
@@ -50,6 +51,8 @@ pub struct Counters {
     pub preempted: u64,
     /// Messages between frameworks and executors that were passed on.
     pub words: u64,
+    /// Processes that were started again, as no master heard of their end.
+    pub restarted: u64,
 }
 
 /// One agent.
@@ -63,7 +66,7 @@ pub struct Counters {
 pub struct Agent {
     pub(crate) config: Config,
     pub(crate) now: Instant,
-    pub(crate) calendar: (Instant, Timestamp),
+    pub(crate) clock: Clock,
     pub(crate) update_dice: Dice,
     pub(crate) dial_dice: Dice,
     pub(crate) run_dice: Dice,
@@ -123,7 +126,7 @@ impl Agent {
         let (executors, pins) = (Executors::recovered(&book), Pins::recovered(&book));
         Agent {
             now,
-            calendar: (now, Timestamp::default()),
+            clock: Clock::new(now, book.last_time()),
             update_dice: dice.child("update"),
             dial_dice: dice.child("dial"),
             run_dice: dice.child("run"),
@@ -159,12 +162,15 @@ impl Agent {
         assert!(now >= self.now, "agent: time went back to {now}");
         self.now = now;
         // Before it is looked at what is due: a job is so by the clock as it is set.
-        if let Input::Calendar(calendar) = &input {
-            self.calendar_says(*calendar);
+        if let Input::Calendar(time) = input {
+            self.set_clock(|clock, company| clock.read(now, time, company));
         }
         self.expire();
         match input {
             Input::Wake | Input::Calendar(_) => {}
+            Input::Witness { node, time } => {
+                self.set_clock(|clock, company| clock.hear(now, node, time, company));
+            }
             Input::Masters(masters) => self.masters_known(masters),
             Input::Connected { connection } => self.connected(connection),
             Input::Disconnected { connection, why } => self.disconnected(connection, &why),
@@ -203,6 +209,11 @@ impl Agent {
                 self.leave(restarting);
             }
         }
+        self.end_if_over();
+    }
+
+    /// Says that the agent has stopped, or is gone, once nothing is left to do before that.
+    fn end_if_over(&mut self) {
         let all_written = self.written == self.last;
         if self.stopping && !self.stopped && all_written {
             self.stopped = true;
@@ -297,6 +308,11 @@ impl Agent {
         self.room
     }
 
+    /// Whether its clock is neither before the last time that it knew, nor far from those of other members.
+    pub fn trusts_clock(&self) -> bool {
+        self.clock.is_trusted()
+    }
+
     /// How many tasks have not ended.
     pub fn running(&self) -> usize {
         self.running
@@ -317,16 +333,21 @@ impl Agent {
 
     /// What the calendar says at this step.
     pub(crate) fn timestamp(&self) -> Timestamp {
-        let (at, calendar) = self.calendar;
-        let since = i64::try_from(self.now.since(at).as_nanos()).unwrap_or(i64::MAX);
-        Timestamp::from_nanos(calendar.as_nanos().saturating_add(since))
+        self.clock.own(self.now)
     }
 
-    /// Somebody may have set the clock: then what was to come at a time comes at another moment.
-    fn calendar_says(&mut self, calendar: Timestamp) {
-        let off = calendar.as_nanos().abs_diff(self.timestamp().as_nanos());
-        self.calendar = (self.now, calendar);
-        if u128::from(off) >= limits::CLOCK_SET.as_nanos() {
+    /// Something is learned of the time: then what was to come at a time may come at another moment.
+    fn set_clock(&mut self, learn: impl FnOnce(&mut Clock, Company)) {
+        let company = match self.is_connected() {
+            true => Company::Masters,
+            false => Company::CutOff,
+        };
+        let now = self.now;
+        let standing = |clock: &Clock| (clock.is_trusted(), clock.is_witnessed());
+        let (time, was) = (self.clock.best(now), standing(&self.clock));
+        learn(&mut self.clock, company);
+        let off = time.as_nanos().abs_diff(self.clock.best(now).as_nanos());
+        if u128::from(off) >= limits::CLOCK_SET.as_nanos() || was != standing(&self.clock) {
             self.look_at_jobs();
         }
     }
@@ -394,6 +415,7 @@ impl Agent {
                 Timer::Completion(task) => self.completion_due(&task),
                 Timer::Executor(executor) => self.executor_late(&executor),
                 Timer::Job(pin) => self.look_at_job(&pin),
+                Timer::Held(task) => self.held_too_long(&task),
             }
         }
     }

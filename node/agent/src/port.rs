@@ -11,7 +11,8 @@ use shoal_api::session::{
 };
 use shoal_api::task::{Assignment, Exit};
 use shoal_api::{
-    AgentId, Amount, ClusterId, ContainerId, HostPort, Resources, Room, TaskKey, Terms, Timestamp,
+    AgentId, Amount, ClusterId, ContainerId, HostPort, NodeId, Resources, Room, TaskKey, Terms,
+    Timestamp,
 };
 
 use crate::callers::{ExecutorAnswer, ExecutorEvent, ExecutorRequest, RequestNumber};
@@ -29,6 +30,13 @@ pub enum Input {
     /// What the calendar says at this step; between two of these it runs as the monotonic clock does.
     /// Given at the start and then as often as the driver likes.
     Calendar(Timestamp),
+    /// What the clock of another member says at this step.
+    Witness {
+        /// Whose.
+        node: NodeId,
+        /// What.
+        time: Timestamp,
+    },
     /// The peer addresses of all masters known, the home master first. Replaces what was said before.
     Masters(Vec<HostPort>),
     /// A connection asked for by [`Output::Dial`] is there.
@@ -253,7 +261,7 @@ pub enum Output {
         /// What.
         signal: Signal,
     },
-    /// The keeper may forget the task; its sandbox may be removed after the usual delay.
+    /// The keeper may forget the task, and take it for a new one if it is asked for it again.
     Forget {
         /// Which.
         task: TaskKey,
@@ -328,6 +336,18 @@ pub struct Spawn {
     pub limits: ResourceLimits,
     /// The volumes of its executor, if the agent is that: the task finds those that it shares.
     pub host_volumes: Resources,
+    /// Whether a process has run for it before.
+    pub start: Start,
+}
+
+/// Which of a task's processes is started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// The first.
+    First,
+    /// A further one, while no master is reached. The sandbox is as the last one left it, and nothing is fetched or
+    /// pulled that is here.
+    Again,
 }
 
 /// A signal that the agent sends.

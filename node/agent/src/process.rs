@@ -15,8 +15,9 @@ use crate::book::Standing;
 use crate::health::Watch;
 use crate::limits;
 use crate::machine::Agent;
-use crate::port::{End, Failure, KeeperTask, Output, Process, Signal, Spawn};
+use crate::port::{End, Failure, KeeperTask, Output, Process, Signal, Spawn, Start};
 use crate::record::{Record, Ticket};
+use crate::restart::{Held, Tries};
 use crate::text;
 use crate::timer::Timer;
 use crate::updates::{Flight, Minted};
@@ -38,6 +39,10 @@ pub(crate) struct Runtime {
     pub hosted: bool,
     /// Those that it has for itself.
     pub networks: Vec<Joined>,
+    /// What becomes of it if a master hears of it.
+    pub held: Option<Box<Held>>,
+    /// Absent until its process has ended, and it has not.
+    pub tries: Option<Box<Tries>>,
 }
 
 /// How far a task's process is.
@@ -51,6 +56,8 @@ pub(crate) enum Stage {
     Asked,
     /// It runs.
     Running,
+    /// It has ended, and is started again unless a master hears of that.
+    Down,
     /// It does not run and never will.
     Ended,
 }
@@ -70,6 +77,20 @@ pub(crate) struct Kill {
     pub asked: bool,
     /// KILL was sent.
     pub forced: bool,
+}
+
+impl Kill {
+    /// One that waits for no record, and of which nobody hears.
+    pub fn quiet(deadline: Instant) -> Kill {
+        Kill {
+            recorded: Ticket(0),
+            saying: Saying::Nothing,
+            given: None,
+            deadline,
+            asked: false,
+            forced: false,
+        }
+    }
 }
 
 /// What a framework wants to hear while its task is being killed.
@@ -112,6 +133,8 @@ impl Runtime {
             flight: None,
             hosted: false,
             networks: Vec::new(),
+            held: None,
+            tries: None,
         }
     }
 }
@@ -240,15 +263,8 @@ impl Agent {
             self.record(Record::Fenced(fence));
             return;
         }
-        let usual = match task.task.is_executor() {
-            true => limits::SHUTDOWN_GRACE,
-            false => limits::KILL_GRACE,
-        };
         let given = grace;
-        let grace = given
-            .or(standing.assignment.spec.kill_grace)
-            .unwrap_or(usual)
-            .min(limits::KILL_GRACE_MAX);
+        let grace = self.grace_of(task, given);
         let recorded = self.record(Record::Killed {
             fence,
             task: task.clone(),
@@ -286,6 +302,16 @@ impl Agent {
         }
     }
 
+    /// Between TERM and KILL of a task, by a kill that may say.
+    pub(crate) fn grace_of(&self, task: &TaskKey, given: Option<Duration>) -> Duration {
+        let usual = match task.task.is_executor() {
+            true => limits::SHUTDOWN_GRACE,
+            false => limits::KILL_GRACE,
+        };
+        let grace = given.or(self.book.tasks[task].assignment.spec.kill_grace);
+        grace.unwrap_or(usual).min(limits::KILL_GRACE_MAX)
+    }
+
     /// Ends a task whose process was never asked for.
     pub(crate) fn end_unlaunched(&mut self, task: &TaskKey) {
         let minted = Minted::of(TaskState::Killed, Source::Agent, self.timestamp())
@@ -307,15 +333,16 @@ impl Agent {
         match runtime.stage {
             Stage::Writing if runtime.launched <= written => {
                 runtime.stage = Stage::Asked;
-                self.spawn(task);
+                self.spawn(task, Start::First);
             }
             Stage::Running => self.terminate(task),
             Stage::Asked => self.give_up(task),
+            Stage::Down => self.end_down(task),
             Stage::Writing | Stage::Recovered | Stage::Ended => {}
         }
     }
 
-    fn spawn(&mut self, task: &TaskKey) {
+    pub(crate) fn spawn(&mut self, task: &TaskKey, start: Start) {
         self.begin_executor(task);
         if self.is_stand_in(task) {
             self.stand_in(task);
@@ -333,6 +360,7 @@ impl Agent {
             holds: self.granted(task),
             limits: self.limits(task),
             host_volumes: self.host_volumes(task),
+            start,
         };
         self.output(Output::Spawn(spawn));
     }
@@ -415,9 +443,14 @@ impl Agent {
         self.timers.set(Timer::Kill(task.clone()), again);
     }
 
+    /// Whether the machine has started anew, and the agent has not looked at its tasks since.
+    pub(crate) fn is_rebooted(&self) -> bool {
+        self.book.boot.is_some_and(|boot| boot != self.config.boot)
+    }
+
     /// Compares what the keeper has with what should be.
     pub(crate) fn listed(&mut self, tasks: Vec<KeeperTask>) {
-        let rebooted = self.book.boot.is_some_and(|boot| boot != self.config.boot);
+        let rebooted = self.is_rebooted();
         let mut seen: BTreeMap<TaskKey, Process> =
             tasks.into_iter().map(|t| (t.task, t.process)).collect();
         let keys: Vec<TaskKey> = self.book.tasks.keys().cloned().collect();
@@ -482,7 +515,7 @@ impl Agent {
         let now = self.timestamp();
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         match runtime.stage {
-            Stage::Writing | Stage::Ended => {}
+            Stage::Writing | Stage::Down | Stage::Ended => {}
             Stage::Recovered | Stage::Asked | Stage::Running if ran => {
                 let end = End::Unknown;
                 self.observe(task, Process::Ended { end, at: now });
@@ -492,7 +525,7 @@ impl Agent {
             }
             Stage::Recovered | Stage::Asked | Stage::Running => {
                 runtime.stage = Stage::Asked;
-                self.spawn(task);
+                self.spawn(task, Start::First);
             }
         }
     }
@@ -513,6 +546,11 @@ impl Agent {
         if standing.is_ended() {
             return;
         }
+        // It has no process, and ends with the last of its tasks.
+        if self.is_stand_in(task) && self.restart_policy(task).is_some() {
+            self.stand_in(task);
+            return;
+        }
         let state = if standing.kill.is_some() {
             TaskState::Killed
         } else {
@@ -521,7 +559,7 @@ impl Agent {
         let minted = Minted::of(state, Source::Agent, self.timestamp())
             .because(Reason::AgentRestarted)
             .saying("the machine restarted, which ended the task");
-        self.end(task, minted);
+        self.end_or_hold(task, minted);
     }
 
     /// What the keeper says of a task's process.
@@ -543,6 +581,7 @@ impl Agent {
         }
         match process {
             Process::Running { since } => self.observe_running(task, since),
+            Process::Ended { .. } | Process::NotStarted { .. } if runtime.stage == Stage::Down => {}
             Process::Ended { end, at } => self.observe_end(task, &end, at),
             Process::NotStarted { failure, at } => self.observe_failure(task, failure, at),
         }
@@ -555,14 +594,12 @@ impl Agent {
         let before = std::mem::replace(&mut runtime.stage, Stage::Running);
         if runtime.kill.is_none() {
             // A kill of an earlier life of the agent: its grace begins again.
-            runtime.kill = grace.map(|grace| Kill {
-                recorded: Ticket(0),
-                saying: Saying::Nothing,
-                given: None,
-                deadline: now + grace,
-                asked: false,
-                forced: false,
-            });
+            runtime.kill = grace.map(|grace| Kill::quiet(now + grace));
+        }
+        let is_again = runtime.tries.is_some() && before != Stage::Running;
+        if is_again {
+            self.release(task);
+            self.say_restarted(task, since);
         }
         self.say_running(task, since);
         self.begin_watch(task, since);
@@ -587,7 +624,7 @@ impl Agent {
 
     fn observe_end(&mut self, task: &TaskKey, end: &End, at: Timestamp) {
         self.say_running(task, at);
-        let killed = self.book.tasks[task].kill.is_some();
+        let killed = self.book.tasks[task].kill.is_some() || self.runtime[task].kill.is_some();
         let minted = match end {
             _ if self.book.tasks[task].preempted => {
                 let minted = Minted::of(TaskState::Gone, Source::Agent, at)
@@ -636,7 +673,7 @@ impl Agent {
                     .saying("the task's process ended while its keeper was down: its exit status is unknown")
             }
         };
-        self.end(task, minted);
+        self.end_or_hold(task, minted);
     }
 
     fn observe_failure(&mut self, task: &TaskKey, failure: Failure, at: Timestamp) {
@@ -650,7 +687,7 @@ impl Agent {
                 let minted = Minted::of(TaskState::Failed, Source::Agent, at)
                     .because(Reason::ContainerLaunchFailed)
                     .saying(&why);
-                self.end(task, minted);
+                self.end_or_hold(task, minted);
             }
         }
     }
@@ -669,6 +706,7 @@ impl Agent {
         runtime.stage = Stage::Ended;
         runtime.kill = None;
         self.timers.stop(&Timer::Kill(task.clone()));
+        self.release(task);
         self.end_watch(task);
         self.mint(task, minted);
         self.left_executor(task);

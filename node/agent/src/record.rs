@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shoal_api::task::Assignment;
-use shoal_api::{AgentId, Amount, ClusterId, ContainerId, Fence, StatusUpdate, TaskKey, UpdateId};
+use shoal_api::{
+    AgentId, Amount, ClusterId, ContainerId, Fence, StatusUpdate, TaskKey, Timestamp, UpdateId,
+};
 use thiserror::Error;
 
 /// One life of the machine's kernel; processes of another life are gone.
@@ -111,6 +113,8 @@ pub enum Record {
         /// For people.
         why: Arc<str>,
     },
+    /// It was so late; a clock that says less is wrong.
+    Time(Timestamp),
 }
 
 /// Why bytes are not a record. The log is damaged or of a newer version.
@@ -129,7 +133,7 @@ impl Record {
     /// reported and has no row.
     pub fn is_urgent(&self) -> bool {
         match self {
-            Record::Durable { .. } | Record::Forgotten { .. } => false,
+            Record::Durable { .. } | Record::Forgotten { .. } | Record::Time(_) => false,
             Record::Booted(_)
             | Record::Bound { .. }
             | Record::Fenced(_)

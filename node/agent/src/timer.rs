@@ -26,6 +26,8 @@ pub(crate) enum Timer {
     Executor(TaskKey),
     /// A job that the agent runs by itself is due, by its pin.
     Job(TaskKey),
+    /// No master has heard in time what became of a task's process.
+    Held(TaskKey),
 }
 
 /// Deadlines by what they are for, and in order.

@@ -81,6 +81,20 @@ impl Minted {
         self
     }
 
+    pub fn state(&self) -> TaskState {
+        self.state
+    }
+
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
+    /// The same end of a task that was told to end.
+    pub fn killed(mut self) -> Minted {
+        self.state = TaskState::Killed;
+        self
+    }
+
     pub fn because(mut self, reason: Reason) -> Minted {
         self.reason = Some(reason);
         self
@@ -284,6 +298,7 @@ impl Agent {
             runtime.flight = None;
             self.timers.stop(&Timer::Resend(task.clone()));
         }
+        self.heard_of(task, sequence);
         self.send_head(task);
     }
 

@@ -11,7 +11,7 @@ use shoal_agent::{
 };
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, JobName, JobRunId, JobSpec, Overlap, Schedule,
-    Step, Switch, Trigger, Urgency,
+    Step, Switch, Trigger, UntrustedClock, Urgency,
 };
 use shoal_api::local::{Coming, LocalJob, LocalReport, LocalResult, LocalRun, Progress, Times};
 use shoal_api::service::{Backoff, TaskTemplate};
@@ -124,6 +124,7 @@ fn job(retries: u32) -> JobSpec {
         news: Vec::new(),
         definition: Bytes::new(),
         completion: Completion::Task,
+        untrusted_clock: UntrustedClock::Run,
         kept_uris: Vec::new(),
         secrets: Vec::new(),
     }
@@ -319,6 +320,16 @@ impl World {
         }
     }
 
+    /// Another member says what time it really is.
+    fn witness(&mut self) {
+        let time = Timestamp::from_nanos(self.wall().as_nanos() - self.ahead * SECOND);
+        self.step(Input::Witness {
+            node: NodeId(9),
+            time,
+        });
+        self.settle();
+    }
+
     /// All processes end.
     fn end(&mut self, exit: Exit) {
         let (end, at) = (End::Exit(exit), self.wall());
@@ -500,6 +511,57 @@ fn times_are_those_of_the_clock_as_it_is_set() {
         deadline.is_some_and(|deadline| deadline <= look),
         "{deadline:?}"
     );
+}
+
+const YEAR: i64 = 365 * 24 * 3600;
+
+#[test]
+fn a_job_runs_by_the_best_time_that_is_known() {
+    let mut world = World::with(job(0));
+    world.pass(10);
+    world.end(DONE);
+    // The machine has no battery, and nobody is there.
+    world.ahead = -BEGIN;
+    world.reboot();
+    assert!(!world.agent.trusts_clock());
+    world.pass(10);
+    world.end(DONE);
+    // It starts far ahead, and soon hears better.
+    world.ahead = 10 * YEAR;
+    world.reboot();
+    world.pass(2);
+    world.witness();
+    world.pass(8);
+    world.end(DONE);
+    assert!(!world.agent.trusts_clock());
+    world.ahead = 0;
+    world.pass(10);
+    assert!(world.agent.trusts_clock());
+    assert_eq!(world.begun, [(10, 0), (20, 0), (30, 0), (40, 0)]);
+}
+
+#[test]
+fn a_job_that_says_so_is_held_until_the_clock_is_trusted() {
+    let mut world = World::with(JobSpec {
+        untrusted_clock: UntrustedClock::Hold,
+        ..job(0)
+    });
+    world.witness();
+    world.pass(10);
+    world.end(DONE);
+    world.ahead = YEAR;
+    world.pass(25);
+    assert_eq!(world.begun, [(10, 0)]);
+    world.ahead = 0;
+    world.pass(1);
+    world.end(DONE);
+    world.connect();
+    let told = [
+        (10, LocalResult::Succeeded),
+        (20, LocalResult::Missed),
+        (30, LocalResult::Succeeded),
+    ];
+    assert_eq!(world.hear(), told);
 }
 
 #[test]

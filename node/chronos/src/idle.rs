@@ -54,6 +54,7 @@ const KNOWN: &[&str] = &[
     "retryWaitMax",
     "skippedHour",
     "repeatedHour",
+    "untrustedClock",
     "secrets",
 ];
 
@@ -64,6 +65,9 @@ pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let mut found = Vec::new();
     let strange = given.keys().filter(|key| !KNOWN.contains(&key.as_str()));
     found.extend(strange.map(|key| format!("{key} is nothing that a job can say")));
+    if is_said("untrustedClock") && text(given, "delivery") != "local" {
+        found.push("untrustedClock is for jobs whose delivery is 'local'".to_owned());
+    }
     let container = given.get("container").filter(|value| value.is_object());
     let has_secrets = secret::volumes(given).iter().any(secret::is_secret);
     let is_bare = |container: &Value| container["image"].as_str().unwrap_or_default() == "";

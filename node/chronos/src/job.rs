@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, JobName, JobSpec, News, Overlap, RepeatedHour,
-    SkippedHour, Step, Switch, Trigger, Urgency,
+    SkippedHour, Step, Switch, Trigger, UntrustedClock, Urgency,
 };
 use shoal_api::local;
 use shoal_api::matcher::Pattern;
@@ -143,6 +143,7 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         },
         kept_uris: kept_uris(given),
         secrets: secret::secrets(given)?,
+        untrusted_clock: one_of(given, "untrustedClock", &UNTRUSTED_CLOCKS)?.unwrap_or_default(),
     };
     if spec.delivery == Delivery::Local {
         local::check(&spec)?;
@@ -188,6 +189,8 @@ const DELIVERIES: [(&str, Delivery); 4] = [
     ("at-least-once", Delivery::AtLeastOnce),
     ("local", Delivery::Local),
 ];
+const UNTRUSTED_CLOCKS: [(&str, UntrustedClock); 2] =
+    [("run", UntrustedClock::Run), ("hold", UntrustedClock::Hold)];
 const SKIPPED_HOURS: [(&str, SkippedHour); 2] =
     [("run", SkippedHour::Run), ("skip", SkippedHour::Skip)];
 const REPEATED_HOURS: [(&str, RepeatedHour); 2] =
@@ -540,6 +543,7 @@ fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
         "retryWaitMax",
         "skippedHour",
         "repeatedHour",
+        "untrustedClock",
     ] {
         if given.contains_key(key) {
             kept.insert(key.to_owned(), json!(text(given, key)));

@@ -584,7 +584,7 @@ fn all(demands: [Option<Demand>; 3]) -> Vec<Demand> {
 pub(crate) fn config_of(definition: &Map<String, Value>) -> u64 {
     let mut config = definition.clone();
     if let Some(labels) = config.get_mut("labels").and_then(Value::as_object_mut) {
-        labels.retain(|name, _| !is_policy(name));
+        labels.retain(|name, _| !is_policy(name) || name == crate::standing::OFFLINE);
         if labels.is_empty() {
             config.remove("labels");
         }

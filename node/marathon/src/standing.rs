@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::service::{ServiceKind, Share};
-use shoal_api::standing::{Attempts, Finished, Priority, Restarts};
+use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 
 use crate::app::Reader;
 use crate::policy::{seconds, share};
@@ -14,14 +14,17 @@ const KEEP: &str = "SHOAL_PRIORITY_KEEP";
 const FINISHED: &str = "SHOAL_RESTART_FINISHED";
 const FAILURES: &str = "SHOAL_RESTART_FAILURES";
 const WITHIN: &str = "SHOAL_RESTART_WITHIN_SECONDS";
+/// Agents hear of it with the launch of an instance, so that instances are replaced for it.
+pub(crate) const OFFLINE: &str = "SHOAL_RESTART_OFFLINE";
 
 /// The keys of `priority`, each with its label.
 pub(crate) const PRIORITY: [(&str, &str); 2] = [("level", LEVEL), ("keep", KEEP)];
 /// The same of `restart`.
-pub(crate) const RESTART: [(&str, &str); 3] = [
+pub(crate) const RESTART: [(&str, &str); 4] = [
     ("finished", FINISHED),
     ("failures", FAILURES),
     ("withinSeconds", WITHIN),
+    ("offline", OFFLINE),
 ];
 /// Within which failures count, where that is not said. Ours.
 const STANDARD_WITHIN: Duration = Duration::from_secs(3_600);
@@ -110,7 +113,18 @@ impl Reader<'_> {
             failures,
             within: within.unwrap_or(STANDARD_WITHIN),
         });
-        Restarts { finished, limit }
+        let why = "is 'keep', 'restart' or 'wait'";
+        let offline = self.label(labels, OFFLINE, why, |text| match text {
+            "keep" => Some(Offline::Keep),
+            "restart" => Some(Offline::Restart),
+            "wait" => Some(Offline::Wait),
+            _ => None,
+        });
+        Restarts {
+            finished,
+            limit,
+            offline: offline.unwrap_or_default(),
+        }
     }
 }
 
@@ -148,8 +162,15 @@ mod tests {
             failures: 3,
             within: Duration::from_secs(60),
         });
-        let finished = Finished::Done;
-        assert_eq!(spec.restarts, Restarts { finished, limit });
+        let (finished, offline) = (Finished::Done, Offline::Keep);
+        assert_eq!(
+            spec.restarts,
+            Restarts {
+                finished,
+                limit,
+                offline
+            }
+        );
         let plain = read(json!({})).unwrap();
         assert_eq!(
             (plain.priority, plain.restarts),
@@ -162,6 +183,16 @@ mod tests {
     }
 
     #[test]
+    fn instances_are_replaced_for_what_their_agents_are_to_do() {
+        let plain = read(json!({})).unwrap();
+        let marked = read(json!({ "restart": { "offline": "restart" } })).unwrap();
+        assert_eq!(marked.restarts.offline, Offline::Restart);
+        assert_ne!(marked.config, plain.config);
+        let waits = read(json!({ "restart": { "offline": "wait" } })).unwrap();
+        assert!(plain.restart_demand().is_some() && waits.restart_demand().is_none());
+    }
+
+    #[test]
     fn what_makes_no_sense_is_told() {
         for (labels, at) in [
             (json!({ "SHOAL_PRIORITY": "high" }), "SHOAL_PRIORITY"),
@@ -170,6 +201,7 @@ mod tests {
             (json!({ "SHOAL_RESTART_FAILURES": "0" }), FAILURES),
             (json!({ "SHOAL_RESTART_WITHIN_SECONDS": "9" }), WITHIN),
             (json!({ "SHOAL_RESTART_FINISHED": "never" }), FINISHED),
+            (json!({ "SHOAL_RESTART_OFFLINE": "yes" }), OFFLINE),
             (
                 json!({ "SHOAL_RESTART_FINISHED": "done", "SHOAL_KIND": "everywhere" }),
                 FINISHED,

@@ -598,12 +598,21 @@ impl Driver {
             connected: self.agent.is_connected(),
             keeper: self.life.is_some(),
             room: self.agent.room(),
+            doubts_clock: !self.agent.trusts_clock(),
             tasks: self.agent.tasks().len(),
             running: self.agent.running(),
             counters: self.agent.counters(),
         };
         self.status.send_if_modified(|old| {
             let changed = *old != status;
+            match (old.doubts_clock, status.doubts_clock) {
+                (false, true) => tracing::warn!(
+                    hint = "let chrony or systemd-timesyncd keep it; `shoal doctor` compares it with others",
+                    "the clock is before the last time that this agent knew, or far from those of other members"
+                ),
+                (true, false) => tracing::info!("the clock is trusted again"),
+                (true, true) | (false, false) => {}
+            }
             *old = status;
             changed
         });

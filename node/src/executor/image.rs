@@ -8,7 +8,8 @@ use std::fs;
 use std::path::Path;
 
 use rustix::mount::MountAttrFlags;
-use shoal_agent::Spawn;
+use shoal_agent::{Spawn, Start};
+use shoal_api::Image;
 use shoal_api::image::DaemonOptions;
 use shoal_api::task::{Assignment, Command};
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
@@ -69,8 +70,13 @@ pub fn provide(
     let Some(wanted) = spec.image() else {
         return Ok(None);
     };
+    let wanted = &Image {
+        // Where no master is reached a registry may not be either.
+        fresh: wanted.fresh && spawn.start == Start::First,
+        ..wanted.clone()
+    };
     if let Some(daemon) = docker::of(around, &spawn.assignment) {
-        docker::provide(daemon, &around.isolation, spec, means, cancel)?;
+        docker::provide(daemon, &around.isolation, wanted, means, cancel)?;
         return Ok(None);
     }
     if wanted.daemon != DaemonOptions::default() {

@@ -59,12 +59,12 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use shoal_agent::{Agent, Config, Counters, Recovered, Share};
+use shoal_agent::{Agent, Config, Counters, Input, Recovered, Share};
 use shoal_api::session::SessionRefusal;
-use shoal_api::{AgentId, AgentInfo, Generation, HostPort, Room};
+use shoal_api::{AgentId, AgentInfo, Generation, HostPort, NodeId, Room, Timestamp};
 use shoal_keeper::BootId;
 use thiserror::Error;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
 
 pub(crate) use fetch::Cancel;
@@ -115,6 +115,8 @@ pub struct Status {
     pub keeper: bool,
     /// Whether it can write to its disk.
     pub room: Room,
+    /// Whether its clock is before the last time that it knew, or far from those of other members.
+    pub doubts_clock: bool,
     /// Tasks that are not forgotten.
     pub tasks: usize,
     /// Those of them that have not ended.
@@ -158,6 +160,7 @@ pub struct Executor {
     /// Connections to masters who want to ask something; for one who answers. Where nobody takes them they are
     /// closed.
     pub tunnels: Option<mpsc::Receiver<Stream>>,
+    events: mpsc::Sender<Input>,
     drive: JoinHandle<Result<(), ExecutorError>>,
 }
 
@@ -210,7 +213,7 @@ impl Executor {
             agent,
             caretaker,
             tunnels,
-            wires: wire::Wires::new(config.identity, events),
+            wires: wire::Wires::new(config.identity, events.clone()),
             store,
             preparer,
             status: show,
@@ -234,8 +237,24 @@ impl Executor {
             status,
             window,
             tunnels: Some(opened),
+            events,
             drive: tokio::spawn(driver.run(ears)),
         })
+    }
+
+    /// Has it hold its clock against those of other members, for as long as it runs.
+    pub fn compare_clocks(&self, mut times: broadcast::Receiver<(NodeId, Timestamp)>) {
+        let events = self.events.clone();
+        tokio::spawn(async move {
+            while !events.is_closed() {
+                match times.recv().await {
+                    // One that had to wait would be wrong by then.
+                    Ok((node, time)) => drop(events.try_send(Input::Witness { node, time })),
+                    Err(broadcast::error::RecvError::Lagged(_)) => {}
+                    Err(broadcast::error::RecvError::Closed) => return,
+                }
+            }
+        });
     }
 
     /// Waits until it has stopped.

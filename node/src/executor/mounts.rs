@@ -198,8 +198,10 @@ pub(super) fn make(
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
                 let flags = flags | OFlags::NONBLOCK;
                 let file = rustix::fs::openat(&folder, *part, flags, Mode::from_raw_mode(0o600))?;
-                let kind = FileType::from_raw_mode(rustix::fs::fstat(&file)?.st_mode);
-                return match kind {
+                let found = rustix::fs::fstat(&file)?;
+                return match FileType::from_raw_mode(found.st_mode) {
+                    // Its other name may be anywhere. It is covered, whosever it is.
+                    FileType::RegularFile if found.st_nlink > 1 => Ok(()),
                     FileType::RegularFile => own(&file, owner),
                     _ => Err(Errno::EXIST),
                 };

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use shoal_agent::{Input, Spawn};
+use shoal_agent::{Input, Spawn, Start};
 use shoal_api::isolation::ResourceLimits;
 use shoal_api::task::Assignment;
 use shoal_api::{HostPort, LaunchIndex, NodeId, Resources, TaskKey};
@@ -23,7 +23,7 @@ use super::keeper::{self, Life, Order};
 use super::means::Means;
 use super::network::{self, Networks, Place};
 use super::private::View;
-use super::sandbox::Sandboxes;
+use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
 use super::{ExecutorConfig, ExecutorError, command, entry, folder, image, limits};
@@ -311,9 +311,12 @@ impl Workshop {
                 .map_err(|error| format!("a volume cannot be had: {error}"))
         };
         let uris = assignment.spec.uris();
-        if !uris.is_empty() {
-            let failed = |error| format!("the sandbox cannot be made: {error}");
-            let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+        let failed = |error| format!("the sandbox cannot be made: {error}");
+        let sandbox = || (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+        if spawn.start == Start::Again {
+            sandbox::take_back(&sandbox()).map_err(failed)?;
+        } else if !uris.is_empty() {
+            let sandbox = sandbox();
             fetch::empty(&sandbox).map_err(failed)?;
             // Nobody but the agent may look into it, or change it, before all is there.
             let only = |mode| fs::set_permissions(&sandbox, fs::Permissions::from_mode(mode));

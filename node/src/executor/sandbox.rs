@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, chown, symlink};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown, symlink,
+};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -20,7 +22,8 @@ use shoal_api::{AgentId, ContainerId, TaskKey};
 use shoal_keeper::protocol::Identity;
 
 use super::files::read_at;
-use super::logs;
+use super::{logs, private};
+use crate::images::remove_tree;
 
 /// All sandboxes of an agent.
 #[derive(Clone, Debug)]
@@ -178,6 +181,25 @@ impl Sandboxes {
     }
 }
 
+/// Makes a sandbox fit for a further process of its task. The last one owned it, and may have put anything in the place
+/// of what the agent and its keeper write to.
+///
+/// # Errors
+/// The disk's.
+pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
+    for name in [private::FOLDER, "stdout", "stderr"] {
+        let path = sandbox.join(name);
+        match fs::symlink_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+            Ok(found) if found.is_dir() => remove_tree(&path)?,
+            Ok(found) if found.is_file() && found.nlink() == 1 && name != private::FOLDER => {}
+            Ok(_) => fs::remove_file(&path)?,
+        }
+    }
+    Ok(())
+}
+
 /// Whether no sandbox can be made below an agent's folder, for want of rights. The kernel is asked first, as a
 /// try would keep an idle disk busy; its no is about the user only, who may be allowed more, so that then a
 /// try has the last word.
@@ -307,6 +329,26 @@ mod tests {
         let root = rustix::process::geteuid().is_root();
         assert_eq!(is_closed(dir.path()), !root);
         assert_eq!(fs::read_dir(&slaves).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn nothing_that_a_task_left_leads_out_of_its_sandbox() {
+        let dir = tempfile::tempdir().unwrap();
+        let (sandbox, other) = (dir.path().join("sandbox"), dir.path().join("other"));
+        fs::create_dir_all(sandbox.join(".private/tmp")).unwrap();
+        fs::write(&other, "of somebody else").unwrap();
+        symlink(dir.path(), sandbox.join(".private/tmp/way")).unwrap();
+        fs::hard_link(&other, sandbox.join("stderr")).unwrap();
+        for own in ["stdout", "fetched"] {
+            fs::write(sandbox.join(own), "its own").unwrap();
+        }
+        take_back(&sandbox).unwrap();
+        let left = fs::read_dir(&sandbox).unwrap();
+        let left: BTreeSet<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+        assert_eq!(Vec::from_iter(left), ["fetched", "stdout"]);
+        symlink(dir.path(), sandbox.join(".private")).unwrap();
+        take_back(&sandbox).unwrap();
+        assert!(other.exists() && !sandbox.join(".private").exists());
     }
 
     #[test]

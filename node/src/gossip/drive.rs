@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::Instant;
 use shoal_api::member::{Member, MemberEvent};
+use shoal_api::{Instant, NodeId, Timestamp};
 use shoal_membership::{Input, KeyId, Membership, Output, Query, Secrecy};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::sleep_until;
@@ -47,6 +47,7 @@ pub(super) struct Shown {
     pub answers: broadcast::Sender<SocketAddr>,
     pub inner: mpsc::Sender<Query>,
     pub seals_with: watch::Sender<Option<KeyId>>,
+    pub times: broadcast::Sender<(NodeId, Timestamp)>,
 }
 
 pub(super) struct Drive {
@@ -108,6 +109,7 @@ impl Drive {
     /// Runs until the gossip ends. Datagrams go before deadlines, as they may refute what a
     /// deadline would decide; both get their turn under any load.
     pub async fn run(mut self) -> End {
+        self.step(Input::Calendar(crate::clock::calendar()));
         loop {
             self.receive();
             self.take_requests();
@@ -267,6 +269,9 @@ impl Drive {
             Output::Frame { stream, bytes } => self.streams.send(stream, bytes),
             Output::Close { stream } => self.streams.close(stream),
             Output::Event(event) => self.events.push(event),
+            Output::Time { node, time } => {
+                let _nobody = self.shown.times.send((node, time));
+            }
             Output::UserEvent(event) => {
                 debug!(name = %event.name, ltime = %event.ltime, "user event");
                 self.happen(Happening::Event(event));
@@ -325,6 +330,7 @@ impl Drive {
         let now = self.clock.now();
         if now.since(self.counted) >= limits::COUNT {
             self.counted = now;
+            self.step(Input::Calendar(crate::clock::calendar()));
             self.counts.machine(&self.machine);
             self.complain();
             if !self.machine.is_joined() {

@@ -13,6 +13,8 @@ pub const HAPPENINGS: usize = 1_024;
 /// Answers of those to join through that wait for whoever listens. Full: the oldest are dropped. All that
 /// may be asked fit.
 pub const ANSWERS: usize = shoal_membership::limits::SEEDS;
+/// Times of other members that wait for the agent; a newer one takes the place of the oldest. Ours: they age.
+pub const TIMES: usize = 1;
 /// Replies to one query that wait for its asker. Full: dropped and counted.
 pub const REPLIES: usize = 1_024;
 /// Members whose addresses are kept on disk, to join through after a restart: as many as there may

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::member::{Member, MemberEvent, Tags};
-use shoal_api::{Generation, HostPort, Name, NodeId};
+use shoal_api::{Generation, HostPort, Name, NodeId, Timestamp};
 use shoal_membership::{
     AnswerBody, Clocks, Config, ConfigError, EventBody, KeyId, Membership, NodeTags, Query,
     QueryKey, QueryRequest, Secrecy, Stats, TagsError,
@@ -153,6 +153,7 @@ pub struct Gossip {
     standing: watch::Receiver<Standing>,
     happenings: broadcast::Sender<Happening>,
     answers: broadcast::Sender<SocketAddr>,
+    times: broadcast::Sender<(NodeId, Timestamp)>,
     secrecy: watch::Sender<Secrecy>,
 }
 
@@ -192,6 +193,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
     let (show_standing, standing) = watch::channel(Standing::Running);
     let happenings = talk::happenings();
     let answers = broadcast::channel(limits::ANSWERS).0;
+    let times = broadcast::channel(limits::TIMES).0;
     let (inner, asked) = mpsc::channel(limits::INNER_QUERIES);
     let (show_key, seals_with) = watch::channel(None);
     let drive = drive::Drive::new(
@@ -208,6 +210,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
             answers: answers.clone(),
             inner,
             seals_with: show_key,
+            times: times.clone(),
         },
         tags,
     );
@@ -219,6 +222,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
             standing,
             happenings,
             answers,
+            times,
             secrecy,
         },
         changes: changed,
@@ -386,6 +390,11 @@ impl Gossip {
     /// What happens from here on, at most [`limits::HAPPENINGS`] waiting.
     pub fn happenings(&self) -> broadcast::Receiver<Happening> {
         self.happenings.subscribe()
+    }
+
+    /// What the clocks of other members say from here on, each as it is heard; at most [`limits::TIMES`] waiting.
+    pub fn times(&self) -> broadcast::Receiver<(NodeId, Timestamp)> {
+        self.times.subscribe()
     }
 
     /// Seals and opens with these keys from soon on; the newest ones win.

@@ -45,6 +45,7 @@ use shoal_api::{ContainerId, Image};
 use self::allowance::Allowance;
 pub(crate) use self::gate::Gate;
 use self::layers::{Layers, digest_in, names_of};
+pub(crate) use self::remove::remove_tree;
 pub use self::root::Root;
 pub use self::sources::{Place, Sources};
 use self::sum::digest_of;

@@ -134,6 +134,8 @@ pub struct JobSpec {
     pub kept_uris: Vec<Arc<str>>,
     /// What its agent knows and no master does.
     pub secrets: Vec<Secret>,
+    /// What an agent does that runs it by itself and does not trust its own clock.
+    pub untrusted_clock: UntrustedClock,
 }
 
 /// When a job runs.
@@ -242,6 +244,17 @@ pub enum Delivery {
     /// Each agent that its constraints allow runs it by itself, also while it reaches no master
     /// ([`crate::local`]). What is ordered by hand is run as by `Once`.
     Local,
+}
+
+/// What an agent does with a job of its own while its clock is before the last time that it knows of, or far from
+/// those of other members. Ours.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UntrustedClock {
+    /// It goes on by the best time that it has: that of the others, or the last that it knew and what has passed since.
+    #[default]
+    Run,
+    /// It begins no run.
+    Hold,
 }
 
 /// When a run is over.

@@ -20,7 +20,7 @@ use crate::network::{Mapping, Network, Outside};
 use crate::pod::Pod;
 use crate::resource::Resources;
 use crate::scaling::Scaling;
-use crate::standing::{Priority, Restarts};
+use crate::standing::{Offline, Priority, RestartPolicy, Restarts};
 use crate::task::{Command, Demand, Uri};
 use crate::time::Timestamp;
 
@@ -253,6 +253,13 @@ impl ServiceSpec {
     /// Whether its instances come back to volumes that wait for them.
     pub fn is_resident(&self) -> bool {
         !self.holding.volumes.is_empty()
+    }
+
+    /// What has the agent of an instance start that again by itself, if it is to.
+    pub fn restart_demand(&self) -> Option<Demand> {
+        let (restarts, backoff) = (self.restarts, self.backoff);
+        let demand = || Demand::Restart(Arc::new(RestartPolicy { restarts, backoff }));
+        (restarts.offline != Offline::Wait).then(demand)
     }
 
     /// The higher it is the sooner its instances have a place.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::service::Share;
+use crate::service::{Backoff, Share};
 
 /// Which of several services has a place where there is none for all. Ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,29 @@ pub struct Restarts {
     pub finished: Finished,
     /// When the service is given up.
     pub limit: Option<Attempts>,
+    /// What an agent starts again that reaches no master.
+    pub offline: Offline,
+}
+
+/// What an agent starts again by itself while no master hears it. Ours.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Offline {
+    /// Nothing.
+    Wait,
+    /// What ends while its machine runs.
+    #[default]
+    Keep,
+    /// That, and what ended with its machine.
+    Restart,
+}
+
+/// By which rules an agent starts the process of a task again while no master hears it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestartPolicy {
+    /// What is started again, and how often.
+    pub restarts: Restarts,
+    /// How soon.
+    pub backoff: Backoff,
 }
 
 /// What becomes of the place of an instance that finished well.

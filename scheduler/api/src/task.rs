@@ -17,6 +17,7 @@ use crate::network::{Attached, Joined, Network};
 use crate::notice::Within;
 use crate::resource::{Amount, Resources};
 use crate::secret::Secret;
+use crate::standing::RestartPolicy;
 use crate::time::Timestamp;
 
 /// A command to run.
@@ -116,6 +117,8 @@ pub enum Demand {
     Secrets(Vec<Secret>),
     /// Let it not be held together with the others of its executor. All tasks of one executor say so, or none.
     Apart,
+    /// Start its process again if that ends while no master hears of it.
+    Restart(Arc<RestartPolicy>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.
@@ -329,6 +332,16 @@ impl TaskSpec {
                 return None;
             };
             Some(run)
+        })
+    }
+
+    /// By which rules its agent starts it again, if it does.
+    pub fn restart_policy(&self) -> Option<&RestartPolicy> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::Restart(policy) = demand else {
+                return None;
+            };
+            Some(&**policy)
         })
     }
 

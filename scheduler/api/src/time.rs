@@ -115,6 +115,16 @@ const EPOCH: i64 = 719_468;
 const CYCLE: i64 = 146_097;
 const DAY: i64 = 86_400;
 
+impl Add<Duration> for Timestamp {
+    type Output = Timestamp;
+
+    /// Ends at the last one that there is.
+    fn add(self, later: Duration) -> Timestamp {
+        let nanos = i64::try_from(later.as_nanos()).unwrap_or(i64::MAX);
+        Timestamp(self.0.saturating_add(nanos))
+    }
+}
+
 impl fmt::Display for Timestamp {
     /// As `2026-01-31T23:59:59.123Z`: cut to milliseconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

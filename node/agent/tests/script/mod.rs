@@ -15,7 +15,9 @@ use shoal_api::check::{Check, CheckKind, Found, HealthCheck, Pace, Probe};
 use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as Said};
 use shoal_api::local::Coming;
 use shoal_api::network::Joined;
+use shoal_api::service::Backoff;
 use shoal_api::session::{FilePiece, FileRead, MasterMessage, SessionRefusal, Tunnel};
+use shoal_api::standing::{Attempts, Finished, Offline, RestartPolicy, Restarts};
 use shoal_api::task::{Assignment, Command, Demand, Exit, Uri};
 use shoal_api::{
     AgentId, AgentInfo, Amount, ClusterId, Epoch, ExecutorId, Fence, FrameworkId, Generation,
@@ -442,7 +444,34 @@ fn demands(words: &Words<'_>) -> Vec<Demand> {
         .chain(uris)
         .chain(image)
         .chain(host(words))
+        .chain(restart(words))
         .collect()
+}
+
+/// `offline=keep|restart`, with `finished=done` and `failures=N`; waits are 4 s, then twice as long.
+fn restart(words: &Words<'_>) -> Option<Demand> {
+    let restarts = Restarts {
+        offline: match words.get("offline")? {
+            "keep" => Offline::Keep,
+            _ => Offline::Restart,
+        },
+        finished: words
+            .get("finished")
+            .map_or(Finished::Again, |_| Finished::Done),
+        limit: words.get("failures").map(|failures| Attempts {
+            failures: failures.parse().unwrap(),
+            within: Duration::from_secs(600),
+        }),
+    };
+    let backoff = Backoff {
+        first: Duration::from_secs(4),
+        factor: 2000,
+        most: Duration::from_secs(60),
+    };
+    Some(Demand::Restart(Arc::new(RestartPolicy {
+        restarts,
+        backoff,
+    })))
 }
 
 /// `host=EXECUTOR/LAUNCH`, and `group=FIRST/TASKS`.

@@ -17,7 +17,10 @@ pub fn output(output: &Output) -> String {
             message: said,
         } => format!("send {} {}", connection.0, message(said)),
         Output::Checkpoint { record: what, .. } => format!("write {}", record(what)),
-        Output::Spawn(spawn) => format!("spawn {}", key(&spawn.task)),
+        Output::Spawn(spawn) => match spawn.start {
+            shoal_agent::Start::First => format!("spawn {}", key(&spawn.task)),
+            shoal_agent::Start::Again => format!("spawn {} again", key(&spawn.task)),
+        },
         Output::Signal { task, signal } => {
             let signal = match signal {
                 Signal::Term => "TERM",
@@ -181,6 +184,7 @@ fn record(record: &Record) -> String {
     match record {
         Record::Booted(boot) => format!("booted {}", boot.0),
         Record::Bound { .. } => "bound".to_owned(),
+        Record::Time(time) => format!("time {time}"),
         Record::Fenced(to) => format!("fence {}", fence(*to)),
         Record::Launched {
             fence: of,

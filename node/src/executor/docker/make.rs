@@ -26,11 +26,10 @@ use crate::executor::{Cancel, command, keeper};
 pub fn provide(
     docker: &Docker,
     isolation: &Isolation,
-    spec: &TaskSpec,
+    image: &Image,
     means: &Means,
     cancel: &Cancel,
 ) -> Result<(), String> {
-    let image = image_of(spec);
     let is_kept = isolation.grants.bounding.is_some() || means.has(Isolator::Landlock);
     if is_kept && image.daemon != DaemonOptions::default() {
         return Err(

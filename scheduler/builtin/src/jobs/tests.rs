@@ -72,6 +72,7 @@ fn spec(trigger: Trigger) -> JobSpec {
         news: News::ALL.to_vec(),
         definition: bytes::Bytes::new(),
         completion: Completion::Task,
+        untrusted_clock: shoal_api::job::UntrustedClock::Run,
         kept_uris: Vec::new(),
         secrets: Vec::new(),
     }

@@ -354,6 +354,7 @@ fn task_spec(
     }
     demands.extend(spec.task.image.clone().map(Demand::Image));
     demands.extend(spec.demands.iter().cloned());
+    demands.extend(spec.restart_demand());
     demands.extend(networks::demand(spec, ports));
     // Agents look at an instance from where it is.
     let inside = networks::all_inside(spec, ports);

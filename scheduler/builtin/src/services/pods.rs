@@ -28,6 +28,7 @@ struct Instance<'a> {
     inside: Vec<u16>,
     /// Those that all of its containers are in, if it has networks of its own.
     networks: Option<Demand>,
+    restart: Option<Demand>,
     /// What each of its containers is told.
     variables: Vec<(Arc<str>, Arc<str>)>,
 }
@@ -56,6 +57,7 @@ pub(super) fn launch(
         id,
         inside: networks::all_inside(spec, ports),
         networks: networks::demand(spec, ports),
+        restart: spec.restart_demand(),
         variables,
     };
     let (mut tasks, mut left, mut first) = (Vec::new(), resources, 0);
@@ -71,7 +73,7 @@ pub(super) fn launch(
     Some(Launch::Hosted(Box::new(Hosted {
         agent: AgentName::Id(agent),
         role: None,
-        executor: Arc::new(stand_in(executor, service, rest)),
+        executor: Arc::new(stand_in(executor, &instance, rest)),
         tasks,
         grouped: true,
         denied: None,
@@ -79,10 +81,10 @@ pub(super) fn launch(
 }
 
 /// The executor, which has no program: its agent does its work.
-fn stand_in(id: TaskId, service: &ServiceId, resources: Resources) -> TaskSpec {
+fn stand_in(id: TaskId, instance: &Instance<'_>, resources: Resources) -> TaskSpec {
     TaskSpec {
         id,
-        name: Arc::from(name_of(service)),
+        name: Arc::from(name_of(instance.service)),
         resources,
         command: None,
         environment: Vec::new(),
@@ -90,7 +92,7 @@ fn stand_in(id: TaskId, service: &ServiceId, resources: Resources) -> TaskSpec {
         kill_grace: None,
         unsupported: None,
         raw: Bytes::new(),
-        demands: Vec::new(),
+        demands: instance.restart.iter().cloned().collect(),
     }
 }
 
@@ -147,6 +149,7 @@ fn task(instance: &Instance<'_>, container: &Container, resources: Resources) ->
     }
     demands.extend(template.image.clone().map(Demand::Image));
     demands.extend(instance.networks.clone());
+    demands.extend(instance.restart.clone());
     // Agents look at a container from where it is.
     if let Some(health) = &container.health {
         demands.push(health_check(health, &instance.inside)?);

@@ -1,0 +1,183 @@
+//! Tasks that their agent starts again by itself while no master hears it.
+//!
+//! Whether an agent is cut off it knows only long after, and the end of a task cannot be taken back once it was sent.
+//! So it *holds* the end of such a task, and first tells of it by an update that ends nothing. If the ledger confirms
+//! that, there are masters to decide, and the task ends as any other. If it does not in time, the process is started
+//! again, in the same task and the same sandbox. The same goes for a task that is to be killed for its health.
+//!
+//! Nothing of this is written down: after a restart of the agent the keeper tells of the end once more.
+
+use std::time::Duration;
+
+use shoal_api::check::Findings;
+use shoal_api::standing::{Finished, Offline, RestartPolicy};
+use shoal_api::{Instant, Source, TaskKey, TaskState, Timestamp};
+
+use crate::limits;
+use crate::machine::Agent;
+use crate::port::{Output, Start};
+use crate::process::{Kill, Saying, Stage};
+use crate::timer::Timer;
+use crate::updates::Minted;
+
+/// What waits until the ledger has an update of its task.
+#[derive(Clone, Debug)]
+pub(crate) struct Held {
+    /// Of that update.
+    sequence: u64,
+    /// The end of the task; none if its process still runs, and is to be killed.
+    end: Option<Minted>,
+}
+
+/// How often a task's process has ended in this life of the agent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tries {
+    /// The last wait of its back-off, and when that was over.
+    wait: Duration,
+    until: Instant,
+    /// Failures that count for its limit, and when the first of them was.
+    failures: u32,
+    since: Instant,
+}
+
+impl Tries {
+    /// With one more failure; none if that is the last which the policy allows.
+    fn and_one(last: Option<Tries>, policy: &RestartPolicy, now: Instant) -> Option<Tries> {
+        let RestartPolicy { restarts, backoff } = policy;
+        // After a long time without a failure the next one is a first one, as for its service.
+        let recent = last.filter(|last| now < last.until + backoff.most);
+        let wait = backoff.after(recent.map_or(Duration::ZERO, |last| last.wait));
+        let within = restarts.limit.map(|limit| limit.within).unwrap_or_default();
+        let counted = last.filter(|last| now < last.since + within);
+        let (failures, since) = counted.map_or((1, now), |last| (last.failures + 1, last.since));
+        let tries = Tries {
+            wait,
+            until: now + wait.max(limits::HELD),
+            failures,
+            since,
+        };
+        let may = restarts.limit.is_none_or(|limit| failures < limit.failures);
+        may.then_some(tries)
+    }
+}
+
+impl Agent {
+    /// By which rules a task is started again, unless somebody wants it to end, or its machine was off and it is
+    /// not marked for that.
+    pub(crate) fn restart_policy(&self, task: &TaskKey) -> Option<RestartPolicy> {
+        let standing = &self.book.tasks[task];
+        let policy = standing.assignment.spec.restart_policy()?;
+        let holds = match policy.restarts.offline {
+            Offline::Wait => false,
+            Offline::Keep => !self.is_rebooted(),
+            Offline::Restart => true,
+        };
+        let is_wanted = standing.kill.is_none() && standing.state() == TaskState::Running;
+        (holds && is_wanted).then_some(*policy)
+    }
+
+    /// A task's process is gone: so is the task, unless it may have to be started again.
+    pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Minted) {
+        // A task of a group that finishes well has done its part.
+        let is_of_group = self.book.tasks[task].assignment.spec.host().is_some();
+        let is_done = |policy: &RestartPolicy| {
+            end.state() == TaskState::Finished
+                && (is_of_group || policy.restarts.finished == Finished::Done)
+        };
+        let policy = self.restart_policy(task).filter(|policy| !is_done(policy));
+        let last = self.runtime[task].tries.as_deref().copied();
+        let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.now)) else {
+            self.end(task, end);
+            return;
+        };
+        self.timers.stop(&Timer::Kill(task.clone()));
+        self.end_watch(task);
+        let message = format!("its process has ended: {}", end.message());
+        let told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());
+        self.mint(task, told.saying(&message));
+        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        (runtime.stage, runtime.kill) = (Stage::Down, None);
+        runtime.tries = Some(Box::new(tries));
+        self.hold_until(task, Some(end), tries.until);
+    }
+
+    /// A task has just been said to be too ill to go on.
+    pub(crate) fn kill_or_hold(&mut self, task: &TaskKey) {
+        if self.restart_policy(task).is_none() {
+            self.kill(self.book.fence, task, None, Saying::Killing);
+            return;
+        }
+        self.end_watch(task);
+        self.hold_until(task, None, self.now + limits::HELD);
+    }
+
+    fn hold_until(&mut self, task: &TaskKey, end: Option<Minted>, until: Instant) {
+        let sequence = self.book.tasks[task].next_sequence() - 1;
+        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        runtime.held = Some(Box::new(Held { sequence, end }));
+        self.timers.set(Timer::Held(task.clone()), until);
+    }
+
+    /// Takes away what is held of a task.
+    pub(crate) fn release(&mut self, task: &TaskKey) -> Option<Box<Held>> {
+        let held = self.runtime.get_mut(task)?.held.take()?;
+        self.timers.stop(&Timer::Held(task.clone()));
+        Some(held)
+    }
+
+    /// The ledger has a task's updates up to this one: what waited for that goes its usual way.
+    pub(crate) fn heard_of(&mut self, task: &TaskKey, sequence: u64) {
+        let held = self.runtime[task].held.as_ref();
+        if held.is_none_or(|held| held.sequence > sequence) {
+            return;
+        }
+        let is_killed = self.book.tasks[task].kill.is_some();
+        match self.release(task).and_then(|held| held.end) {
+            Some(end) => self.end(task, end),
+            None if is_killed => {}
+            None => self.kill(self.book.fence, task, None, Saying::Killing),
+        }
+    }
+
+    /// A task whose process is gone was told to end.
+    pub(crate) fn end_down(&mut self, task: &TaskKey) {
+        let kill = self.runtime[task].kill;
+        if kill.is_some_and(|kill| kill.recorded <= self.written)
+            && let Some(end) = self.release(task).and_then(|held| held.end)
+        {
+            self.end(task, end.killed());
+        }
+    }
+
+    /// Nobody has heard of it in time.
+    pub(crate) fn held_too_long(&mut self, task: &TaskKey) {
+        // Its kill is on the way to the disk, and ends it from there.
+        if self.book.tasks[task].kill.is_some() {
+            return;
+        }
+        let held = self.release(task).expect("what is not held has no timer");
+        let grace = self.grace_of(task, None);
+        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        if held.end.is_none() {
+            runtime.kill = Some(Kill::quiet(self.now + grace));
+            self.advance_process(task);
+            return;
+        }
+        runtime.stage = Stage::Asked;
+        self.counters.restarted += 1;
+        self.output(Output::Forget { task: task.clone() });
+        self.spawn(task, Start::Again);
+    }
+
+    /// A process runs that was started again: what was found of the last one is not true of it.
+    pub(crate) fn say_restarted(&mut self, task: &TaskKey, since: Timestamp) {
+        let check = self.book.tasks[task].assignment.spec.check();
+        let source = Source::Checked(Findings {
+            healthy: None,
+            check: check.map(|check| check.probe.nothing()),
+        });
+        let minted = Minted::of(TaskState::Running, source, since);
+        let message = "its agent has started it again, as no master was reached";
+        self.mint(task, minted.saying(message));
+    }
+}
