@@ -511,6 +511,32 @@ tests:
       - eval_time: 40m
         alertname: ShoalAgentDiskFull
         exp_alerts: []
+  - name: ShoalAgentClockUntrusted fires
+    interval: 15s
+    input_series:
+      - series: "shoal_agent_clock_trusted{job=\"shoal\",instance=\"a\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalAgentClockUntrusted
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "a"
+            exp_annotations:
+              summary: "the agent a does not trust its clock"
+              description: "It is before the last time that the agent knew, or far from those of other members. Jobs that the agent runs by itself go by the best time that it has, or are held, as each says."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentClockUntrusted"
+  - name: ShoalAgentClockUntrusted is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_agent_clock_trusted{job=\"shoal\",instance=\"a\"}"
+        values: "0x80 1x80"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalAgentClockUntrusted
+        exp_alerts: []
   - name: ShoalTasksWaiting fires
     interval: 15s
     input_series:

@@ -168,6 +168,15 @@ groups:
           summary: "the disk of the agent {{ $labels.instance }} is full or read-only"
           description: "It is offered to nobody and starts no task. Its tasks run on; what they report waits on it until there is room."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentDiskFull"
+      - alert: ShoalAgentClockUntrusted
+        expr: "shoal_agent_clock_trusted == 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the agent {{ $labels.instance }} does not trust its clock"
+          description: "It is before the last time that the agent knew, or far from those of other members. Jobs that the agent runs by itself go by the best time that it has, or are held, as each says."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentClockUntrusted"
       - alert: ShoalTasksWaiting
         expr: "max by (job) (shoal_ledger_tasks{state=\"waiting\"}) > 0"
         for: 10m

@@ -197,7 +197,7 @@ fn disk_full() -> Alert {
 
 fn clock_untrusted() -> Alert {
     let trusted = select(&catalogue::AGENT_CLOCK_TRUSTED, &[]);
-    let series = r#"shoal_agent_clock_trusted{job="shoal",instance="a"}"#;
+    const SERIES: &str = r#"shoal_agent_clock_trusted{job="shoal",instance="a"}"#;
     Alert::warning("ShoalAgentClockUntrusted", "5m", format!("{trusted} == 0"))
         .says(
             "the agent {{ $labels.instance }} does not trust its clock",
@@ -208,8 +208,8 @@ fn clock_untrusted() -> Alert {
             &["`shoal doctor` on that machine: how far is it from the others?"],
             &["Let chrony or systemd-timesyncd keep it. The agent trusts it again as soon as it agrees."],
         )
-        .fires(&[(series, "0x160")], &[("job", "shoal"), ("instance", "a")])
-        .quiet(&[(series, "0x80 1x80")])
+        .fires(&[(SERIES, "0x160")], &[("job", "shoal"), ("instance", "a")])
+        .quiet(&[(SERIES, "0x80 1x80")])
 }
 
 fn tasks_wait() -> Alert {

@@ -4,6 +4,7 @@
 //! the last time that the agent knew, or far from what most *witnesses* say: other members, and while no master is
 //! reached also what they said last, counted on by the monotonic clock. Nothing here sets any clock.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -113,6 +114,14 @@ impl Clock {
         self.judge(now, company);
     }
 
+    /// Jobs go by the best time: it will not be earlier, once witnesses had their chance to say otherwise.
+    pub fn rely(&mut self, now: Instant) {
+        if now.since(self.began) >= limits::WITNESS_WAIT {
+            let time = self.best(now).max(self.floor.by(now));
+            self.floor = Reading { at: now, time };
+        }
+    }
+
     /// Masters count once there was time to hear a clock beside them.
     fn settled(&mut self, now: Instant, company: Company) -> Company {
         self.joined = (company == Company::Masters).then(|| self.joined.unwrap_or(now));
@@ -134,20 +143,25 @@ impl Clock {
         let others = others
             .filter(is_possible)
             .chain(remembered.map(|known| known.by(now)));
-        // Of those with as many on their side the last wins: anybody before the clock in question.
         let all = std::iter::once(own)
             .filter(is_possible)
             .chain(others.clone());
         let side = |one: &Timestamp| all.clone().filter(|other| is_near(*one, *other)).count();
-        let winner = all.clone().max_by_key(side);
+        // Of those with as many on their side the earliest wins, as times that were taken do not come again; but
+        // not the clock in question against that of its master.
+        let yields = |one: &Timestamp| company == Company::Masters && *one == own;
+        let winner = all
+            .clone()
+            .max_by_key(|one| (side(one), !yields(one), Reverse(*one)));
         let is_witnessed = others.clone().next().is_some();
         self.is_trusted = winner.is_some_and(|winner| is_near(winner, own));
-        if let Some(winner) = winner.filter(|_| is_witnessed) {
-            self.floor = Reading {
-                at: now,
-                time: winner,
-            };
-            self.witnessed = Some(self.floor);
+        if let Some(time) = winner.filter(|_| is_witnessed) {
+            let is_confirmed = side(&time) > 1 || company == Company::Masters;
+            let reading = Reading { at: now, time };
+            if is_confirmed {
+                self.floor = reading;
+            }
+            self.witnessed = (is_confirmed || !self.is_trusted).then_some(reading);
         } else if company == Company::Masters {
             // It is the only node: its master has the same clock.
             (self.floor, self.witnessed, self.is_trusted) = (self.own, None, true);
@@ -201,6 +215,11 @@ mod tests {
             (0, &[0, 0, later], CutOff, false, later),
             (later, &[0, 0], CutOff, true, later),
             (far, &[later], CutOff, false, later),
+            // One other is not enough to take times that may not have come.
+            (later, &[far], CutOff, true, later),
+            (later, &[far, later, later], CutOff, true, later),
+            (later, &[far, far], CutOff, false, far),
+            (later, &[far], Masters, false, far),
             (later, &[later + 9, far], CutOff, true, later),
             // What it knew was wrong.
             (7, &[8], Masters, true, 7),
@@ -210,6 +229,19 @@ mod tests {
             let found = judged(own, others, company);
             assert_eq!(found, (trusted, time(best)), "{own} beside {others:?}");
         }
+    }
+
+    #[test]
+    fn a_clock_that_jobs_went_by_does_not_go_back() {
+        let now = Instant::ZERO + limits::WITNESS_WAIT;
+        let mut clock = Clock::new(Instant::ZERO, time(KNOWN));
+        clock.read(now, time(KNOWN + 9_000), CutOff);
+        clock.rely(now);
+        clock.read(now, time(KNOWN + 5_000), CutOff);
+        assert_eq!(
+            (clock.is_trusted(), clock.best(now)),
+            (false, time(KNOWN + 9_000))
+        );
     }
 
     #[test]

@@ -243,6 +243,7 @@ impl Agent {
 
     /// Writes down what time it is, every now and then.
     fn note_time(&mut self) {
+        self.clock.rely(self.now);
         let time = self.clock.best(self.now);
         let is_recent = |noted: Timestamp| {
             u128::from(noted.as_nanos().abs_diff(time.as_nanos())) < limits::TIME_NOTED.as_nanos()

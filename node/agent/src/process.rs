@@ -460,6 +460,10 @@ impl Agent {
                 Some(Process::Ended {
                     end: End::Unknown, ..
                 }) if rebooted => self.lost_in_reboot(&key),
+                // A machine that is shut down asks everybody to end, and some do so well.
+                Some(Process::Ended { .. }) if rebooted && self.outlives_machine(&key) => {
+                    self.lost_in_reboot(&key);
+                }
                 Some(process) => {
                     // Signals that were asked for may have been lost with the connection.
                     let runtime = self.runtime.get_mut(&key).expect("each task has a runtime");

@@ -14,7 +14,7 @@ use shoal_api::standing::{Finished, Offline, RestartPolicy};
 use shoal_api::{Instant, Source, TaskKey, TaskState, Timestamp};
 
 use crate::limits;
-use crate::machine::Agent;
+use crate::machine::{Agent, Keeper};
 use crate::port::{Output, Start};
 use crate::process::{Kill, Saying, Stage};
 use crate::timer::Timer;
@@ -74,6 +74,12 @@ impl Agent {
         };
         let is_wanted = standing.kill.is_none() && standing.state() == TaskState::Running;
         (holds && is_wanted).then_some(*policy)
+    }
+
+    /// Whether a task is to run after a reboot, however its last process ended.
+    pub(crate) fn outlives_machine(&self, task: &TaskKey) -> bool {
+        let policy = self.restart_policy(task);
+        policy.is_some_and(|policy| policy.restarts.finished == Finished::Again)
     }
 
     /// A task's process is gone: so is the task, unless it may have to be started again.
@@ -153,6 +159,11 @@ impl Agent {
     pub(crate) fn held_too_long(&mut self, task: &TaskKey) {
         // Its kill is on the way to the disk, and ends it from there.
         if self.book.tasks[task].kill.is_some() {
+            return;
+        }
+        if self.keeper != Keeper::Known {
+            self.timers
+                .set(Timer::Held(task.clone()), self.now + limits::HELD);
             return;
         }
         let held = self.release(task).expect("what is not held has no timer");

@@ -67,6 +67,7 @@ impl Groups {
         // Once more the same task: what it left is its own.
         self.spare.retain(|spare| spare != key);
         self.ended.retain(|ended| ended != key);
+        self.leaving.remove(key);
         let own = Own {
             folders,
             kind: None,

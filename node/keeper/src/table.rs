@@ -589,6 +589,10 @@ fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
         | OFlags::CLOEXEC;
     let mode = Mode::from_raw_mode(0o666 & !spec.umask);
     let file = rustix::fs::open(path, flags, mode).map_err(failed)?;
+    // Nor one of the other kind: the file would be given to the task, whosever it is.
+    if rustix::fs::fstat(&file).map_err(failed)?.st_nlink > 1 {
+        return Err(failed(rustix::io::Errno::MLINK));
+    }
     // The keeper's own mask is stricter than the task's.
     rustix::fs::fchmod(&file, mode).map_err(failed)?;
     if let Some(identity) = &spec.identity {

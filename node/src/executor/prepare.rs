@@ -291,6 +291,27 @@ impl Workshop {
         let own = command::identity(assignment, self.root)?;
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
         let identity = means.owner(own)?;
+        let with = (&means, root.as_ref(), cancel);
+        if spawn.start == Start::First {
+            return self.furnish(spawn, identity, with);
+        }
+        // What its last process left behind may still run: the sandbox is the agent's until all is in place.
+        let failed = |error| format!("the sandbox cannot be made: {error}");
+        let (sandboxes, agent) = (&self.sandboxes, assignment.agent);
+        sandbox::take_back(&sandboxes.path(agent, &spawn.task, spawn.container)).map_err(failed)?;
+        let request = self.furnish(spawn, identity.clone(), with)?;
+        let given = sandboxes.make(agent, &spawn.task, spawn.container, identity.as_ref());
+        given.map(|_| request).map_err(failed)
+    }
+
+    /// Puts into a task's sandbox what it finds there, and makes what else it has for itself.
+    fn furnish(
+        &self,
+        spawn: &Spawn,
+        identity: Option<Identity>,
+        (means, root, cancel): (&Means, Option<&Root>, &Cancel),
+    ) -> Result<Request, String> {
+        let (assignment, is_first) = (&spawn.assignment, spawn.start == Start::First);
         let make = |owner| {
             let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container, owner);
             made.map_err(|error| format!("the sandbox cannot be made: {error}"))
@@ -311,12 +332,9 @@ impl Workshop {
                 .map_err(|error| format!("a volume cannot be had: {error}"))
         };
         let uris = assignment.spec.uris();
-        let failed = |error| format!("the sandbox cannot be made: {error}");
-        let sandbox = || (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
-        if spawn.start == Start::Again {
-            sandbox::take_back(&sandbox()).map_err(failed)?;
-        } else if !uris.is_empty() {
-            let sandbox = sandbox();
+        if is_first && !uris.is_empty() {
+            let failed = |error| format!("the sandbox cannot be made: {error}");
+            let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
             fetch::empty(&sandbox).map_err(failed)?;
             // Nobody but the agent may look into it, or change it, before all is there.
             let only = |mode| fs::set_permissions(&sandbox, fs::Permissions::from_mode(mode));
@@ -332,7 +350,7 @@ impl Workshop {
             fetch::fetch(uris, &sandbox, order, cancel.clone())?;
             only(0o755).map_err(failed)?;
         }
-        let sandbox = make(identity.as_ref())?;
+        let sandbox = make(identity.as_ref().filter(|_| is_first))?;
         link(&sandbox)?;
         let mut volumes = self.sandboxes.volumes(&assignment.spec.resources);
         volumes.extend(shared.into_iter().map(|shared| shared.folder));
@@ -343,11 +361,11 @@ impl Workshop {
         };
         if let Some(daemon) = docker::of(&self.around, assignment) {
             let owner = identity.as_ref();
-            return docker::request(daemon, self, spawn, owner, &view, &means, cancel);
+            return docker::request(daemon, self, spawn, owner, &view, means, cancel);
         }
         let place = self.network(assignment)?;
-        let places = (place.as_ref(), root.as_ref());
-        self.request(spawn, identity, &view, &means, places)
+        let places = (place.as_ref(), root);
+        self.request(spawn, identity, &view, means, places)
     }
 
     /// The networks of its own that a task asks for.

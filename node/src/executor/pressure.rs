@@ -56,7 +56,9 @@ impl Pressures {
         let Some(memory) = &self.memory else {
             return;
         };
-        let run: BTreeSet<&TaskKey> = running.iter().map(|one| &one.task.key).collect();
+        // One that is started again has other groups.
+        let run = running.iter().filter(|one| one.pid.is_some());
+        let run: BTreeSet<&TaskKey> = run.map(|one| &one.task.key).collect();
         self.tasks.retain(|task, _| run.contains(task));
         // Most of the descriptors are for who calls.
         let most = limits::PRESSURES.min(descriptors::limit() / (4 * LEVELS.len()));

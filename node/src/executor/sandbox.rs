@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
 use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown, symlink,
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, symlink,
 };
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -181,12 +181,18 @@ impl Sandboxes {
     }
 }
 
-/// Makes a sandbox fit for a further process of its task. The last one owned it, and may have put anything in the place
-/// of what the agent and its keeper write to.
+/// Makes a sandbox the agent's, and fit for a further process of its task. The last one owned it, and may have put
+/// anything in the place of what the agent and its keeper write to.
 ///
 /// # Errors
 /// The disk's.
 pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
+    match chown(sandbox, Some(rustix::process::geteuid().as_raw()), None) {
+        // The machine may have lost its power before that was on disk.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        owned => owned?,
+    }
+    fs::set_permissions(sandbox, fs::Permissions::from_mode(0o755))?;
     for name in [private::FOLDER, "stdout", "stderr"] {
         let path = sandbox.join(name);
         match fs::symlink_metadata(&path) {
@@ -285,8 +291,6 @@ pub(super) fn component(id: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use shoal_api::{FrameworkId, LaunchIndex, Origin, TaskId};
 
     use super::*;

@@ -183,7 +183,10 @@ impl Images {
 
     /// Removes the files of a task that is over.
     pub fn leave(&self, container: ContainerId) {
-        if let Err(error) = remove::remove_tree(&self.folder(container)) {
+        // Out of the way first: it may be started again before all of them are gone.
+        let (own, aside) = (self.folder(container), self.layers.new_path());
+        let folder = fs::rename(&own, &aside).map_or(own, |()| aside);
+        if let Err(error) = remove::remove_tree(&folder) {
             tracing::warn!(%container, %error, "the files of a task cannot be removed, which is tried again");
         }
     }

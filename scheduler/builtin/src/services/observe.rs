@@ -403,6 +403,7 @@ mod tests {
         let restarts = Restarts {
             finished: Finished::Done,
             limit: None,
+            ..Restarts::default()
         };
         world.set(&[("/once", with(2, restarts))]).unwrap();
         let tasks = world.place();
