@@ -332,6 +332,12 @@ pub const MACHINE_BATCH: usize = 2048;
 /// Bytes of an entry that takes longer to apply than it takes to tell the other masters of its commit. Ours: about
 /// sixteen accepts.
 pub const LONG_ENTRY_BYTES: usize = 4 * 1024;
+/// Agents that a master has something for at one time, from which on it lets letters gather. Ours.
+pub const MANY_AGENTS: usize = 16;
+/// For how long after it wrote to so many. Ours: a few entries of a master that is busy.
+pub const LETTERS_PAUSE: Duration = Duration::from_millis(20);
+/// Letters that gather; more go at once. Ours.
+pub const LETTERS_WAITING: usize = 1_024;
 /// How long the machine sleeps at most.
 pub const MACHINE_SLEEP: Duration = Duration::from_secs(1);
 /// Orders that wait for the disk. Full: the machine waits.

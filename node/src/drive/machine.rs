@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::addresses::Addresses;
 use super::disk::Disk;
 use super::export::Export;
+use super::letters::Letters;
 use super::mailbox::{Mail, Opened, Outbound, Reply, Waiting};
 use crate::api::board::Board;
 use crate::metrics::{catalogue, counter, gauge, histogram};
@@ -44,7 +45,7 @@ pub struct Machine {
     board: Arc<Board>,
     sessions: BTreeMap<Conn, Outbound<MasterMessage>>,
     /// What agents are to be told, once all that is to be done is known.
-    letters: Vec<(Conn, MasterMessage)>,
+    letters: Letters,
     /// What the quorum says to other masters. Whoever waits for an answer comes first.
     raft: Vec<(RaftId, PeerMessage)>,
     subscribing: BTreeMap<Conn, oneshot::Sender<Result<Opened, Refused>>>,
@@ -133,7 +134,7 @@ impl Machine {
             addresses: parts.addresses,
             board: parts.board,
             sessions: BTreeMap::new(),
-            letters: Vec::new(),
+            letters: Letters::default(),
             raft: Vec::new(),
             subscribing: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -178,7 +179,12 @@ impl Machine {
         if !self.again.is_empty() {
             return (None, None);
         }
-        let deadline = self.master.next_deadline().unwrap_or(Instant::NEVER);
+        let deadlines = [self.master.next_deadline(), self.letters.next_deadline()];
+        let deadline = deadlines
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(Instant::NEVER);
         let pause = deadline.since(clock::now()).min(limits::MACHINE_SLEEP);
         tokio::select! {
             biased;
@@ -316,7 +322,11 @@ impl Machine {
             self.carry_out(output);
         }
         self.send_raft();
-        self.post_letters();
+        let letters = match self.end {
+            Some(_) => self.letters.all(),
+            None => self.letters.due(clock::now()),
+        };
+        self.post(letters);
     }
 
     fn carry_out(&mut self, output: Output) {
@@ -329,9 +339,10 @@ impl Machine {
             Output::SaveSnapshot(snapshot) => self.disk.save_snapshot(snapshot),
             Output::Compact(through) => self.disk.compact(through),
             Output::TakeSnapshot { index, image } => self.serialise(index, image),
-            Output::ToAgent { conn, message } => self.letters.push((conn, message)),
+            Output::ToAgent { conn, message } => self.letters.push(conn, message),
             Output::CloseSession(conn) => {
-                self.post_letters();
+                let letters = self.letters.all();
+                self.post(letters);
                 self.sessions.remove(&conn);
             }
             Output::StreamOpened {
@@ -373,13 +384,10 @@ impl Machine {
 
     /// Tells agents what they are to be told, each all of it at once: its connection wakes once, and
     /// writes once.
-    fn post_letters(&mut self) {
-        let mut letters = std::mem::take(&mut self.letters);
-        letters.sort_by_key(|(conn, _)| *conn);
-        for (conn, message) in letters.drain(..) {
+    fn post(&mut self, letters: Vec<(Conn, MasterMessage)>) {
+        for (conn, message) in letters {
             self.tell_agent(conn, message);
         }
-        self.letters = letters;
     }
 
     fn halt(&mut self, why: Arc<str>) {

@@ -10,6 +10,7 @@ mod export;
 mod feed;
 mod founding;
 mod inbound;
+mod letters;
 mod machine;
 pub mod mailbox;
 mod start;

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
 use shoal_api::{AgentId, Epoch, Fence, Plant, Room, Source, StatusUpdate, TaskKey, Terms};
-use shoal_ledger::Sorted;
 use shoal_offers::{Desired, Lent, OffersCommand, Presence, Refusal};
 
 use crate::input::{Conn, Output};
 use crate::limits::{SESSIONS, UPDATE_BYTES_PER_COMMAND, UPDATES_PER_COMMAND};
 use crate::master::Master;
 use crate::proposals::Waiter;
-use crate::sessions::{Due, Phase};
+use crate::sessions::{Due, Known, Phase};
 use crate::state::{LedgerCommand, Outcome};
 use crate::words::Via;
 
@@ -143,11 +142,10 @@ impl Master {
             self.outputs.push_back(Output::CloseSession(conn));
             return;
         }
-        let known: Sorted<TaskKey, ()> = hello
-            .tasks
-            .iter()
-            .map(|report| (report.assignment.key.clone(), ()))
-            .collect();
+        let mut known = Known::default();
+        for report in &hello.tasks {
+            known.insert(&report.assignment.key);
+        }
         let node = hello.info.node;
         if !self.sessions.begin(conn, node, known, self.now) {
             self.stats.bad_messages += 1;
@@ -233,8 +231,8 @@ impl Master {
         let gone: Vec<Desired> = session
             .known
             .iter()
-            .filter(|(key, ())| self.state.offers.task(key).is_none())
-            .map(|(key, ())| Desired::Forget(key.clone()))
+            .filter(|key| self.state.offers.task(key).is_none())
+            .map(|key| Desired::Forget(key.clone()))
             .collect();
         for desired in gone {
             self.want(agent, epoch, desired);
@@ -271,7 +269,7 @@ impl Master {
         };
         let message = match desired {
             Desired::Run(assignment) => {
-                if session.known.insert(assignment.key.clone(), ()).is_some() {
+                if !session.known.insert(&assignment.key) {
                     return;
                 }
                 session.ask(self.now);
@@ -283,7 +281,7 @@ impl Master {
                 aloud,
                 launch,
             } => {
-                let unknown = launch.filter(|_| session.known.insert(task.clone(), ()).is_none());
+                let unknown = launch.filter(|_| session.known.insert(&task));
                 if let Some(assignment) = unknown {
                     self.tell_agent(conn, MasterMessage::Launch { fence, assignment });
                 }

@@ -2,12 +2,11 @@
 //!
 //! What deliberately does not live here: what an agent should run. That is the ledger's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shoal_api::member::MemberStatus;
-use shoal_api::{AgentId, Epoch, Instant, NodeId, TaskKey};
-use shoal_ledger::Sorted;
+use shoal_api::{AgentId, Epoch, Instant, LaunchIndex, NodeId, TaskKey};
 
 use crate::input::Conn;
 
@@ -24,13 +23,32 @@ const PING_ASKED: Duration = Duration::from_secs(1);
 /// runs can begin elsewhere, while there is time. Ours.
 const CLOSE_ASKED: Duration = Duration::from_millis(3_500);
 
+/// Tasks in the order of their launches: a new one is the last, and is found so without a look at any text.
+#[derive(Debug, Default)]
+pub struct Known(BTreeSet<(LaunchIndex, TaskKey)>);
+
+impl Known {
+    /// Whether it is new.
+    pub fn insert(&mut self, task: &TaskKey) -> bool {
+        self.0.insert((task.launch, task.clone()))
+    }
+
+    pub fn remove(&mut self, task: &TaskKey) {
+        self.0.remove(&(task.launch, task.clone()));
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &TaskKey> {
+        self.0.iter().map(|(_, task)| task)
+    }
+}
+
 /// One connection of an agent.
 #[derive(Debug)]
 pub struct Session {
     /// Where the opening stands.
     pub phase: Phase,
     /// Tasks that the agent knows: it reported them or was told to launch them.
-    pub known: Sorted<TaskKey, ()>,
+    pub known: Known,
     node: NodeId,
     heard: Instant,
     /// When it was pinged, if it has said nothing since.
@@ -86,13 +104,7 @@ impl Sessions {
     }
 
     /// A node's hello arrived; false if the connection said one before.
-    pub fn begin(
-        &mut self,
-        conn: Conn,
-        node: NodeId,
-        known: Sorted<TaskKey, ()>,
-        now: Instant,
-    ) -> bool {
+    pub fn begin(&mut self, conn: Conn, node: NodeId, known: Known, now: Instant) -> bool {
         if self.by_conn.contains_key(&conn) {
             return false;
         }

@@ -32,8 +32,9 @@ pub(crate) struct Derived {
     pub(crate) offers_on: Sorted<AgentId, VecDeque<OfferId>>,
     /// Offers by framework.
     pub(crate) offers_of: Sorted<(FrameworkId, OfferId), ()>,
-    /// Tasks by agent, in the order of their launches.
-    pub(crate) tasks_on: Sorted<AgentId, Sorted<Launched, ()>>,
+    /// Tasks by agent, in the order of their launches. Each list is one piece: it is short as a rule and grows at its
+    /// end, which a tree reaches by six pointers that no cache has.
+    pub(crate) tasks_on: Sorted<AgentId, Arc<VecDeque<Launched>>>,
     /// Executors by agent; those of one framework stand together.
     pub(crate) executors: Sorted<(AgentId, TaskKey), ()>,
     /// Tasks with a report that is not acknowledged.
@@ -217,10 +218,17 @@ impl Derived {
         let own = Launched::of(row);
         match self.tasks_on.get_mut(&assignment.agent) {
             Some(tasks) => {
-                tasks.insert(own, ());
+                let at = match tasks.back() {
+                    Some(last) if *last < own => Err(tasks.len()),
+                    Some(_) | None => tasks.binary_search(&own),
+                };
+                match at {
+                    Ok(at) => Arc::make_mut(tasks)[at] = own,
+                    Err(at) => Arc::make_mut(tasks).insert(at, own),
+                }
             }
             None => {
-                let tasks = [(own, ())].into_iter().collect();
+                let tasks = Arc::new(VecDeque::from([own]));
                 self.tasks_on.insert(assignment.agent, tasks);
             }
         }
@@ -235,7 +243,9 @@ impl Derived {
     pub(crate) fn task_removed(&mut self, key: &TaskKey, row: &TaskRow) {
         let assignment = &row.assignment;
         if let Some(tasks) = self.tasks_on.get_mut(&assignment.agent) {
-            tasks.remove(&Launched::of(row));
+            if let Ok(at) = tasks.binary_search(&Launched::of(row)) {
+                Arc::make_mut(tasks).remove(at);
+            }
             if tasks.is_empty() {
                 self.tasks_on.remove(&assignment.agent);
             }

@@ -205,7 +205,7 @@ impl Offers {
     pub fn held_on(&self, agent: AgentId) -> impl Iterator<Item = TaskRef<'_>> {
         let tasks = self.derived.tasks_on.get(&agent);
         let launched = tasks.into_iter().flat_map(|tasks| tasks.iter());
-        launched.map(|(task, ())| TaskRef {
+        launched.map(|task| TaskRef {
             key: task.key(),
             row: self.tasks.get(task.key()).expect("indexed tasks exist"),
         })
