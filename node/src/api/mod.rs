@@ -166,7 +166,7 @@ pub async fn handle(
         }
     };
     let reply = match gzip {
-        true => gzip::packed(reply).await,
+        true => Box::pin(gzip::packed(reply)).await,
         false => reply,
     };
     let (status, took) = (reply.status(), started.elapsed());
@@ -188,6 +188,20 @@ async fn answer(
     if let Err(refusal) = page::refuse_foreign(api.policy.reach, request.headers()) {
         return *refusal;
     }
+    match (&endpoint, api.master.get()) {
+        (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,
+        // This future is as large as the largest answer's, and would be moved about with each call of a framework.
+        _ => Box::pin(dispatch(api, caller, endpoint, request)).await,
+    }
+}
+
+/// Answers what may be asked.
+async fn dispatch(
+    api: &Arc<Api>,
+    caller: &Caller,
+    endpoint: Endpoint,
+    request: Request<Incoming>,
+) -> Reply {
     let read = request.method() == Method::GET || request.method() == Method::HEAD;
     let master = api.master.get();
     match endpoint {

@@ -1,6 +1,5 @@
 //! A framework as a user's would be: the Mesos v1 scheduler API in JSON, over HTTP.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use shoal_api::agent::HostPort;
 use shoal_mesos::record_io::Decoder;
@@ -31,7 +32,6 @@ pub struct Framework {
     caller: Caller,
     body: Incoming,
     decoder: Decoder,
-    waiting: VecDeque<Value>,
     _connection: Sender,
 }
 
@@ -57,7 +57,7 @@ impl Framework {
         let call = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
         let mut connection = connect(master).await?;
         let host = master.to_string();
-        let response = post(&mut connection, &host, None, &call).await?;
+        let response = post(&mut connection, &host, None, call.to_string()).await?;
         if response.status() != StatusCode::OK {
             let status = response.status();
             return Err(failed(format!("a subscription is answered with {status}")));
@@ -81,7 +81,6 @@ impl Framework {
             },
             body: response.into_body(),
             decoder: Decoder::new(),
-            waiting: VecDeque::new(),
             _connection: connection,
         };
         let subscribed = framework.next().await?;
@@ -100,29 +99,30 @@ impl Framework {
     /// # Errors
     /// The stream ends, or is silent for too long.
     pub async fn next(&mut self) -> Result<Value, Failure> {
-        let next = async {
-            loop {
-                if let Some(event) = self.waiting.pop_front() {
-                    return Ok(event);
-                }
-                let frame = self.body.frame().await;
-                let frame = frame
-                    .ok_or_else(|| failed("the stream ended"))?
-                    .map_err(failed)?;
-                if let Some(data) = frame.data_ref() {
-                    self.decoder.push(data);
-                }
-                while let Some(record) = self.decoder.next_record().map_err(failed)? {
-                    let event: Value = serde_json::from_slice(&record).map_err(failed)?;
-                    if event["type"] != "HEARTBEAT" {
-                        self.waiting.push_back(event);
-                    }
-                }
+        loop {
+            let event: Value = serde_json::from_slice(&self.record().await?).map_err(failed)?;
+            if event["type"] != "HEARTBEAT" {
+                return Ok(event);
             }
-        };
-        tokio::time::timeout(PATIENCE, next)
-            .await
-            .map_err(|_| failed("the master says nothing for 30 s"))?
+        }
+    }
+
+    /// The next event as it was written.
+    ///
+    /// # Errors
+    /// The stream ends, or is silent for too long.
+    pub async fn record(&mut self) -> Result<Bytes, Failure> {
+        loop {
+            if let Some(record) = self.decoder.next_record().map_err(failed)? {
+                return Ok(record);
+            }
+            let frame = tokio::time::timeout(PATIENCE, self.body.frame()).await;
+            let frame = frame.map_err(|_| failed("the master says nothing for 30 s"))?;
+            let frame = frame.ok_or_else(|| failed("the stream ended"))?;
+            if let Some(data) = frame.map_err(failed)?.data_ref() {
+                self.decoder.push(data);
+            }
+        }
     }
 
     /// The next event if one comes in time.
@@ -144,9 +144,17 @@ impl Caller {
     /// It is not answered with 202.
     pub async fn call(&self, connection: usize, mut call: Value) -> Result<(), Failure> {
         call["framework_id"] = json!({"value": &*self.id});
+        self.send(connection, call.to_string()).await
+    }
+
+    /// The same of a call that is written, and names its framework.
+    ///
+    /// # Errors
+    /// It is not answered with 202.
+    pub async fn send(&self, connection: usize, call: String) -> Result<(), Failure> {
         let at = connection % self.connections.len();
         let mut connection = self.connections[at].lock().await;
-        let calling = post(&mut connection, &self.host, Some(&self.stream), &call);
+        let calling = post(&mut connection, &self.host, Some(&self.stream), call);
         let response = tokio::time::timeout(PATIENCE, calling)
             .await
             .map_err(|_| failed("a call is not answered for 30 s"))??;
@@ -175,15 +183,50 @@ impl Caller {
     /// # Errors
     /// It is not answered with 202.
     pub async fn acknowledge(&self, connection: usize, update: &Value) -> Result<(), Failure> {
-        let status = &update["update"]["status"];
-        if status["uuid"].is_null() {
-            return Ok(());
+        let update = update.to_string();
+        let call = Status::of(update.as_bytes())?.and_then(|status| self.acknowledgement(&status));
+        match call {
+            Some(call) => self.send(connection, call).await,
+            None => Ok(()),
         }
-        let acknowledge = json!({
-            "agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"],
-        });
-        let call = json!({"type": "ACKNOWLEDGE", "acknowledge": acknowledge});
-        self.call(connection, call).await
+    }
+
+    /// The call that acknowledges an update, if that is wanted.
+    pub fn acknowledgement(&self, status: &Status<'_>) -> Option<String> {
+        let (id, uuid) = (&self.id, status.uuid?);
+        let (agent, task) = (status.agent_id?, status.task_id);
+        Some(format!(
+            r#"{{"type":"ACKNOWLEDGE","framework_id":{{"value":"{id}"}},"acknowledge":{{"agent_id":{agent},"task_id":{task},"uuid":{uuid}}}}}"#
+        ))
+    }
+}
+
+/// What is needed of an update. Nothing else of it is built up: who measures takes his time from the cluster.
+#[derive(Debug, Deserialize)]
+pub struct Status<'a> {
+    /// As Mesos names it.
+    pub state: &'a str,
+    task_id: &'a RawValue,
+    agent_id: Option<&'a RawValue>,
+    uuid: Option<&'a RawValue>,
+}
+
+impl<'a> Status<'a> {
+    /// Of an event, if that is an update.
+    ///
+    /// # Errors
+    /// It is no event.
+    pub fn of(event: &'a [u8]) -> Result<Option<Status<'a>>, Failure> {
+        #[derive(Deserialize)]
+        struct Event<T> {
+            update: Option<Update<T>>,
+        }
+        #[derive(Deserialize)]
+        struct Update<T> {
+            status: T,
+        }
+        let event: Event<Status<'a>> = serde_json::from_slice(event).map_err(failed)?;
+        Ok(event.update.map(|update| update.status))
     }
 }
 
@@ -253,7 +296,7 @@ async fn post(
     connection: &mut Sender,
     host: &str,
     stream: Option<&str>,
-    call: &Value,
+    call: String,
 ) -> Result<Response<Incoming>, Failure> {
     let mut request = Request::builder()
         .method(Method::POST)
@@ -264,7 +307,7 @@ async fn post(
     if let Some(stream) = stream {
         request = request.header("Mesos-Stream-Id", stream);
     }
-    let body = Full::new(Bytes::from(call.to_string()));
+    let body = Full::new(Bytes::from(call));
     let request = request.body(body).map_err(failed)?;
     connection.ready().await.map_err(failed)?;
     connection.send_request(request).await.map_err(failed)

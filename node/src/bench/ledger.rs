@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use shoal_api::{AgentId, FrameworkId, OfferId, Origin, StreamId};
+use shoal_api::{AgentId, FrameworkId, OfferId, Origin, Resources, StreamId};
 use shoal_master::{Forwarded, Outcome};
 use shoal_offers::sample;
 use tokio::runtime::Runtime;
@@ -35,6 +35,8 @@ pub(super) struct Player {
     origin: Origin,
     agents: Vec<AgentId>,
     made: u64,
+    /// What each offer and each task has.
+    share: Resources,
     store: VecDeque<(OfferId, AgentId)>,
 }
 
@@ -70,6 +72,7 @@ impl Player {
             origin,
             agents,
             made: 0,
+            share: sample::share(),
             store: VecDeque::new(),
         })
     }
@@ -81,7 +84,7 @@ impl Player {
 
     /// A command that makes more offers; they may be used once it is applied.
     pub(super) fn make(&mut self) -> Forwarded {
-        let command = sample::offers(&self.framework, &self.agents, GROUP, &sample::share());
+        let command = sample::offers(&self.framework, &self.agents, GROUP, &self.share);
         self.guest.command(command)
     }
 
@@ -106,7 +109,7 @@ impl Player {
     /// The next accept, if there is an offer left.
     pub(super) fn accept(&mut self) -> Option<Forwarded> {
         let (offer, agent) = self.store.pop_front()?;
-        let task = sample::task(&format!("t{}", offer.number), sample::share());
+        let task = sample::task(&format!("t{}", offer.number), self.share.clone());
         let command = sample::accept(&self.framework, self.stream, offer, agent, task);
         Some(self.guest.command(command))
     }

@@ -72,7 +72,7 @@ pub fn run(flags: &BenchFlags, form: OutputForm) -> Result<ExitCode, Failure> {
 
 fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
     let conditions = Conditions::before();
-    let runtime = match matches!(command, BenchCommand::Ledger(_)) {
+    let runtime = match matches!(command, BenchCommand::Ledger(_) | BenchCommand::Tasks(_)) {
         true => ledger::runtime()?,
         false => crate::node::runtime()?,
     };

@@ -2,13 +2,12 @@
 
 use std::time::Instant;
 
-use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Plan};
 use super::figure::Figure;
 use super::flags::TasksFlags;
-use super::framework::{Framework, accept, offers, room_in};
+use super::framework::{Framework, Status, accept, offers, room_in};
 use super::guest::failed;
 use super::{Measured, floor};
 use crate::cli::Failure;
@@ -58,30 +57,34 @@ async fn measure(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> 
     let (mut launched, mut ended) = (0, 0);
     let mut started = None;
     let mut calls: JoinSet<Result<(), Failure>> = JoinSet::new();
-    let (mut turn, mut held) = (0, Vec::new());
+    let (mut turn, mut held, mut fitting) = (0, Vec::new(), 0);
     while ended < flags.tasks || !calls.is_empty() {
         let event = tokio::select! {
-            event = framework.next(), if ended < flags.tasks => event?,
+            event = framework.record(), if ended < flags.tasks => event?,
             Some(done) = calls.join_next() => {
                 done.map_err(failed)??;
                 continue;
             }
         };
         turn += 1;
-        held.extend(offers(&event));
-        if event["type"] == "UPDATE" {
-            ended += u32::from(is_end(&event)?);
-            let caller = caller.clone();
-            calls.spawn(async move { caller.acknowledge(turn, &event).await });
+        if let Some(status) = Status::of(&event)? {
+            ended += u32::from(is_end(&status, &event)?);
+            if let Some(call) = caller.acknowledgement(&status) {
+                let caller = caller.clone();
+                calls.spawn(async move { caller.send(turn, call).await });
+            }
+        } else {
+            held.extend(offers(&serde_json::from_slice(&event).map_err(failed)?));
+            fitting = room_in(&held);
         }
         let left = flags.tasks - launched;
         let room = flags.at_once.saturating_sub(launched - ended).min(left);
-        let count = room.min(room_in(&held));
+        let count = room.min(fitting);
         // Not one accept for each task that ends, but for an eighth of those that may run.
         if count > 0 && (room == left || room >= flags.at_once / 8) {
             started.get_or_insert_with(Instant::now);
             let call = accept(&held, launched..launched + count);
-            held.clear();
+            (held, fitting) = (Vec::new(), 0);
             launched += count;
             let caller = caller.clone();
             calls.spawn(async move { caller.call(0, call).await });
@@ -91,10 +94,13 @@ async fn measure(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> 
     Ok(f64::from(ended) / started.elapsed().as_secs_f64())
 }
 
-fn is_end(update: &Value) -> Result<bool, Failure> {
-    match update["update"]["status"]["state"].as_str().unwrap_or("") {
+fn is_end(status: &Status<'_>, event: &[u8]) -> Result<bool, Failure> {
+    match status.state {
         "TASK_STARTING" | "TASK_RUNNING" => Ok(false),
         "TASK_FINISHED" => Ok(true),
-        other => Err(failed(format!("a task is {other}: {update}"))),
+        other => {
+            let event = String::from_utf8_lossy(event);
+            Err(failed(format!("a task is {other}: {event}")))
+        }
     }
 }
