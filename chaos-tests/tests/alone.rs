@@ -8,6 +8,7 @@ const FAULTY: Duration = Duration::from_secs(60);
 
 #[test]
 fn each_time_is_run_once_and_told() {
+    let mut restarted = 0;
     for seed in 1..=6 {
         let report = World::Alone.run(seed, FAULTY, None);
         assert_eq!(report.violation, None, "seed {seed}");
@@ -18,7 +19,10 @@ fn each_time_is_run_once_and_told() {
             "seed {seed}: {:?}",
             report.counts
         );
+        let again = report.counts.iter().find(|(name, _)| *name == "restarted");
+        restarted += again.map_or(0, |(_, count)| *count);
     }
+    assert!(restarted > 10, "agents started {restarted} instances again");
 }
 
 #[test]

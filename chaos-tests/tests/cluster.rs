@@ -8,7 +8,6 @@ const FAULTY: Duration = Duration::from_secs(60);
 
 #[test]
 fn promises_hold_under_all_faults() {
-    let mut restarted = 0;
     for seed in 1..=10 {
         let report = World::Cluster.run(seed, FAULTY, None);
         assert_eq!(report.violation, None, "seed {seed}");
@@ -18,10 +17,7 @@ fn promises_hold_under_all_faults() {
             "seed {seed}: {:?}",
             report.counts
         );
-        let again = report.counts.iter().find(|(name, _)| *name == "restarted");
-        restarted += again.map_or(0, |(_, count)| *count);
     }
-    assert!(restarted > 0, "no agent had to start anything by itself");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! Nobody touches two of these until all faults have ended, so that it is known what became due; a third one is written
 //! anew, turned off and on, and removed all the time. At last all jobs are off, so that agents have told all that there
-//! is to tell, and then gone.
+//! is to tell, and then gone. Beside them runs a service, whose instances the agents have to start again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use shoal_api::{Dice, Instant, Timestamp};
 use shoal_builtin::Jobs;
 use shoal_builtin::jobs::{JobsCommand, Past};
 
-use super::builtin::{any, template};
+use super::builtin::{any, frail_service, of_services, template};
 use super::operator::{DESK, Order};
 use super::{CALM, Cluster, Event, MASTERS, NODES, Packet};
 use crate::faults::{Fault, Planned, Storage};
@@ -319,9 +319,18 @@ impl Cluster {
         let wall = self.hosts.calendar(DESK, now);
         let Some(alone) = &mut self.alone else { return };
         let command = alone.next(&self.newest.1.jobs, first, wall);
+        let services = &self.newest.1.services;
+        let of_service = match (alone.phase, services.services().next()) {
+            (Phase::Busy, None) => Some(frail_service(&mut alone.dice)),
+            (Phase::Busy, Some(_)) => None,
+            (Phase::Off | Phase::Gone, _) => of_services(&mut alone.dice, services, true),
+        };
         let to = Host(alone.dice.below(MASTERS as u64) as usize);
         if let Some(command) = command {
             self.send_datagram(DESK, to, Packet::Order(Order::Jobs(command)));
+        }
+        if let Some(command) = of_service {
+            self.send_datagram(DESK, to, Packet::Order(Order::Services(command)));
         }
         self.queue.push(now + SECOND, Event::Operate);
     }

@@ -124,6 +124,34 @@ pub fn steady_service(dice: &mut Dice, instances: u32) -> ServiceSpec {
     }
 }
 
+/// Writes a small service whose instances end by themselves every few seconds.
+pub(super) fn frail_service(dice: &mut Dice) -> ServicesCommand {
+    let mut task = template(dice, Duration::from_secs(4));
+    task.resources = Resources::scalar_of("cpus", Amount(10));
+    let spec = ServiceSpec {
+        instances: 3,
+        task,
+        kind: ServiceKind::Counted,
+        trial: Trial::default(),
+        dependencies: Vec::new(),
+        restarts: Restarts {
+            offline: any(dice, [Offline::Keep, Offline::Restart]),
+            ..Restarts::default()
+        },
+        priority: None,
+        ..spec(dice)
+    };
+    ServicesCommand::Change {
+        changes: vec![ServiceChange {
+            service: ServiceId::new("/frail").expect("it is a path"),
+            known: None,
+            wanted: Wanted::Spec(Box::new(spec)),
+        }],
+        groups: Vec::new(),
+        others: Others::Cancel,
+    }
+}
+
 /// What is new may be a pod, or have a volume, or both; what is there stays what it is.
 fn spec_after(dice: &mut Dice, old: Option<&ServiceSpec>) -> ServiceSpec {
     let (mut spec, kind) = (spec(dice), dice.below(10));

@@ -49,12 +49,13 @@ fn deploy(nodes: &Nodes) {
             "id": service,
             "cmd": format!("exec sh program {}", nodes.path(service).display()),
             "cpus": 0.1,
+            "portDefinitions": [],
             "fetch": [{ "uri": program }],
             "restart": { "offline": service },
         });
         let file = nodes.path("app.json");
         fs::write(&file, app.to_string()).expect("a file can be written");
-        nodes.run("m1", &["apply", "--wait", &file.to_string_lossy()]);
+        nodes.run("m1", &["apply", &file.to_string_lossy()]);
     }
 }
 
@@ -94,6 +95,10 @@ fn services_are_started_again_without_any_master() {
     let after = SERVICES.map(|service| task(&nodes, service));
     let same = [0, 1, 2].map(|at| before[at] == after[at]);
     assert_eq!(same, [false, false, true], "{before:?}, then {after:?}");
+    let told = nodes.run("m1", &["explain", after[2].as_str().expect("it is an id")]);
+    for words in ["signal Killed", "the machine restarted"] {
+        assert_eq!(told.matches(words).count(), 1, "{told}");
+    }
     assert!(processes(&nodes, "restart")[2].lives());
     nodes.end();
 }

@@ -12,12 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::job::{CatchUp, JobSpec, Overlap, UntrustedClock};
+use shoal_api::job::{CatchUp, JobSpec, OVERDUE, Overlap, UntrustedClock};
 use shoal_api::local::{
     Again, Coming, LocalJob, LocalReport, LocalResult, LocalRun, Progress, Times,
 };
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{LaunchIndex, Resources, Room, Source, TaskKey, TaskSpec, TaskState, Timestamp};
+use shoal_api::{
+    LaunchIndex, Reason, Resources, Room, Source, TaskKey, TaskSpec, TaskState, Timestamp,
+};
 
 use crate::book::{Book, Standing};
 use crate::limits;
@@ -427,9 +429,11 @@ impl Agent {
             return;
         };
         let corrected = |time| self.clock.corrected(self.now, time);
-        let started = began(standing).map(corrected);
         // The clock may have been set since.
-        let ended = corrected(end.timestamp).min(self.clock.best(self.now));
+        let ended = corrected(end.timestamp)
+            .max(run.due)
+            .min(self.clock.best(self.now));
+        let started = began(standing).map(|time| corrected(time).max(run.due).min(ended));
         if !end.state.is_terminal() || self.written_sequence(task) < end.sequence {
             return;
         }
@@ -460,7 +464,10 @@ impl Agent {
             started,
             exit: end.exit,
             result,
-            message: Arc::clone(&end.message),
+            message: match end.reason == Some(Reason::MaxCompletionTimeReached) {
+                true => Arc::from(OVERDUE),
+                false => Arc::clone(&end.message),
+            },
             progress,
         };
         let view = TaskView::of(&self.book.tasks[task], true);

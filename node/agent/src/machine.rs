@@ -279,6 +279,11 @@ impl Agent {
         Some((&standing.assignment, standing.container))
     }
 
+    /// What was said last of a task that is not forgotten, for people.
+    pub fn last_message(&self, task: &TaskKey) -> Option<&str> {
+        Some(&self.book.tasks.get(task)?.latest()?.message)
+    }
+
     /// The sandbox of a task that is not forgotten, if it has an image.
     pub fn find_with_image(&self, task: &TaskKey) -> Option<ContainerId> {
         let standing = self.book.tasks.get(task)?;

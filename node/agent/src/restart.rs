@@ -175,13 +175,13 @@ impl Agent {
             return;
         }
         runtime.stage = Stage::Asked;
-        self.counters.restarted += 1;
         self.output(Output::Forget { task: task.clone() });
         self.spawn(task, Start::Again);
     }
 
     /// A process runs that was started again: what was found of the last one is not true of it.
     pub(crate) fn say_restarted(&mut self, task: &TaskKey, since: Timestamp) {
+        self.counters.restarted += 1;
         let check = self.book.tasks[task].assignment.spec.check();
         let source = Source::Checked(Findings {
             healthy: None,

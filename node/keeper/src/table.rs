@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::time::SystemTime;
 
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{
@@ -561,10 +562,8 @@ fn number(pid: Pid) -> u32 {
 
 /// Nanoseconds since 1970.
 fn now() -> i64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
-    time.tv_sec
-        .saturating_mul(1_000_000_000)
-        .saturating_add(time.tv_nsec)
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
 fn end_of(status: WaitStatus) -> End {

@@ -545,7 +545,7 @@ fn parse_json(answer: &Answer) -> Result<Value, Failure> {
         Failure::new(
             Exit::Failed,
             format!("the API's answer is not JSON: {error}"),
-            "is the address that of a Shoal master?",
+            "is that the right address?",
         )
     })
 }

@@ -439,14 +439,10 @@ pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Va
                 (Some(next), Some(old)) => first_open(schedule, next, old, now),
                 (next, _) => next,
             };
-            let due = |next| zones::due(&job.spec, schedule, next, schedule.times, now);
-            let found = next.map(due).unwrap_or_default();
-            let left = schedule
-                .times
-                .map(|times| times.saturating_sub(found.times()));
-            let ahead = zones::upcoming(schedule, found.next, left, 10);
-            let times: Vec<Timestamp> = found.at.into_iter().chain(ahead).take(10).collect();
-            (times, Vec::new())
+            (
+                zones::runs_from(&job.spec, schedule, next, now, 10),
+                Vec::new(),
+            )
         }
         Trigger::Parents(parents) => (Vec::new(), parents.clone()),
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shoal_agent::frames::Frames;
 use shoal_agent::{
-    Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Ticket,
+    Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Start, Ticket,
 };
 use shoal_api::check::{CheckKind, Probe};
 use shoal_api::session::FileError;
@@ -460,6 +460,10 @@ impl Driver {
 
     fn spawn(&mut self, spawns: Vec<Spawn>) {
         pass(Point::AgentSpawn);
+        for Spawn { task, .. } in spawns.iter().filter(|spawn| spawn.start == Start::Again) {
+            let why = self.agent.last_message(task);
+            tracing::info!(%task, why, "starts a task again, as no master has heard of its end");
+        }
         if let Some(life) = self.life {
             self.preparer.start(spawns, life);
         }

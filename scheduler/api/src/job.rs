@@ -16,6 +16,9 @@ use crate::secret::Secret;
 use crate::service::{Backoff, TaskTemplate};
 use crate::time::Timestamp;
 
+/// What is said of a run that was ended for its [`JobSpec::limit`].
+pub const OVERDUE: &str = "it ran for longer than its maxCompletionTime";
+
 /// A job's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Arc<str>", into = "Arc<str>")]

@@ -308,11 +308,13 @@ impl Join<'_> {
         let Some(run) = JobRunId::parse(&status.task) else {
             return;
         };
+        let is_overdue = status.reason == Some(Reason::MaxCompletionTimeReached);
+        let why = is_overdue.then(|| Arc::from(shoal_api::job::OVERDUE));
         let seen = jobs::Seen {
             state: status.state,
             at: status.timestamp,
             exit: status.exit,
-            message: &status.message,
+            message: why.as_ref().unwrap_or(&status.message),
         };
         let (now, mut ends) = (self.moment(), Vec::new());
         self.state.jobs.observe(run, &seen, now, &mut ends);

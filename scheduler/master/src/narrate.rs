@@ -494,11 +494,19 @@ fn tell_effects(
 ) {
     for effect in effects {
         match effect {
-            Effect::TaskChanged { task, agent, state } => story.tell(What::TaskStatus {
+            Effect::TaskChanged {
+                task,
+                agent,
+                state,
+                running,
+            } => story.tell(What::TaskStatus {
                 task: task.clone(),
                 agent: *agent,
                 state: *state,
-                report: report_of(offers, task, *state),
+                report: running
+                    .as_deref()
+                    .map(reported)
+                    .or_else(|| report_of(offers, task, *state)),
             }),
             Effect::Notice {
                 framework, notice, ..
@@ -593,18 +601,22 @@ fn tell_removal(effects: &[Effect], offers: &Offers, by: KilledBy, story: &mut S
     }
 }
 
+fn reported(report: &Report) -> Box<Reported> {
+    Box::new(Reported {
+        update: report.id,
+        source: report.source.clone(),
+        reason: report.reason,
+        message: Arc::clone(&report.message),
+        timestamp: report.timestamp,
+        exit: report.exit,
+    })
+}
+
 /// The report that made a task's state so; it may have ended in the same command.
 fn report_of(offers: &Offers, task: &TaskKey, state: TaskState) -> Option<Box<Reported>> {
     let of = |statuses: &[Report]| {
         let report = statuses.iter().rfind(|report| report.state == state)?;
-        Some(Box::new(Reported {
-            update: report.id,
-            source: report.source.clone(),
-            reason: report.reason,
-            message: Arc::clone(&report.message),
-            timestamp: report.timestamp,
-            exit: report.exit,
-        }))
+        Some(reported(report))
     };
     if let Some(row) = offers.task(task) {
         return of(&row.statuses);

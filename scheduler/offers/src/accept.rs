@@ -141,6 +141,7 @@ impl Offers {
                 task: task.clone(),
                 agent: pool.agent,
                 state: TaskState::Staging,
+                running: None,
             });
         }
         let Pool {

@@ -12,6 +12,8 @@ use shoal_api::{
     AgentId, FrameworkId, NodeId, Resources, Role, Room, StreamId, TaskKey, TaskState, Terms,
 };
 
+use crate::row::Report;
+
 /// An operation was done, or refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operated {
@@ -133,6 +135,8 @@ pub enum Effect {
         agent: AgentId,
         /// As a partition-aware framework sees it.
         state: TaskState,
+        /// What said that it runs. Its row keeps only the last of these, and one command may bring several.
+        running: Option<Box<Report>>,
     },
     /// A volume was destroyed: its agent removes the data.
     VolumeDestroyed {

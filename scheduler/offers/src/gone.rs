@@ -103,7 +103,7 @@ impl Offers {
                 Notice::Update(word.status(info))
             });
         }
-        notices::task_changed(agent, key, state, effects);
+        notices::task_changed(agent, key, state, None, effects);
         effects.push(Effect::FrameworkChanged {
             framework: key.framework.clone(),
         });

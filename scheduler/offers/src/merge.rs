@@ -297,7 +297,7 @@ impl Offers {
         if over {
             self.tell_head(&key, effects);
         }
-        notices::task_changed(agent, &key, state, effects);
+        notices::task_changed(agent, &key, state, None, effects);
     }
 
     /// Tasks of the ledger that the agent does not report.
@@ -363,6 +363,7 @@ impl Offers {
                 task: key.clone(),
                 agent,
                 state: row.reported,
+                running: None,
             });
         }
     }

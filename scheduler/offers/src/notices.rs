@@ -105,6 +105,7 @@ pub(crate) fn task_changed(
     agent: AgentId,
     task: &TaskKey,
     state: TaskState,
+    running: Option<Box<Report>>,
     effects: &mut Vec<Effect>,
 ) {
     if !task.task.is_executor() {
@@ -112,6 +113,7 @@ pub(crate) fn task_changed(
             task: task.clone(),
             agent,
             state,
+            running,
         });
     }
 }

@@ -99,6 +99,7 @@ impl Offers {
         }
         let (state, exit) = (report.state, report.exit);
         let mut is_out = false;
+        let running = (state == TaskState::Running).then(|| Box::new(brief(&report)));
         self.change_task(key, |row| {
             row.reported = state;
             row.sequence = row.sequence.max(report.sequence);
@@ -108,7 +109,7 @@ impl Offers {
                 keep_pending(row, report);
             }
         });
-        notices::task_changed(agent, key, state, effects);
+        notices::task_changed(agent, key, state, running, effects);
         if state.is_terminal() {
             self.misaccount(context, key);
             effects.push(Effect::AgentChanged { agent });
@@ -235,10 +236,7 @@ fn is_reportable(state: TaskState) -> bool {
 
 /// Keeps one status per distinct consecutive state: a repeated state replaces the last.
 pub(crate) fn keep_status(row: &mut TaskRow, report: &Report) {
-    let report = Report {
-        source: report.source.brief(),
-        ..report.clone()
-    };
+    let report = brief(report);
     match row.statuses.last_mut() {
         Some(last) if last.state == report.state => *last = report,
         Some(_) | None => {
@@ -247,6 +245,14 @@ pub(crate) fn keep_status(row: &mut TaskRow, report: &Report) {
             }
             push_tight(&mut row.statuses, report);
         }
+    }
+}
+
+/// A report without what only its framework reads.
+fn brief(report: &Report) -> Report {
+    Report {
+        source: report.source.brief(),
+        ..report.clone()
     }
 }
 

@@ -221,6 +221,7 @@ impl Offers {
                 task: key,
                 agent,
                 state,
+                running: None,
             });
         }
         self.tell_failure(agent, effects);

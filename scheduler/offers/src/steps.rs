@@ -154,6 +154,7 @@ impl Offers {
                 task: task.clone(),
                 agent,
                 state: TaskState::Staging,
+                running: None,
             });
         }
         let is_made = |r: &Resource| made.contains(&(Arc::clone(&r.name), r.terms.clone()));

@@ -337,11 +337,11 @@ pub fn due(
             _ if is_over => Series::add(&mut due.missed, at),
             CatchUp::None if later(at, ON_TIME) < now => Series::add(&mut due.skipped, at),
             // Each time stands for itself.
-            CatchUp::None | CatchUp::All => {
+            CatchUp::All => {
                 due.at = Some(at);
                 break;
             }
-            CatchUp::Last => {
+            CatchUp::None | CatchUp::Last => {
                 if let Some(before) = due.at.replace(at) {
                     Series::add(&mut due.skipped, before);
                 }
@@ -350,13 +350,43 @@ pub fn due(
     }
     due.next = ahead;
     // There are later ones, which the next look finds.
-    if spec.catch_up == CatchUp::Last
+    if spec.catch_up != CatchUp::All
         && ahead.is_some_and(|next| next <= now)
         && let Some(at) = due.at.take()
     {
         Series::add(&mut due.skipped, at);
     }
     due
+}
+
+/// The next so many times that a job has runs for, from one on that may be long past.
+pub fn runs_from(
+    spec: &JobSpec,
+    schedule: &Schedule,
+    mut next: Option<Timestamp>,
+    now: Timestamp,
+    count: usize,
+) -> Vec<Timestamp> {
+    let mut left = schedule.times;
+    // Each look goes over so many times only, and walking all of them may take for ever.
+    for _ in 0..LOOKS_DUE {
+        let Some(first) = next.filter(|next| *next <= now) else {
+            break;
+        };
+        let found = due(spec, schedule, first, left, now);
+        (next, left) = (
+            found.next,
+            left.map(|left| left.saturating_sub(found.times())),
+        );
+        if let Some(at) = found.at {
+            let later = upcoming(schedule, next, left, count.saturating_sub(1));
+            return std::iter::once(at).chain(later).collect();
+        }
+    }
+    if next.is_some_and(|next| next <= now) {
+        return between(schedule, now, END, count);
+    }
+    upcoming(schedule, next, left, count)
 }
 
 /// The times that are over of a job that is due at exact intervals: there may be very many.

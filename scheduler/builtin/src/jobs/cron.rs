@@ -61,7 +61,7 @@ impl Cron {
             _ => {
                 let count = fields.len();
                 return Err(format!(
-                    "a cron expression has 5 or 6 fields, '{text}' has {count}"
+                    "a cron expression has 5 or 6 fields, '{text}' has {count}; one time alone is written as R1/TIME/P1D"
                 ));
             }
         };

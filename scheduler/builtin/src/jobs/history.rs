@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use shoal_api::AgentId;
+use shoal_api::Timestamp;
 use shoal_api::job::{JobRunId, News};
 use shoal_api::task::Exit;
 
@@ -129,24 +130,28 @@ impl Jobs {
         self.close_with(id, fate, None, &Arc::from(message), now)
     }
 
-    /// The same, with how its process ended.
+    /// The same, with how its process ended, and when by its agent's clock.
     pub(super) fn close_with(
         &mut self,
         id: JobRunId,
         fate: Fate,
-        exit: Option<Exit>,
+        exit: Option<(Exit, Timestamp)>,
         message: &Arc<str>,
         now: Moment,
     ) -> Option<Ended> {
         let run = self.take_run(id)?;
+        let place = run.place();
+        // That may be told long after, and by a clock that is wrong.
+        let staged = place.as_ref().map_or(now.wall, |place| place.staged);
+        let ended = exit.map_or(now.wall, |(_, at)| at.max(staged).min(now.wall));
         let row = EndedRow {
             due: run.due,
             more: None,
             attempt: run.attempt,
             cause: run.cause,
-            place: run.place(),
-            ended: now.wall,
-            exit,
+            place,
+            ended,
+            exit: exit.map(|(exit, _)| exit),
             fate,
             message: Arc::clone(message),
             elements: run.elements,

@@ -170,7 +170,13 @@ impl Jobs {
             TaskState::Killed => Fate::Killed,
             _ => Fate::Failed,
         };
-        let ended = self.close_with(id, fate, seen.exit, seen.message, now);
+        let ended = self.close_with(
+            id,
+            fate,
+            seen.exit.map(|exit| (exit, seen.at)),
+            seen.message,
+            now,
+        );
         match fate {
             Fate::Succeeded => self.succeeded(id.job, ended, now, out),
             Fate::Failed => self.failed(id.job, run, ended, now, out),

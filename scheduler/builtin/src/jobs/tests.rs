@@ -1021,3 +1021,20 @@ fn a_run_asks_its_agent_for_the_secrets_of_its_job() {
     let task = super::plan::task_spec(&name("job"), &spec, id, run, &Arc::from("a"));
     assert!(task.unwrap().secrets().eq([&secret]));
 }
+
+#[test]
+fn a_plan_looks_over_all_times_that_are_past() {
+    const DAY: i64 = 86_400_000_000_000;
+    let day = |number: i64| Timestamp::from_nanos(number * DAY);
+    let schedule = shoal_api::job::Schedule {
+        first: day(0),
+        times: None,
+        zone: Arc::from(""),
+        step: shoal_api::job::Step::Cron(Arc::from("0 0 * * *")),
+        clocks: shoal_api::job::Clocks::default(),
+    };
+    let spec = spec(Trigger::Schedule(schedule.clone()));
+    let now = day(9_000) + Duration::from_secs(1);
+    let runs = calendar::runs_from(&spec, &schedule, Some(day(0)), now, 2);
+    assert_eq!(runs, [day(9_000), day(9_001)]);
+}

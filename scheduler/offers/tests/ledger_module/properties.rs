@@ -123,7 +123,10 @@ impl Run {
             }
         }
         for effect in effects {
-            if let Effect::TaskChanged { task, state, agent } = effect {
+            if let Effect::TaskChanged {
+                task, state, agent, ..
+            } = effect
+            {
                 let ordered = self.world.offers.orders(*agent).is_some();
                 assert!(
                     *state != TaskState::Staging || !ordered,
