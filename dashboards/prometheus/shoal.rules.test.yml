@@ -514,8 +514,8 @@ tests:
   - name: ShoalAgentClockUntrusted fires
     interval: 15s
     input_series:
-      - series: "shoal_agent_clock_trusted{job=\"shoal\",instance=\"a\"}"
-        values: "0x160"
+      - series: "shoal_agent_clock_untrusted{job=\"shoal\",instance=\"a\"}"
+        values: "1x160"
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalAgentClockUntrusted
@@ -531,8 +531,8 @@ tests:
   - name: ShoalAgentClockUntrusted is quiet
     interval: 15s
     input_series:
-      - series: "shoal_agent_clock_trusted{job=\"shoal\",instance=\"a\"}"
-        values: "0x80 1x80"
+      - series: "shoal_agent_clock_untrusted{job=\"shoal\",instance=\"a\"}"
+        values: "1x80 0x80"
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalAgentClockUntrusted

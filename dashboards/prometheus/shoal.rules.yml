@@ -169,7 +169,7 @@ groups:
           description: "It is offered to nobody and starts no task. Its tasks run on; what they report waits on it until there is room."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentDiskFull"
       - alert: ShoalAgentClockUntrusted
-        expr: "shoal_agent_clock_trusted == 0"
+        expr: "shoal_agent_clock_untrusted == 1"
         for: 5m
         labels:
           severity: warning

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
-use shoal_api::{AgentInfo, Attribute, ClusterId, Dice, RaftId, Room, Timestamp};
+use shoal_api::{AgentInfo, Attribute, ClusterId, Dice, RaftId, Timestamp};
 use shoal_disk::{DataDirectory, Minted};
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use tokio::net::TcpListener;
@@ -26,12 +26,12 @@ use crate::credentials::Realm;
 use crate::descriptors;
 use crate::dns;
 use crate::drive::{self, MasterParts, Search};
-use crate::executor::{self, Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram};
+use crate::executor::{Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram};
 use crate::gossip::memory::{self, Memory};
 use crate::gossip::{self, End, Given, Gossip, Standing};
 use crate::handlers::{self, Handlers};
 use crate::keyring::{self, Keys};
-use crate::metrics::{catalogue, counter, gauge};
+use crate::metrics::show_agent;
 use crate::notify::courier;
 use crate::peer::{self, Identity};
 use crate::rate_limits::Limiter;
@@ -65,9 +65,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     descriptors::raise();
     let isolation = isolation(&config)?;
-    let mut node = Node::open(config, isolation).await?;
-    let specs = node.config.event_handlers.clone();
-    let handlers = handlers::start(node.gossip.clone(), specs);
+    let (mut node, handlers) = Node::open(config, isolation).await?;
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
     let outcome = node.live(lifeline, stop).await;
     node.close().await;
@@ -179,7 +177,10 @@ struct Node {
 }
 
 impl Node {
-    async fn open(config: NodeConfig, isolation: Arc<Isolation>) -> Result<Node, Failure> {
+    async fn open(
+        config: NodeConfig,
+        isolation: Arc<Isolation>,
+    ) -> Result<(Node, Handlers), Failure> {
         crate::metrics::registry();
         let started = clock::calendar();
         let found = keyring::find(&config.data, &config.keys)?;
@@ -188,11 +189,7 @@ impl Node {
             data.renew_voter(mint).map_err(|error| refused(&error))?;
         }
         let secrecy = found.keep(&config.data)?;
-        crate::metrics::introduce(crate::metrics::About {
-            name: config.name.to_string(),
-            roles: config.roles.to_string(),
-            data: config.data.clone(),
-        });
+        introduce_metrics(&config);
         let seed = entropy::draw().map_err(|error| refused(&error))?;
         let dice = Dice::new((seed >> 64) as u64 ^ seed as u64);
         let me = introduce(&config, &data);
@@ -224,12 +221,13 @@ impl Node {
         let listeners = serve(http, agent_http, &api);
         answer_names(names, &config, &api);
         tokio::spawn(show_members(gossip.watch_members(), Arc::clone(&api)));
+        let handlers = handlers::start(gossip.clone(), config.event_handlers.clone());
         let joined = gossip.join(whom_to_join(&config, &memory)).await;
         joined.map_err(|error| refused(&error))?;
         discover(&config, &gossip, &dice);
         tracing::info!(name = %config.name, id = %me.node, generation = me.generation.0,
             roles = %config.roles, "node started");
-        Ok(Node {
+        let node = Node {
             config,
             isolation,
             data,
@@ -245,7 +243,8 @@ impl Node {
             memory,
             remembering: None,
             agent: None,
-        })
+        };
+        Ok((node, handlers))
     }
 
     /// Runs agent and master until the end is wanted, or one of them cannot go on.
@@ -533,6 +532,14 @@ pub fn mint() -> io::Result<Minted> {
     Ok(Minted { node, raft })
 }
 
+fn introduce_metrics(config: &NodeConfig) {
+    crate::metrics::introduce(crate::metrics::About {
+        name: config.name.to_string(),
+        roles: config.roles.to_string(),
+        data: config.data.clone(),
+    });
+}
+
 fn introduce(config: &NodeConfig, data: &DataDirectory) -> Identity {
     let identity = data.identity();
     let cluster = OnceLock::new();
@@ -682,45 +689,6 @@ async fn show_members(mut members: watch::Receiver<Arc<[Member]>>, api: Arc<Api>
         let list = Arc::clone(&members.borrow_and_update());
         api.board.set_members(list);
         if members.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Exports how the agent is.
-async fn show_agent(mut status: watch::Receiver<executor::Status>) {
-    let connected = gauge(&catalogue::AGENT_CONNECTED, &[]);
-    let keeper = gauge(&catalogue::AGENT_KEEPER, &[]);
-    let full = gauge(&catalogue::AGENT_DISK_FULL, &[]);
-    let tasks = gauge(&catalogue::AGENT_TASKS, &["all"]);
-    let running = gauge(&catalogue::AGENT_TASKS, &["running"]);
-    let launched = counter(&catalogue::AGENT_LAUNCHED, &[]);
-    let first = counter(&catalogue::AGENT_UPDATES, &["first"]);
-    let again = counter(&catalogue::AGENT_UPDATES, &["again"]);
-    let refused = counter(&catalogue::AGENT_REFUSED, &[]);
-    let stale = counter(&catalogue::AGENT_STALE, &[]);
-    let dials = counter(&catalogue::AGENT_DIALS, &[]);
-    let strays = counter(&catalogue::AGENT_STRAYS, &[]);
-    let restarted = counter(&catalogue::AGENT_RESTARTED, &[]);
-    let trusted = gauge(&catalogue::AGENT_CLOCK_TRUSTED, &[]);
-    loop {
-        let now = *status.borrow_and_update();
-        connected.set(f64::from(u8::from(now.connected)));
-        keeper.set(f64::from(u8::from(now.keeper)));
-        full.set(f64::from(u8::from(now.room != Room::Free)));
-        tasks.set(now.tasks as f64);
-        running.set(now.running as f64);
-        launched.absolute(now.counters.launched);
-        first.absolute(now.counters.updates_sent - now.counters.updates_resent);
-        again.absolute(now.counters.updates_resent);
-        refused.absolute(now.counters.refused);
-        stale.absolute(now.counters.stale);
-        dials.absolute(now.counters.dials);
-        strays.absolute(now.counters.strays);
-        restarted.absolute(now.counters.restarted);
-        trusted.set(f64::from(u8::from(!now.doubts_clock)));
-        tokio::time::sleep(executor::limits::SHOW_PAUSE).await;
-        if status.changed().await.is_err() {
             return;
         }
     }

@@ -33,7 +33,7 @@ fn until_started(nodes: &Nodes, times: [usize; 3]) {
 
 fn task(nodes: &Nodes, service: &str) -> Value {
     until(&format!("{service} runs"), SOON, || {
-        let app = http::json(&nodes.http("m1"), &format!("/v2/apps/{service}"))?;
+        let app = http::json(&nodes.http("m1"), &format!("/v2/apps/{service}-app"))?;
         let tasks = &app["app"]["tasks"];
         let runs = tasks[0]["state"] == "TASK_RUNNING" && tasks[1].is_null();
         check(runs, || tasks.to_string()).map(|()| tasks[0]["id"].clone())
@@ -46,7 +46,7 @@ fn deploy(nodes: &Nodes) {
     fs::write(&program, "echo $$ >> $1; exec sleep 1000").expect("a file can be written");
     for service in SERVICES {
         let app = json!({
-            "id": service,
+            "id": format!("{service}-app"),
             "cmd": format!("exec sh program {}", nodes.path(service).display()),
             "cpus": 0.1,
             "portDefinitions": [],

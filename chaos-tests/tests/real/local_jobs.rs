@@ -49,8 +49,8 @@ fn begin(nodes: &Nodes, name: &str, untrusted: &str) -> PathBuf {
     path
 }
 
-fn until_trusted(nodes: &Nodes, value: u8) {
-    let line = format!("\nshoal_agent_clock_trusted {value}\n");
+fn until_untrusted(nodes: &Nodes, value: u8) {
+    let line = format!("\nshoal_agent_clock_untrusted {value}\n");
     until(&line, SOON, || {
         let text = http::get(&nodes.http("a1"), "/metrics", "text/plain")?.text();
         check(text.contains(&line), || "it says otherwise".to_owned())
@@ -71,7 +71,7 @@ fn a_wrong_clock_holds_a_job_or_does_not_count() {
     for set in ["FAKETIME=+3650d", "FAKETIME=-3650d"] {
         nodes.stop("a1", Signal::TERM);
         nodes.again_behind("a1", &[&preload, "DONT_FAKE_MONOTONIC=1", set]);
-        until_trusted(&nodes, 0);
+        until_untrusted(&nodes, 1);
         until_more("one goes on", &runs, 1);
         let before = marks(&held);
         until_more("one goes on", &runs, 2);
@@ -83,7 +83,7 @@ fn a_wrong_clock_holds_a_job_or_does_not_count() {
     nodes.stop("a1", Signal::TERM);
     nodes.again_behind("a1", &[]);
     until_more("the other goes on, too", &held, 1);
-    until_trusted(&nodes, 1);
+    until_untrusted(&nodes, 0);
     let millis = |mark: &String| mark.parse::<u64>().expect("it is a time");
     let all: Vec<u64> = marks(&runs).iter().map(millis).collect();
     let is_next = |pair: &[u64]| pair[0] < pair[1] && pair[1] - pair[0] < 600_000;

@@ -228,8 +228,8 @@ catalogue! {
         "Processes that the keeper knows and the agent of this node does not.";
     AGENT_RESTARTED = Kind::Counter, "shoal_agent_restarted_tasks_total", [],
         "Processes of tasks that the agent of this node started again by itself, as no master heard of their end.";
-    AGENT_CLOCK_TRUSTED = Kind::Gauge, "shoal_agent_clock_trusted", [],
-        "Whether the clock of this agent is neither before the last time that it knew nor far from those of others: 1 or 0.";
+    AGENT_CLOCK_UNTRUSTED = Kind::Gauge, "shoal_agent_clock_untrusted", [],
+        "Whether the clock of this agent is before the last time that it knew, or far from those of others: 1 or 0.";
     TASK_CPU = Kind::Scraped, "shoal_task_cpu_seconds_total", ["framework", "task"],
         "Processor time that tasks of the agent of this node used since it was asked first, by the names of framework and task.";
     TASK_THROTTLED = Kind::Scraped, "shoal_task_throttled_seconds_total", ["framework", "task"],

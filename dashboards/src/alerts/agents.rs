@@ -196,9 +196,9 @@ fn disk_full() -> Alert {
 }
 
 fn clock_untrusted() -> Alert {
-    let trusted = select(&catalogue::AGENT_CLOCK_TRUSTED, &[]);
-    const SERIES: &str = r#"shoal_agent_clock_trusted{job="shoal",instance="a"}"#;
-    Alert::warning("ShoalAgentClockUntrusted", "5m", format!("{trusted} == 0"))
+    let untrusted = select(&catalogue::AGENT_CLOCK_UNTRUSTED, &[]);
+    const SERIES: &str = r#"shoal_agent_clock_untrusted{job="shoal",instance="a"}"#;
+    Alert::warning("ShoalAgentClockUntrusted", "5m", format!("{untrusted} == 1"))
         .says(
             "the agent {{ $labels.instance }} does not trust its clock",
             "It is before the last time that the agent knew, or far from those of other members. Jobs that the \
@@ -208,8 +208,8 @@ fn clock_untrusted() -> Alert {
             &["`shoal doctor` on that machine: how far is it from the others?"],
             &["Let chrony or systemd-timesyncd keep it. The agent trusts it again as soon as it agrees."],
         )
-        .fires(&[(SERIES, "0x160")], &[("job", "shoal"), ("instance", "a")])
-        .quiet(&[(SERIES, "0x80 1x80")])
+        .fires(&[(SERIES, "1x160")], &[("job", "shoal"), ("instance", "a")])
+        .quiet(&[(SERIES, "1x80 0x80")])
 }
 
 fn tasks_wait() -> Alert {

@@ -171,6 +171,20 @@ fn name(given: &Map<String, Value>, dialect: Dialect) -> Result<JobName, String>
     })
 }
 
+/// Texts that are kept only where they were said.
+const AS_WRITTEN: [&str; 10] = [
+    "epsilon",
+    "catchUp",
+    "overlap",
+    "delivery",
+    "retryWait",
+    "retryFactor",
+    "retryWaitMax",
+    "skippedHour",
+    "repeatedHour",
+    "untrustedClock",
+];
+
 /// What a job may say beyond what Chronos knows, in words.
 const CATCH_UPS: [(&str, CatchUp); 3] = [
     ("none", CatchUp::None),
@@ -533,18 +547,7 @@ fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
     }
     let limit = number(given, "maxCompletionTime", 0.0);
     kept.insert("maxCompletionTime".to_owned(), json!(limit as u64));
-    for key in [
-        "epsilon",
-        "catchUp",
-        "overlap",
-        "delivery",
-        "retryWait",
-        "retryFactor",
-        "retryWaitMax",
-        "skippedHour",
-        "repeatedHour",
-        "untrustedClock",
-    ] {
+    for key in AS_WRITTEN {
         if given.contains_key(key) {
             kept.insert(key.to_owned(), json!(text(given, key)));
         }

@@ -175,11 +175,7 @@ impl Executor {
         masters: watch::Receiver<Vec<HostPort>>,
         stop: Stop,
     ) -> Result<Executor, ExecutorError> {
-        let data = make_folder(&config.data, 0o755).map_err(|error| folder(&config.data, error))?;
-        if data.to_str().is_none() {
-            let error = io::Error::other("its path is not text, and tasks are told of it");
-            return Err(folder(&data, error));
-        }
+        let data = make_home(&config.data).map_err(|error| folder(&config.data, error))?;
         let keeper_dir = data.join("keeper");
         let keeper_dir =
             make_folder(&keeper_dir, 0o700).map_err(|error| folder(&keeper_dir, error))?;
@@ -219,7 +215,7 @@ impl Executor {
             status: show,
             life: None,
             unwritten: drive::Unwritten::default(),
-            looks: std::collections::BTreeMap::new(),
+            looks: BTreeMap::new(),
             pids: BTreeMap::new(),
             callers: callers::Callers::default(),
             measures: config.lends.is_some(),
@@ -272,6 +268,17 @@ fn folder(path: &Path, error: io::Error) -> ExecutorError {
     ExecutorError::Folder {
         path: path.to_owned(),
         error,
+    }
+}
+
+/// The agent's own folder.
+fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
+    let home = make_folder(path, 0o755)?;
+    match home.to_str() {
+        Some(_) => Ok(home),
+        None => Err(io::Error::other(
+            "its path is not text, and tasks are told of it",
+        )),
     }
 }
 

@@ -14,6 +14,7 @@ mod spec;
 use std::sync::Arc;
 
 use shoal_api::member::Member;
+use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
@@ -47,7 +48,9 @@ pub fn start(gossip: Gossip, specs: Vec<HandlerSpec>) -> Handlers {
         counter(&catalogue::HANDLER_RUNS, &[outcome]).increment(0);
     }
     let (sender, watched) = watch::channel(Arc::from(specs));
-    tokio::spawn(serve(gossip, watched));
+    // Before it returns: the node may join at once.
+    let known = (gossip.happenings(), Coalescer::new(&gossip.members()));
+    tokio::spawn(serve(gossip, known, watched));
     Handlers(sender)
 }
 
@@ -57,9 +60,11 @@ struct Worker {
     jobs: mpsc::Sender<Job>,
 }
 
-async fn serve(gossip: Gossip, mut watched: watch::Receiver<Arc<[HandlerSpec]>>) {
-    let mut happenings = gossip.happenings();
-    let mut coalescer = Coalescer::new(&gossip.members());
+async fn serve(
+    gossip: Gossip,
+    (mut happenings, mut coalescer): (Receiver<Happening>, Coalescer),
+    mut watched: watch::Receiver<Arc<[HandlerSpec]>>,
+) {
     if let Ok(picture) = gossip.picture().await {
         coalescer.starts(picture.me, Instant::now());
     }

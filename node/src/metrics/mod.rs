@@ -1,5 +1,6 @@
 //! Metrics: one catalogue, handles held by whoever counts, one registry that is printed on request.
 
+mod agent;
 mod cluster;
 mod process;
 mod render;
@@ -15,6 +16,7 @@ pub use shoal_catalogue as catalogue;
 
 use catalogue::{CATALOGUE, Kind, Metric};
 
+pub use agent::show_agent;
 pub use cluster::Cluster;
 pub use process::{About, introduce};
 pub use render::{Form, render};

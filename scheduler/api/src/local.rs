@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::TaskKey;
 use crate::job::{Completion, JobName, JobRunId, JobSpec, Overlap, Trigger};
-use crate::task::Exit;
+use crate::task::{Demand, Exit, TaskSpec};
 use crate::time::Timestamp;
 
 /// What an agent knows of a job that it runs by itself.
@@ -27,6 +27,28 @@ pub struct LocalJob {
     pub spec: JobSpec,
     /// From where the agent goes on.
     pub progress: Progress,
+}
+
+impl TaskSpec {
+    /// The job that its agent runs by itself, if it is the pin of one.
+    pub fn local_job(&self) -> Option<&Arc<LocalJob>> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::Pin(job) = demand else {
+                return None;
+            };
+            Some(job)
+        })
+    }
+
+    /// Which run of such a job it is, if it is one.
+    pub fn local_run(&self) -> Option<&Arc<LocalRun>> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::Run(run) = demand else {
+                return None;
+            };
+            Some(run)
+        })
+    }
 }
 
 /// How far an agent is with a job.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::service::{Backoff, Share};
+use crate::task::{Demand, TaskSpec};
 
 /// Which of several services has a place where there is none for all. Ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +51,18 @@ pub struct RestartPolicy {
     pub restarts: Restarts,
     /// How soon.
     pub backoff: Backoff,
+}
+
+impl TaskSpec {
+    /// By which rules its agent starts it again, if it does.
+    pub fn restart_policy(&self) -> Option<&RestartPolicy> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::Restart(policy) = demand else {
+                return None;
+            };
+            Some(&**policy)
+        })
+    }
 }
 
 /// What becomes of the place of an instance that finished well.

@@ -315,36 +315,6 @@ impl TaskSpec {
         })
     }
 
-    /// The job that its agent runs by itself, if it is the pin of one.
-    pub fn local_job(&self) -> Option<&Arc<LocalJob>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Pin(job) = demand else {
-                return None;
-            };
-            Some(job)
-        })
-    }
-
-    /// Which run of such a job it is, if it is one.
-    pub fn local_run(&self) -> Option<&Arc<LocalRun>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Run(run) = demand else {
-                return None;
-            };
-            Some(run)
-        })
-    }
-
-    /// By which rules its agent starts it again, if it does.
-    pub fn restart_policy(&self) -> Option<&RestartPolicy> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Restart(policy) = demand else {
-                return None;
-            };
-            Some(&**policy)
-        })
-    }
-
     /// Whether it wants no network.
     pub fn has_no_network(&self) -> bool {
         self.demands.contains(&Demand::NoNetwork)
