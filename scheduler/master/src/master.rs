@@ -253,7 +253,10 @@ impl Master {
 
     /// When to step [`Input::Wake`].
     pub fn next_deadline(&self) -> Option<Instant> {
-        let tick = self.quorum.next_deadline().unwrap_or(self.housekeeping);
+        // Every input moves the quorum's tick on, so that a busy master would never be woken by that.
+        let is_due = self.housekeeping <= self.now;
+        let tick = self.quorum.next_deadline().filter(|_| !is_due);
+        let tick = tick.unwrap_or(self.housekeeping);
         let lead = self.lead.as_ref();
         let entry = lead.and_then(|lead| lead.queue.next_deadline());
         Some(

@@ -22,6 +22,9 @@ const PING_ASKED: Duration = Duration::from_secs(1);
 /// How long it may say nothing to a launch before its session is closed: then it can be heard by another master, or its
 /// runs can begin elsewhere, while there is time. Ours.
 const CLOSE_ASKED: Duration = Duration::from_millis(3_500);
+/// How much of the time between two looks at the sessions counts as silence. Ours: looks are a tenth of a second apart, and a
+/// master that took longer (it was stopped, or read a snapshot) has neither asked nor listened meanwhile.
+const LOOKS_APART: Duration = Duration::from_millis(300);
 
 /// Tasks in the order of their launches: a new one is the last, and is found so without a look at any text.
 #[derive(Debug, Default)]
@@ -62,6 +65,14 @@ impl Session {
     pub fn ask(&mut self, now: Instant) {
         self.asked.get_or_insert(now);
     }
+
+    /// So much of the time until now does not count against the agent.
+    fn excuse(&mut self, deaf: Duration, now: Instant) {
+        let later = |at: Instant| (at + deaf).min(now);
+        self.heard = later(self.heard);
+        self.pinged = self.pinged.map(later);
+        self.asked = self.asked.map(later);
+    }
 }
 
 /// How far a session is.
@@ -95,6 +106,8 @@ pub enum Due {
 pub struct Sessions {
     by_conn: BTreeMap<Conn, Session>,
     open: BTreeMap<AgentId, Conn>,
+    /// When [`Sessions::due`] was asked last.
+    looked: Instant,
 }
 
 impl Sessions {
@@ -182,8 +195,11 @@ impl Sessions {
         now: Instant,
         status: impl Fn(NodeId) -> Option<MemberStatus>,
     ) -> Vec<Due> {
+        let deaf = now.since(self.looked).saturating_sub(LOOKS_APART);
+        self.looked = now;
         let mut due = Vec::new();
         for (conn, session) in &mut self.by_conn {
+            session.excuse(deaf, now);
             let silent = now.since(session.heard);
             let unanswered = session.asked.map_or(Duration::ZERO, |at| now.since(at));
             if silent < ANSWER_WITHIN && unanswered < PING_ASKED {

@@ -62,3 +62,61 @@ fn an_agent_that_answers_stays_whatever_the_gossip_says() {
         assert!(is_connected(&cluster));
     }
 }
+
+/// A master whose agent was just told to launch a task.
+fn with_launch() -> (Cluster, Stage) {
+    let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(5));
+    let leader = cluster.leader();
+    let stage = Stage::set(&mut cluster, leader);
+    let accept = stage.call(Call::Accept {
+        offers: vec![Ok(stage.offer.id)],
+        launches: vec![Launch::Task {
+            agent: AgentName::Id(stage.agent),
+            spec: spec("t1"),
+        }],
+        filters: Filters::default(),
+    });
+    assert!(matches!(cluster.ask(leader, accept), Answer::Done));
+    (cluster, stage)
+}
+
+#[test]
+fn an_agent_that_says_nothing_to_a_launch_is_given_up_soon() {
+    let (mut cluster, _) = with_launch();
+    cluster.run(Duration::from_secs(3));
+    assert!(is_connected(&cluster));
+    cluster.run(Duration::from_secs(1));
+    assert!(!is_connected(&cluster));
+}
+
+#[test]
+fn a_master_that_stood_still_holds_that_against_no_agent() {
+    for seconds in [4, 20] {
+        let (mut cluster, stage) = with_launch();
+        cluster.now = cluster.now + Duration::from_secs(seconds);
+        cluster.run(Duration::from_secs(2));
+        assert!(is_connected(&cluster), "after {seconds} s");
+        let is_ping = |(_, conn, message): &(_, Conn, MasterMessage)| {
+            *conn == stage.agent_conn && *message == MasterMessage::Ping
+        };
+        assert!(cluster.to_agents.iter().any(is_ping));
+        // From then on its silence counts.
+        cluster.run(Duration::from_secs(2));
+        assert!(!is_connected(&cluster));
+    }
+}
+
+#[test]
+fn a_master_that_always_has_something_to_do_still_looks_at_the_clock() {
+    let (mut cluster, stage) = with_launch();
+    for _ in 0..4_000 {
+        // As a shell does: first what waits, then the deadline if it has passed.
+        cluster.now = cluster.now + Duration::from_millis(1);
+        cluster.step(stage.on, Input::PeerBroken(RaftId(9)));
+        if cluster.masters[&stage.on].next_deadline() <= Some(cluster.now) {
+            cluster.step(stage.on, Input::Wake);
+        }
+    }
+    assert!(!is_connected(&cluster));
+}
