@@ -58,6 +58,7 @@ fn a_figure_comes_with_its_conditions() {
         "kernel",
         "load_before",
         "load_after",
+        "steal_percent",
         "build",
         "setup",
     ] {

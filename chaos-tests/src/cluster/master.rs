@@ -97,6 +97,7 @@ impl Cluster {
             tuning: Tuning {
                 offer_timeout: Some(Duration::from_secs(40)),
                 snapshot_entries: SNAPSHOT_ENTRIES,
+                snapshot_expansion: 0,
                 ..Tuning::default()
             },
             plants: Plant::machine(self.plant),

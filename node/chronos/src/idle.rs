@@ -3,10 +3,10 @@
 use serde_json::{Map, Value};
 use shoal_builtin::jobs::calendar;
 
-use crate::job::{flag, list, text};
+use crate::job::{AS_WRITTEN, flag, list, text};
 use crate::secret;
 
-/// All that a definition can say. Source: 3; below are ours.
+/// What a definition can say beside [`AS_WRITTEN`]. Source: 3; below are ours.
 const KNOWN: &[&str] = &[
     "name",
     "command",
@@ -37,7 +37,6 @@ const KNOWN: &[&str] = &[
     "runAsUser",
     "concurrent",
     "maxCompletionTime",
-    "epsilon",
     "async",
     "container",
     "constraints",
@@ -45,16 +44,7 @@ const KNOWN: &[&str] = &[
     "schedule",
     "scheduleTimeZone",
     // Ours.
-    "catchUp",
-    "overlap",
-    "delivery",
     "notify",
-    "retryWait",
-    "retryFactor",
-    "retryWaitMax",
-    "skippedHour",
-    "repeatedHour",
-    "untrustedClock",
     "secrets",
 ];
 
@@ -63,7 +53,8 @@ pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let is_said = |key: &str| !text(given, key).is_empty();
     let has_parents = !list(given, "parents").is_empty();
     let mut found = Vec::new();
-    let strange = given.keys().filter(|key| !KNOWN.contains(&key.as_str()));
+    let is_known = |key: &str| KNOWN.contains(&key) || AS_WRITTEN.contains(&key);
+    let strange = given.keys().filter(|key| !is_known(key));
     found.extend(strange.map(|key| format!("{key} is nothing that a job can say")));
     if is_said("untrustedClock") && text(given, "delivery") != "local" {
         found.push("untrustedClock is for jobs whose delivery is 'local'".to_owned());

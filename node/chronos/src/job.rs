@@ -172,7 +172,7 @@ fn name(given: &Map<String, Value>, dialect: Dialect) -> Result<JobName, String>
 }
 
 /// Texts that are kept only where they were said.
-const AS_WRITTEN: [&str; 10] = [
+pub(crate) const AS_WRITTEN: [&str; 10] = [
     "epsilon",
     "catchUp",
     "overlap",

@@ -2,8 +2,12 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+
+use rustix::fs::Advice;
 
 /// What the log asks of the kernel; faults attach here.
 pub trait Io: Send + Sync + std::fmt::Debug {
@@ -46,6 +50,15 @@ impl Io for System {
 
     fn sync(&self, file: &File) -> io::Result<()> {
         file.sync_data()
+    }
+}
+
+/// Tells the kernel that these bytes, which are durable, are not read before the next start. It takes their pages for
+/// what is written next, and not those of tasks.
+pub(crate) fn uncache(file: &File, bytes: Range<u64>) {
+    if let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
+        // It is advice: without it the pages go when memory is short.
+        let _kept = rustix::fs::fadvise(file, bytes.start, Some(length), Advice::DontNeed);
     }
 }
 

@@ -7,6 +7,11 @@ pub const SEGMENT_BYTES: u64 = 16 << 20;
 pub const RECORD_BYTES: usize = 1 << 30;
 /// Bytes written and synced together at most. Ours.
 pub const GROUP_BYTES: usize = 16 << 20;
+/// Bytes of the log that the kernel is told at a time not to keep in memory. Ours.
+pub const UNCACHE_BYTES: u64 = 1 << 20;
+/// Bytes of a snapshot that are synced at a time. Ours: a sync of the log that comes behind them waits for milliseconds, and
+/// not for the whole snapshot.
+pub const SNAPSHOT_SYNC_BYTES: u64 = 2 << 20;
 /// Bytes of one piece of a snapshot. Ours.
 pub const CHUNK_BYTES: usize = 64 << 20;
 /// How long the log rests before the mark beside it is written. Ours: longer than a quiet cluster's entries

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use shoal_api::Index;
 use shoal_quorum::{Batch, HardState};
 
-use crate::file::{Io, create_private, sync_folder};
-use crate::limits::{MARK_RECORDS, SEGMENT_BYTES};
+use crate::file::{Io, create_private, sync_folder, uncache};
+use crate::limits::{MARK_RECORDS, SEGMENT_BYTES, UNCACHE_BYTES};
 use crate::record::Record;
 
 pub(crate) const PREFIX: &str = "log-";
@@ -60,6 +60,8 @@ pub(crate) struct Log {
     mark: File,
     number: u64,
     offset: u64,
+    /// Up to where the kernel need not keep the segment in memory.
+    uncached: u64,
     size: u64,
     position: Position,
     written: u64,
@@ -83,6 +85,7 @@ impl Log {
             mark,
             number: 0,
             offset: 0,
+            uncached: 0,
             size: 0,
             written: position.sequence,
             synced: position.sequence,
@@ -179,6 +182,7 @@ impl Log {
         }
         (self.file, self.number, self.offset, self.size) =
             (Some(file), number, head.len() as u64, size);
+        self.uncached = 0;
         self.marked = 0;
         Ok(())
     }
@@ -187,6 +191,9 @@ impl Log {
     pub(crate) fn sync(&mut self, io: &dyn Io) -> io::Result<()> {
         if let Some(file) = &self.file {
             io.sync(file)?;
+            let whole = self.offset - self.offset % UNCACHE_BYTES;
+            uncache(file, self.uncached..whole);
+            self.uncached = whole;
         }
         self.synced = self.written;
         if self.marked == 0 || self.synced - self.marked >= MARK_RECORDS {

@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use shoal_api::{Index, Term};
 use shoal_quorum::{Membership, Snapshot};
 
-use crate::file::{Io, create_private, sync_folder};
+use crate::file::{Io, create_private, sync_folder, uncache};
 use crate::frames::{self, END};
+use crate::limits::SNAPSHOT_SYNC_BYTES;
 use crate::recovery::DamageError;
 
 pub(crate) const MAGIC: &[u8; 8] = b"shoalsn1";
@@ -57,6 +58,7 @@ pub struct SnapshotFile<'a> {
     index: Index,
     file: File,
     offset: u64,
+    synced: u64,
     chunks: u32,
 }
 
@@ -84,6 +86,7 @@ impl<'a> SnapshotFile<'a> {
             index,
             file: create_private(&path(folder, index).with_extension("tmp"))?,
             offset: 0,
+            synced: 0,
             chunks: 0,
         };
         file.put(MAGIC)?;
@@ -97,7 +100,13 @@ impl<'a> SnapshotFile<'a> {
     /// The kernel refuses; the file is left unfinished, as after a crash.
     pub fn chunk(&mut self, chunk: &[u8]) -> io::Result<()> {
         self.chunks += 1;
-        self.piece(chunk)
+        self.piece(chunk)?;
+        if self.offset - self.synced >= SNAPSHOT_SYNC_BYTES {
+            self.io.sync(&self.file)?;
+            uncache(&self.file, 0..self.offset);
+            self.synced = self.offset;
+        }
+        Ok(())
     }
 
     /// Makes it durable under its name, then removes the older ones.

@@ -2,11 +2,14 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use rustix::process::{Pid, Signal};
+use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
@@ -16,6 +19,7 @@ use crate::limits;
 pub(crate) const MARKER: &str = "SHOAL_TASK_KEY";
 /// How often a process is looked at that is busy with starting another one, a millisecond apart.
 const LOOKS: usize = 50;
+const NANOS: u64 = 1_000_000_000;
 
 /// One life of the machine's kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +53,22 @@ pub(crate) struct Stat {
 /// Of a process, if there is one of that number.
 pub(crate) fn stat(pid: u32) -> Option<Stat> {
     parse_stat(&short(Path::new(&format!("/proc/{pid}/stat")))?)
+}
+
+/// The present in the ticks of [`Stat::started`].
+pub(crate) fn ticks() -> u64 {
+    let now = clock_gettime(ClockId::Boottime);
+    let each_second = rustix::param::clock_ticks_per_second();
+    now.tv_sec.unsigned_abs() * each_second + now.tv_nsec.unsigned_abs() * each_second / NANOS
+}
+
+/// When a child started that was made after so many [`ticks`]. Mostly there was no further one, and `/proc` need not be
+/// asked, which answers only once the child's program is loaded.
+pub(crate) fn started(child: u32, after: u64) -> u64 {
+    match ticks() == after {
+        true => after,
+        false => stat(child).map_or(0, |stat| stat.started),
+    }
 }
 
 /// What a file of a few lines says. The kernel gives it whole to the first read.
@@ -121,7 +141,10 @@ fn spared(pid: &str) -> String {
 /// A keeper may be spared when the machine has no memory left, and its children inherit that; a task is not
 /// worth more than what else runs there.
 pub(crate) fn do_not_spare(child: u32) {
-    if short(Path::new(&spared("self"))).is_some_and(|own| own.starts_with('-')) {
+    static OWN: LazyLock<Option<File>> = LazyLock::new(|| File::open(spared("self")).ok());
+    let mut sign = [0];
+    let is_read = |own: &File| own.read_exact_at(&mut sign, 0).is_ok();
+    if OWN.as_ref().is_some_and(is_read) && sign == *b"-" {
         // It may have ended.
         let _ended = fs::write(spared(&child.to_string()), "0");
     }
@@ -213,6 +236,17 @@ pub(crate) fn pid(number: u32) -> Option<Pid> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clock_says_when_a_child_started_as_the_kernel_does() {
+        for _ in 0..200 {
+            let before = ticks();
+            let mut child = std::process::Command::new("true").spawn().unwrap();
+            let told = started(child.id(), before);
+            assert_eq!(Some(told), stat(child.id()).map(|stat| stat.started));
+            child.wait().unwrap();
+        }
+    }
 
     #[test]
     fn names_do_not_confuse_the_fields() {

@@ -240,7 +240,7 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
                 source: text(source)?,
                 is_folder: *is_folder,
                 read_only: *read_only,
-                device: common(source).filter(|_| is_usual),
+                device: is_usual.then(|| common(source)).flatten(),
             };
             (target, what)
         }

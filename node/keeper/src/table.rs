@@ -337,9 +337,10 @@ impl Table {
         let errors = open_output(&spec.stderr, spec)?;
         let groups = self.groups.make(key, &confinement.groups);
         let groups = groups.map_err(Failure::Setup)?;
+        let before = process::ticks();
         let pid = spawn::spawn(&prepared, &self.nothing, &output, &errors, &groups)
             .map_err(|error| describe(spec, &error, &errors))?;
-        let started = process::stat(number(pid)).map_or(0, |stat| stat.started);
+        let started = process::started(number(pid), before);
         process::do_not_spare(number(pid));
         if let Err(why) = groups::settle(&confinement.groups) {
             // The agent has tried that out, so it is the machine that changed.

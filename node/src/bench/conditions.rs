@@ -14,6 +14,8 @@ pub struct Conditions {
     kernel: String,
     load_before: String,
     load_after: String,
+    /// The time of all cores until the measurement; then that of the measurement.
+    ticks: Ticks,
     setup: Vec<String>,
 }
 
@@ -32,6 +34,7 @@ impl Conditions {
             kernel,
             load_before: load(),
             load_after: String::new(),
+            ticks: Ticks::since_boot(),
             setup: Vec::new(),
         }
     }
@@ -40,6 +43,7 @@ impl Conditions {
     #[must_use]
     pub fn after(mut self, setup: &[String]) -> Conditions {
         self.load_after = load();
+        self.ticks = Ticks::since_boot().since(self.ticks);
         self.setup = setup.to_vec();
         self
     }
@@ -52,6 +56,7 @@ impl Conditions {
             "kernel": self.kernel,
             "load_before": self.load_before,
             "load_after": self.load_after,
+            "steal_percent": self.ticks.steal_percent(),
             "version": env!("CARGO_PKG_VERSION"),
             "build": build(),
             "setup": self.setup,
@@ -63,11 +68,12 @@ impl fmt::Display for Conditions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "conditions: {} cores that do {:.1} GHz, load {} before and {} after, {}, shoal {} ({})",
+            "conditions: {} cores that do {:.1} GHz, load {} before and {} after, {} % steal, {}, shoal {} ({})",
             self.cores,
             self.gigahertz,
             self.load_before,
             self.load_after,
+            self.ticks.steal_percent(),
             self.kernel,
             env!("CARGO_PKG_VERSION"),
             build()
@@ -75,6 +81,41 @@ impl fmt::Display for Conditions {
         self.setup
             .iter()
             .try_for_each(|line| writeln!(f, "  {line}"))
+    }
+}
+
+/// Time of all cores. Source: `proc_stat(5)`.
+#[derive(Clone, Copy, Debug, Default)]
+struct Ticks {
+    all: u64,
+    /// In which the host of a virtual machine ran others, though this one had work.
+    steal: u64,
+}
+
+impl Ticks {
+    fn since_boot() -> Ticks {
+        Ticks::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
+    }
+
+    fn parse(stat: &str) -> Ticks {
+        // What follows the eighth number is part of the first two.
+        let numbers = stat.split_whitespace().skip(1).take(8);
+        let numbers: Vec<u64> = numbers.map_while(|word| word.parse().ok()).collect();
+        Ticks {
+            all: numbers.iter().sum(),
+            steal: numbers.get(7).copied().unwrap_or(0),
+        }
+    }
+
+    fn since(self, before: Ticks) -> Ticks {
+        Ticks {
+            all: self.all.saturating_sub(before.all),
+            steal: self.steal.saturating_sub(before.steal),
+        }
+    }
+
+    fn steal_percent(self) -> u64 {
+        (100 * self.steal).checked_div(self.all).unwrap_or(0)
     }
 }
 
@@ -114,4 +155,17 @@ fn load() -> String {
 /// In milliseconds.
 pub fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steal_is_a_share_of_the_time_between_two_looks() {
+        let before = Ticks::parse("cpu  100 0 100 700 0 0 0 100 50 0\ncpu0 1 2");
+        let after = Ticks::parse("cpu  200 0 120 720 0 0 0 160 90 0\ncpu0 3 4");
+        assert_eq!(after.since(before).steal_percent(), 30);
+        assert_eq!(Ticks::parse("").steal_percent(), 0);
+    }
 }

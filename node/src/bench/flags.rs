@@ -122,7 +122,7 @@ pub struct TasksFlags {
     #[arg(long, default_value = "1", value_parser = quorum_size)]
     pub masters: u8,
     /// How many tasks.
-    #[arg(long, default_value = "3000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value = "3000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub tasks: u32,
     /// How many of them may run at once.
     #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(1..=2000))]

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use shoal_api::agent::HostPort;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage};
 use shoal_api::{AgentId, Generation, Name, NodeId, RaftId, RequestId};
+use shoal_ledger::ModuleNumber;
 use shoal_master::{Forwarded, LedgerCommand, LedgerMessage, Outcome};
 use shoal_offers::{OffersCommand, sample};
 use tokio::task::JoinSet;
@@ -67,13 +68,17 @@ impl Guest {
 
     /// A command under a new request id.
     pub fn command(&mut self, command: OffersCommand) -> Forwarded {
+        self.encoded(LedgerCommand::Offers(command).encode())
+    }
+
+    /// The same for one that is encoded.
+    pub fn encoded(&mut self, (module, body): (ModuleNumber, Bytes)) -> Forwarded {
         self.counter += 1;
         let request = RequestId {
             node: self.identity.node,
             generation: self.identity.generation,
             counter: self.counter,
         };
-        let (module, body) = LedgerCommand::Offers(command).encode();
         Forwarded {
             request,
             principal: None,

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use shoal_api::{AgentId, FrameworkId, OfferId, Origin, Resources, StreamId};
-use shoal_master::{Forwarded, Outcome};
+use shoal_ledger::ModuleNumber;
+use shoal_master::{Forwarded, LedgerCommand, Outcome};
 use shoal_offers::sample;
 use tokio::runtime::Runtime;
 
@@ -108,10 +110,16 @@ impl Player {
 
     /// The next accept, if there is an offer left.
     pub(super) fn accept(&mut self) -> Option<Forwarded> {
+        let encoded = self.encode_accept()?;
+        Some(self.guest.encoded(encoded))
+    }
+
+    /// The same without a request id.
+    fn encode_accept(&mut self) -> Option<(ModuleNumber, Bytes)> {
         let (offer, agent) = self.store.pop_front()?;
         let task = sample::task(&format!("t{}", offer.number), self.share.clone());
         let command = sample::accept(&self.framework, self.stream, offer, agent, task);
-        Some(self.guest.command(command))
+        Some(LedgerCommand::Offers(command).encode())
     }
 }
 
@@ -207,6 +215,7 @@ pub(super) async fn measure(
     let counts_from = start + WARM_UP;
     let until = counts_from + duration;
     let mut latencies = Vec::new();
+    let mut ready: VecDeque<(ModuleNumber, Bytes)> = VecDeque::new();
     loop {
         let now = Instant::now();
         if now >= until && flying.is_empty() {
@@ -219,9 +228,10 @@ pub(super) async fn measure(
             commands.push(command);
         }
         while now < until && flying.len() < in_flight as usize {
-            let Some(command) = player.accept() else {
+            let Some(encoded) = ready.pop_front().or_else(|| player.encode_accept()) else {
                 break;
             };
+            let command = player.guest.encoded(encoded);
             flying.insert(command.request.counter, now);
             commands.push(command);
         }
@@ -235,6 +245,9 @@ pub(super) async fn measure(
                 .await
                 .map_err(failed)?;
         }
+        // While the masters work, so that they do not wait for it.
+        let missing = in_flight as usize - ready.len();
+        ready.extend(std::iter::from_fn(|| player.encode_accept()).take(missing));
         let payload = connection.reader.next().await.map_err(failed)?;
         let payload = payload.ok_or_else(|| failed("the leader closed the connection"))?;
         for (counter, outcome) in guest::outcomes(&payload) {

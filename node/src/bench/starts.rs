@@ -67,9 +67,9 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     }
     life.end().await?;
     home.end()?;
-    let own = median(&ended);
+    let (begun, own) = (median(&running), median(&ended));
     let mut figures = vec![
-        Figure::new("starts.running_median", median(&running), "ms"),
+        Figure::new("starts.running_median", begun, "ms"),
         Figure::new("starts.ended_median", own, "ms"),
     ];
     let mut setup = vec![format!(
@@ -82,8 +82,10 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     for peer in peers {
         match &peer.missing {
             None => {
-                let figure = Figure::new(peer.figure, median(&peer.times), "ms");
-                figures.push(figure.beside("the same by the agent, until it has ended", own));
+                let figure = |name| Figure::new(name, median(&peer.times), "ms");
+                let [to_end, to_start] = peer.figures.map(figure);
+                figures.push(to_end.beside("the same by the agent, until it has ended", own));
+                figures.push(to_start.beside("the agent's start, until it runs", begun));
             }
             Some(why) => setup.push(format!("{} is not measured: {why}", peer.name)),
         }
@@ -119,7 +121,8 @@ async fn start(life: &mut Life, number: u64) -> Result<(f64, f64), Failure> {
 /// Something else that starts containers.
 struct Peer {
     name: &'static str,
-    figure: &'static str,
+    /// Its time beside the agent's until the end, and until the start.
+    figures: [&'static str; 2],
     /// What runs the program once; it gets a name for the container.
     once: Box<dyn Fn(&str) -> Command>,
     /// What is done once nothing more is run.
@@ -174,7 +177,7 @@ fn runc(files: &Files) -> Peer {
     };
     Peer {
         name: "runc",
-        figure: "starts.runc_median",
+        figures: ["starts.runc_median", "starts.runc_to_start"],
         once: Box::new(once),
         last: None,
         times: Vec::new(),
@@ -217,7 +220,7 @@ fn docker(files: &Files) -> Peer {
     };
     Peer {
         name: "docker",
-        figure: "starts.docker_median",
+        figures: ["starts.docker_median", "starts.docker_to_start"],
         once: Box::new(once),
         last: missing.is_none().then_some(last),
         times: Vec::new(),

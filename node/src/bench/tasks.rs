@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use serde::Deserialize;
+use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Plan};
@@ -10,10 +12,12 @@ use super::flags::TasksFlags;
 use super::framework::{Framework, Status, accept, offers, room_in};
 use super::guest::failed;
 use super::{Measured, floor};
-use crate::cli::Failure;
+use crate::cli::{Client, Failure};
 
 /// Connections that carry acknowledgements.
 const CALLS: usize = 32;
+/// The agent's memory in MB, as it is told.
+const MEMORY: u32 = 65_536;
 
 /// Runs the measurement.
 ///
@@ -30,24 +34,58 @@ pub(super) async fn run(flags: &TasksFlags) -> Result<Measured, Failure> {
         agents: 1,
         resources: Some("cpus:64;mem:65536"),
     };
-    let measure = async |cluster: &Cluster| measure(flags, cluster).await;
-    let rate = plan.run(&flags.cluster, measure).await?;
-    let after = bare(flags.floor).await?;
+    let measure = async |cluster: &Cluster| {
+        let array = array(flags, cluster)?;
+        Ok::<_, Failure>((array, measure(flags, cluster).await?))
+    };
+    let (array, rate) = plan.run(&flags.cluster, measure).await?;
+    let floor = f64::midpoint(before, bare(flags.floor).await?);
+    let figure = |name, rate| {
+        let bare = "spawn and wait of /bin/true by two threads, mean of before and after";
+        Figure::new(name, rate, "tasks/s").beside(bare, floor)
+    };
     let held = match flags.cluster.isolation.join(",") {
         told if told.is_empty() => "what the machine allows".to_owned(),
         told => told,
     };
     Ok(Measured {
-        figures: vec![Figure::new("tasks.rate", rate, "tasks/s").beside(
-            "spawn and wait of /bin/true by two threads, mean of before and after",
-            f64::midpoint(before, after),
-        )],
+        figures: vec![figure("tasks.rate", rate), figure("tasks.array", array)],
         setup: vec![format!(
             "{} masters and 1 agent on loopback, fsync on; {} tasks of /bin/true, at most {} at \
-             once, held by {held}, each launched, ended, durable and acknowledged; JSON over HTTP",
+             once, held by {held}, each launched, ended, durable and acknowledged; as one array of \
+             `shoal run`, then by a framework with JSON over HTTP",
             flags.masters, flags.tasks, flags.at_once
         )],
     })
+}
+
+/// From the request for all tasks until the end of the last one is committed.
+fn array(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> {
+    let first = cluster.nodes().first().expect("a cluster has a node");
+    let client = Client::new(&first.http.to_string())?;
+    let mut events = client.follow("/shoal/v1/events?type=task_status", None)?;
+    let run = json!({
+        "name": "array",
+        "command": ["/bin/true"],
+        "resources": format!("cpus:0.01;mem:{}", MEMORY.div_ceil(flags.at_once)),
+        "count": flags.tasks,
+    });
+    let started = Instant::now();
+    client.send("POST", "/shoal/v1/runs", Some(&run))?;
+    let mut ended = 0;
+    while ended < flags.tasks {
+        let event = events.next_event().map_err(failed)?;
+        let event = event.ok_or_else(|| failed("the stream of events ended"))?;
+        let told: Told<'_> = serde_json::from_str(&event.data).map_err(failed)?;
+        ended += u32::from(is_end(told.state, event.data.as_bytes())?);
+    }
+    Ok(f64::from(ended) / started.elapsed().as_secs_f64())
+}
+
+/// What is read of an event.
+#[derive(Deserialize)]
+struct Told<'a> {
+    state: &'a str,
 }
 
 async fn measure(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> {
@@ -68,7 +106,7 @@ async fn measure(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> 
         };
         turn += 1;
         if let Some(status) = Status::of(&event)? {
-            ended += u32::from(is_end(&status, &event)?);
+            ended += u32::from(is_end(status.state, &event)?);
             if let Some(call) = caller.acknowledgement(&status) {
                 let caller = caller.clone();
                 calls.spawn(async move { caller.send(turn, call).await });
@@ -94,8 +132,8 @@ async fn measure(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> 
     Ok(f64::from(ended) / started.elapsed().as_secs_f64())
 }
 
-fn is_end(status: &Status<'_>, event: &[u8]) -> Result<bool, Failure> {
-    match status.state {
+fn is_end(state: &str, event: &[u8]) -> Result<bool, Failure> {
+    match state {
         "TASK_STARTING" | "TASK_RUNNING" => Ok(false),
         "TASK_FINISHED" => Ok(true),
         other => {

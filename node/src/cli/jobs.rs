@@ -206,7 +206,11 @@ fn run_now(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<(),
         let hint = "`shoal job history` tells what becomes of its runs";
         return Err(Failure::new(Exit::Failed, why, hint));
     }
-    confirm(form, &json!({}), &format!("job {} runs\n", flags.job))
+    let when = match after["paused"] == true {
+        true => " after `shoal job resume`: all jobs are paused",
+        false => "",
+    };
+    confirm(form, &json!({}), &format!("job {} runs{when}\n", flags.job))
 }
 
 /// Whether a row of the history says why there was no run.

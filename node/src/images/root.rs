@@ -96,7 +96,7 @@ pub fn make(
     let make = |name: &str| {
         let path = own.join(name);
         DirBuilder::new().mode(0o755).create(&path)?;
-        chown(&path, first, first)
+        first.map_or(Ok(()), |_| chown(&path, first, first))
     };
     make("root")?;
     if is_stacked {

@@ -55,6 +55,9 @@ pub struct Tuning {
     pub snapshot_entries: u64,
     /// Bytes of log between two snapshots. Default 64 MiB.
     pub snapshot_bytes: u64,
+    /// How many times as long as the last snapshot the log is before either of those counts. Default 2: more makes a restart
+    /// slower, with 0 a large ledger is written again and again for little. Source: Ongaro, *Consensus*, section 5.1.3.
+    pub snapshot_expansion: u64,
     /// How often a held stream gets a heartbeat. Default 15 s. Source: Mesos.
     pub heartbeat: Duration,
     /// How long after the last word of a leader a master closes its framework streams. Default 30 s.
@@ -77,6 +80,7 @@ impl Default for Tuning {
             request_timeout: Duration::from_secs(10),
             snapshot_entries: 20_000,
             snapshot_bytes: 64 << 20,
+            snapshot_expansion: 2,
             heartbeat: Duration::from_secs(15),
             orphaned_streams: Duration::from_secs(30),
             replace_dead: Duration::from_secs(600),

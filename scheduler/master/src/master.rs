@@ -65,6 +65,7 @@ pub struct Master {
     stopping: Option<Instant>,
     announced: bool,
     pub(crate) image_at: Index,
+    pub(crate) image_bytes: u64,
     pub(crate) bytes_since_image: u64,
     pub(crate) imaging: bool,
     pub(crate) disk_full: bool,
@@ -153,6 +154,7 @@ impl Master {
             stopping: None,
             announced: false,
             image_at: Index(0),
+            image_bytes: 0,
             bytes_since_image: 0,
             imaging: false,
             disk_full: false,
@@ -204,11 +206,7 @@ impl Master {
                 self.disk_full = false;
                 self.quorum.step(now, shoal_quorum::Input::DiskHasRoom);
             }
-            Input::SnapshotReady { index, chunks } => {
-                self.imaging = false;
-                self.quorum
-                    .step(now, shoal_quorum::Input::SnapshotTaken { index, chunks });
-            }
+            Input::SnapshotReady { index, chunks } => self.image_ready(index, chunks),
             Input::Session { conn, message } => self.agent_says(conn, message),
             Input::SessionClosed(conn) => self.session_closed(conn),
             Input::Subscribe { conn, framework } => self.subscribe(conn, *framework),
@@ -217,6 +215,7 @@ impl Master {
             Input::Member(event) => self.member_changed(event),
             Input::Shutdown => self.shut_down(),
         }
+        self.propose_ahead();
         self.hear_quorum();
     }
 

@@ -122,9 +122,9 @@ impl Master {
             lead.queue.entry_applied();
         }
         let tuning = &self.config.tuning;
-        if index.0 >= self.image_at.0 + tuning.snapshot_entries
-            || self.bytes_since_image >= tuning.snapshot_bytes
-        {
+        let is_long = index.0 >= self.image_at.0 + tuning.snapshot_entries
+            || self.bytes_since_image >= tuning.snapshot_bytes;
+        if is_long && self.bytes_since_image >= self.image_bytes * tuning.snapshot_expansion {
             self.take_image();
         }
     }
@@ -284,6 +284,7 @@ impl Master {
         }
         self.outputs.push_back(Output::EventsSkipped(index));
         self.image_at = index;
+        self.image_bytes = length_of(chunks);
         self.bytes_since_image = 0;
         self.hashes.note(index, self.state.hash());
         let waiting: Vec<_> = self.proposals.waiting().collect();
@@ -322,6 +323,14 @@ impl Master {
         });
     }
 
+    /// An image was serialised.
+    pub(crate) fn image_ready(&mut self, index: Index, chunks: std::sync::Arc<[Bytes]>) {
+        self.imaging = false;
+        self.image_bytes = length_of(&chunks);
+        let taken = shoal_quorum::Input::SnapshotTaken { index, chunks };
+        self.quorum.step(self.now, taken);
+    }
+
     fn status_changed(&mut self, status: Status) {
         let led = self.lead.is_some();
         let leads = status.role == RaftRole::Leader;
@@ -350,6 +359,10 @@ impl Master {
         }
         self.outputs.push_back(Output::Status(self.status.clone()));
     }
+}
+
+fn length_of(chunks: &[Bytes]) -> u64 {
+    chunks.iter().map(|chunk| chunk.len() as u64).sum()
 }
 
 fn answer_of(outcome: Outcome) -> Answer {

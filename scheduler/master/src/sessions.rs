@@ -68,10 +68,10 @@ impl Session {
 
     /// So much of the time until now does not count against the agent.
     fn excuse(&mut self, deaf: Duration, now: Instant) {
-        let later = |at: Instant| (at + deaf).min(now);
-        self.heard = later(self.heard);
-        self.pinged = self.pinged.map(later);
-        self.asked = self.asked.map(later);
+        let times = [&mut self.heard].into_iter();
+        for at in times.chain(&mut self.pinged).chain(&mut self.asked) {
+            *at = (*at + deaf).min(now);
+        }
     }
 }
 

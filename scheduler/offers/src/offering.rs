@@ -38,7 +38,8 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
         let planned = plan.len();
-        effects.reserve(planned.min(limits::OFFERS_PER_COMMAND));
+        // One for each offer, and two for their framework.
+        effects.reserve(planned.min(limits::OFFERS_PER_COMMAND) + 2);
         let mut batches: Vec<Batch> = Vec::new();
         let (first, mut made) = (self.offers_counted(), 0_u32);
         let mut ceilings = self.ceilings();

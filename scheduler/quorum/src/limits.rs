@@ -30,8 +30,8 @@ pub const MESSAGES_HELD: usize = 16_384;
 pub const APPLY_BYTES: usize = 8 * 1024 * 1024;
 /// Entries in memory after which a snapshot is wanted. Ours.
 pub const TAIL_ENTRIES_WANT: usize = 200_000;
-/// Bytes of entries in memory after which a snapshot is wanted. Ours.
-pub const TAIL_BYTES_WANT: usize = 64 * 1024 * 1024;
+/// Bytes of entries in memory after which a snapshot is wanted. Ours: as a rule one is taken unasked long before.
+pub const TAIL_BYTES_WANT: usize = 256 * 1024 * 1024;
 /// Bytes of entries in memory after which proposals are returned. Ours.
 pub const TAIL_BYTES: usize = 512 * 1024 * 1024;
 /// Entries before a snapshot that stay in memory for a peer that is a little behind. Ours.

@@ -13,6 +13,7 @@ pub struct NewOffer {
     /// Of which agent.
     pub agent: AgentId,
     /// All that was free there.
+    #[serde(deserialize_with = "shoal_api::text::resources")]
     pub resources: Resources,
 }
 
