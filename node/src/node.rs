@@ -184,9 +184,9 @@ impl Node {
         crate::metrics::registry();
         let started = clock::calendar();
         let found = keyring::find(&config.data, &config.keys)?;
-        let mut data = DataDirectory::open(&config.data, mint).map_err(|error| refused(&error))?;
+        let mut data = DataDirectory::open(&config.data, mint)?;
         if config.roles.master {
-            data.renew_voter(mint).map_err(|error| refused(&error))?;
+            data.renew_voter(mint)?;
         }
         let secrecy = found.keep(&config.data)?;
         introduce_metrics(&config);

@@ -32,6 +32,8 @@ fn two_may_be_lost_and_a_spare_replaces_the_dead() {
     assert!(text.contains("leader"), "it says why: {text}");
     let stale = nodes.output("m1", &["quorum", "list"]);
     assert_eq!(stale.status.code(), Some(3), "{}", said(&stale));
+    let table = String::from_utf8_lossy(&stale.stdout);
+    assert!(table.contains(" m3 "), "{}", said(&stale));
 
     nodes.again("m3");
     until("three of five commit again", crate::nodes::SOON, || {

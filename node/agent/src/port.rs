@@ -195,6 +195,13 @@ pub enum End {
         /// What it had at most.
         used: u64,
     },
+    /// Not well, after the kernel had refused it a process or a thread.
+    OutOfProcesses {
+        /// How many it may have.
+        limit: u64,
+        /// As its parent saw it.
+        exit: Exit,
+    },
 }
 
 /// Why a process never ran.

@@ -635,18 +635,23 @@ impl Agent {
                     .because(Reason::ContainerPreempted)
                     .saying("the agent needs the revocable resources that the task held");
                 match end {
-                    End::Exit(exit) => minted.exiting(*exit),
+                    End::Exit(exit) | End::OutOfProcesses { exit, .. } => minted.exiting(*exit),
                     End::OutOfMemory { .. } | End::Unknown => minted,
                 }
             }
             _ if self.book.tasks[task].exceeded.is_some() => self.over_quota(task, end, at),
-            End::Exit(exit) if self.book.tasks[task].overdue => {
+            End::Exit(exit) | End::OutOfProcesses { exit, .. } if self.book.tasks[task].overdue => {
                 Minted::of(TaskState::Failed, Source::Executor, at)
                     .because(Reason::MaxCompletionTimeReached)
                     .saying(&text::describe(*exit))
                     .exiting(*exit)
             }
-            End::Exit(exit) => {
+            End::OutOfProcesses { limit, exit } if !killed => {
+                Minted::of(TaskState::Failed, Source::Executor, at)
+                    .saying(&text::out_of_processes(*limit, *exit))
+                    .exiting(*exit)
+            }
+            End::Exit(exit) | End::OutOfProcesses { exit, .. } => {
                 let state = match exit {
                     Exit::Code(_) | Exit::Signal(_) if killed => TaskState::Killed,
                     Exit::Code(0) => TaskState::Finished,
@@ -674,7 +679,7 @@ impl Agent {
                 };
                 Minted::of(state, Source::Agent, at)
                     .because(Reason::ExecutorTerminated)
-                    .saying("the task's process ended while its keeper was down: its exit status is unknown")
+                    .saying("the keeper that started the task's process is gone: its exit status is unknown")
             }
         };
         self.end_or_hold(task, minted);

@@ -58,7 +58,7 @@ impl Agent {
             .because(excess.reason())
             .saying(why);
         match end {
-            End::Exit(exit) => minted.exiting(*exit),
+            End::Exit(exit) | End::OutOfProcesses { exit, .. } => minted.exiting(*exit),
             End::OutOfMemory { .. } | End::Unknown => minted,
         }
     }

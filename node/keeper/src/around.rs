@@ -88,6 +88,7 @@ impl Around {
             && (!has("memory") || most().is_some_and(|most| most <= limits::SPARE_MEMORY_BYTES))
             // Where the whole machine has no memory left, a task may lose processes that used little.
             && (!has("memory") || is_zero("memory.oom_control"))
+            && (!has("pids") || is_zero("pids.events"))
     }
 }
 
@@ -108,6 +109,8 @@ mod tests {
             ("cpuacct.stat", "user 0\nsystem 0\n", "user 10\nsystem 0\n"),
             ("memory.max_usage_in_bytes", "4096\n", "33554432\n"),
             ("memory.oom_control", "oom_kill 0\n", "oom_kill 1\n"),
+            ("pids.max", "40\n", ""),
+            ("pids.events", "max 0\n", "max 3\n"),
         ];
         for (name, fresh, _) in files {
             fs::write(place.path().join(name), fresh).unwrap();

@@ -20,7 +20,7 @@ use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use crate::around::{Around, PROCESSES};
 use crate::limits;
 use crate::process;
-use crate::protocol::{End, Group};
+use crate::protocol::{End, Exit, Group};
 
 /// A file or folder, and what went wrong with it.
 type Fault = (PathBuf, io::Error);
@@ -210,8 +210,10 @@ impl Groups {
                 self.ended.push(key.to_owned());
                 return end;
             }
-            End::OutOfMemory { .. } => end,
-            End::Code(_) | End::Signal(_) | End::Unknown => shortage(&own.folders).unwrap_or(end),
+            End::OutOfMemory { .. } | End::OutOfProcesses { .. } => end,
+            End::Code(code) => cause(&own.folders, Exit::Code(code)).unwrap_or(end),
+            End::Signal(signal) => cause(&own.folders, Exit::Signal(signal)).unwrap_or(end),
+            End::Unknown => shortage(&own.folders).unwrap_or(end),
         };
         self.dissolve(key);
         end
@@ -423,6 +425,19 @@ fn remove(folder: &Path) -> bool {
         }
     }
     fs::remove_dir(folder).is_ok()
+}
+
+/// Which limit a task had reached that did not end well.
+fn cause(folders: &[PathBuf], exit: Exit) -> Option<End> {
+    let crowded = |folder: &PathBuf| {
+        let read = |name: &str| process::short(&folder.join(name));
+        let refused = read("pids.events")?
+            .lines()
+            .any(|line| !line.ends_with(" 0"));
+        let limit = read("pids.max")?.trim().parse().ok()?;
+        refused.then_some(End::OutOfProcesses { limit, exit })
+    };
+    shortage(folders).or_else(|| folders.iter().find_map(crowded))
 }
 
 /// That a task had no memory left below its limit, if the kernel killed processes of it for that.

@@ -398,6 +398,22 @@ pub enum End {
         /// What it had at most.
         used: u64,
     },
+    /// Not well, and the kernel had refused it a process or a thread.
+    OutOfProcesses {
+        /// How many it may have.
+        limit: u64,
+        /// How it ended.
+        exit: Exit,
+    },
+}
+
+/// What a parent is told of the end of its child.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Exit {
+    /// By itself, with this code.
+    Code(u8),
+    /// By a signal.
+    Signal(u8),
 }
 
 /// Why no process was started.

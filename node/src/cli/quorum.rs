@@ -49,7 +49,7 @@ pub fn run(addresses: &str, form: OutputForm, command: &QuorumCommand) -> Result
                 },
                 column!("HAS LOG TO", "/matched"),
             ];
-            print_list(form, &quorum(&client()?)?, "masters", &columns)
+            list(&client()?, form, &columns)
         }
         QuorumCommand::Promote { master } => {
             let body = serde_json::json!({ "master": master });
@@ -76,6 +76,24 @@ pub fn run(addresses: &str, form: OutputForm, command: &QuorumCommand) -> Result
             confirm(form, &document, &format!("{leader} leads\n"))
         }
     }
+}
+
+/// Without a leader it fails, but people are shown what a master knew last: they need it most then.
+fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Failure> {
+    let failure = match quorum(client) {
+        Ok(document) => return print_list(form, &document, "masters", columns),
+        Err(failure) => failure,
+    };
+    if form == OutputForm::Table
+        && failure.exit == Exit::NoMaster
+        && let Ok(stale) = client.get("/shoal/v1/quorum?stale=ok")
+    {
+        print_list(form, &stale, "masters", columns)?;
+        let why = "no leader answers: this is what one master knew last";
+        let hint = "start the missing masters; if most are lost for good, see `shoal quorum recover --help`";
+        return Err(Failure::new(Exit::NoMaster, why, hint));
+    }
+    Err(failure)
 }
 
 /// The quorum as its leader sees it, who alone knows how much of the log the others have; as the master that was

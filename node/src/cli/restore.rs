@@ -24,6 +24,12 @@ use crate::node::mint;
 
 impl From<DirectoryError> for Failure {
     fn from(error: DirectoryError) -> Failure {
+        if let DirectoryError::Io { error: cause, .. } = &error
+            && shoal_disk::is_full(cause)
+        {
+            let hint = "make room on that disk and start again; nothing is lost";
+            return Failure::new(Exit::Failed, error.to_string(), hint);
+        }
         failed(&error)
     }
 }

@@ -541,6 +541,13 @@ fn keeper_task(task: &protocol::Task) -> Option<KeeperTask> {
                     limit: *limit,
                     used: *used,
                 },
+                protocol::End::OutOfProcesses { limit, exit } => End::OutOfProcesses {
+                    limit: *limit,
+                    exit: match exit {
+                        protocol::Exit::Code(code) => Exit::Code(*code),
+                        protocol::Exit::Signal(signal) => Exit::Signal(*signal),
+                    },
+                },
             },
             at: time(*at),
         },

@@ -95,7 +95,7 @@ pub const LOG_LOOK: Duration = Duration::from_secs(1);
 /// Tasks for which it is listened how often they lacked memory. More: nothing is told of that. Ours: each costs three
 /// descriptors.
 pub const PRESSURES: usize = 4096;
-/// Tasks that end between two looks and have output that is sent on. More: of those it is in their files only. Ours.
+/// Tasks that end between two looks. More: what those wrote last is neither cut nor sent on. Ours.
 pub const LAST_WORDS: usize = 16 * 1024;
 /// Bytes of one file of output that are sent on at one look; what is left comes with the next ones. Ours.
 pub const FORWARDED_BYTES: usize = 256 * 1024;

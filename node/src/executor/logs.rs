@@ -57,9 +57,15 @@ impl Logs {
 
     /// Looks at the output of the tasks that run, and cuts it.
     pub fn look(&mut self, sandboxes: &Sandboxes, now: Timestamp, running: &[Running]) {
+        self.cut(sandboxes, now, running);
+        self.forget(running);
+    }
+
+    /// The same of any tasks, such as those that have just ended.
+    pub fn cut(&mut self, sandboxes: &Sandboxes, now: Timestamp, tasks: &[Running]) {
         for Running {
             task, container, ..
-        } in running
+        } in tasks
         {
             let sandbox = sandboxes.path(task.agent, &task.key, *container);
             let known = self.known.entry(*container).or_default();
@@ -79,7 +85,6 @@ impl Logs {
                 }
             }
         }
-        self.forget(running);
     }
 
     /// Keeps the marks of some tasks that have ended: those that were launched last.

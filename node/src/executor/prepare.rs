@@ -399,6 +399,9 @@ impl Workshop {
         let mut confinement = isolation.confinement(around.node, spawn, view, means)?;
         let (task, secrets) = isolation.reveal(&assignment.spec, identity.as_ref())?;
         let mut mounts = isolation.mounts(&task, view, identity.as_ref())?;
+        if confinement.private.is_some() {
+            view.check(&mounts.fixtures)?;
+        }
         let resources = spawn.holds.as_ref().unwrap_or(&assignment.spec.resources);
         let gpus = (around.gpus).give(&spawn.task, resources, root.is_some())?;
         mounts.fixtures.extend(gpus.fixtures);

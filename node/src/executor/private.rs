@@ -1,4 +1,4 @@
-//! What a task sees of the machine if it has namespaces of its own: a `/tmp`, shared memory and processes
+//! What a task sees of the machine if it has namespaces of its own: temporary files, shared memory and processes
 //! that are nobody else's, and of its agent's folder what it may use.
 
 use std::fs::{self, DirBuilder, Permissions};
@@ -7,12 +7,14 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::mount::{MountFlags, MountPropagationFlags};
-use shoal_keeper::protocol::Mount;
+use shoal_keeper::protocol::{Fixture, Mount};
+
+use super::mounts;
 
 /// The folder of a sandbox in which its task's own things are: they count as the task's and go with it.
 pub const FOLDER: &str = ".private";
-/// What the task sees as another one than the machine has.
-const TMP: &str = "/tmp";
+/// What the task sees as others than the machine has, and their names in that folder.
+const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 
 /// What a task sees of its agent's folder.
 #[derive(Debug)]
@@ -33,32 +35,34 @@ impl View<'_> {
     pub fn mounts(&self) -> io::Result<Vec<Mount>> {
         let own = self.sandbox.join(FOLDER);
         folder(&own, 0o755)?;
-        let tmp = own.join("tmp");
-        folder(&tmp, 0o1777)?;
         let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
         let bind = MountFlags::BIND | MountFlags::REC;
         // What the machine takes away goes here, too; nothing that is mounted here is seen there.
         let mut mounts = vec![mount("none", "/", "", propagation.bits(), "")];
-        // An agent's folder below the machine's own `/tmp` is to be found there still.
-        let inside = self.data.strip_prefix(TMP).ok();
-        let view = inside.map_or_else(|| own.join("agent"), |inside| tmp.join(inside));
-        for shown in self
-            .volumes
-            .iter()
-            .map(PathBuf::as_path)
-            .filter(|volume| volume.starts_with(self.data))
-            .chain([self.sandbox])
-        {
+        let (mut inside, mut covers) = (None, Vec::new());
+        for (machines, name) in temporary() {
+            let tmp = own.join(name);
+            folder(&tmp, 0o1777)?;
+            covers.push(mount(text(&tmp)?, machines, "", bind.bits(), ""));
+            // An agent's folder below the machine's own is to be found there still.
+            if let Ok(rest) = self.data.strip_prefix(machines) {
+                inside = Some(Path::new(name).join(rest));
+            }
+        }
+        let view = inside.as_deref().unwrap_or(Path::new("agent"));
+        for shown in self.shown() {
             let place = shown.strip_prefix(self.data).map_err(io::Error::other)?;
             let place = view.join(place);
-            fs::create_dir_all(&place)?;
+            mounts::make(&own, &place, true, None).map_err(io::Error::other)?;
+            let place = own.join(place);
             let (from, to) = (text(shown)?, text(&place)?);
             mounts.push(mount(from, to, "", MountFlags::BIND.bits(), ""));
         }
         if inside.is_none() {
+            let view = own.join(view);
             mounts.push(mount(text(&view)?, text(self.data)?, "", bind.bits(), ""));
         }
-        mounts.push(mount(text(&tmp)?, TMP, "", bind.bits(), ""));
+        mounts.extend(covers);
         let plain = MountFlags::NOSUID | MountFlags::NODEV;
         let no_programs = plain | MountFlags::NOEXEC;
         mounts.push(mount("proc", "/proc", "proc", no_programs.bits(), ""));
@@ -67,6 +71,40 @@ impl View<'_> {
         }
         Ok(mounts)
     }
+
+    /// Whether all that is to be mounted afterwards is still there then.
+    ///
+    /// # Errors
+    /// For people: what is not.
+    pub fn check(&self, fixtures: &[Fixture]) -> Result<(), String> {
+        let sources = fixtures.iter().filter_map(|fixture| match fixture {
+            Fixture::Bind { source, .. } => Some(Path::new(source)),
+            Fixture::Memory { .. } | Fixture::File { .. } => None,
+        });
+        for source in sources.filter(|path| !self.shown().any(|shown| path.starts_with(shown))) {
+            if let Some((hidden, _)) = temporary().find(|(hidden, _)| source.starts_with(hidden)) {
+                return Err(format!(
+                    "its volume {} is in {hidden}, and a task with namespaces has its own: take a path elsewhere",
+                    source.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// What is seen of the agent's folder.
+    fn shown(&self) -> impl Iterator<Item = &Path> {
+        let volumes = self.volumes.iter().map(PathBuf::as_path);
+        let volumes = volumes.filter(|volume| volume.starts_with(self.data));
+        volumes.chain([self.sandbox])
+    }
+}
+
+/// Those of [`TEMPORARY`] that the machine has. The second may be a link to the first.
+fn temporary() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let is_folder = |path: &str| fs::symlink_metadata(path).is_ok_and(|found| found.is_dir());
+    let [tmp, lasting] = TEMPORARY;
+    std::iter::once(tmp).chain(is_folder(lasting.0).then_some(lasting))
 }
 
 /// Makes a folder, or finds it made.
@@ -113,5 +151,51 @@ mod tests {
         assert!(view.mounts().is_err());
         let mode = fs::metadata("/etc").unwrap().permissions().mode();
         assert_ne!(mode & 0o7777, 0o1777);
+    }
+
+    #[test]
+    fn no_link_within_it_is_followed() {
+        for (around, link) in [("/tmp", "tmp"), ("/var/tmp", "var-tmp"), (".", "agent")] {
+            let data = tempfile::tempdir_in(around).unwrap();
+            let data = fs::canonicalize(data.path()).map(|path| (data, path));
+            let (_kept, data) = data.unwrap();
+            let (sandbox, victim) = (data.join("slaves/own"), data.join("victim"));
+            let mut link = sandbox.join(FOLDER).join(link);
+            if let Some((tmp, name)) = temporary().find(|(tmp, _)| data.starts_with(tmp)) {
+                let first = data.strip_prefix(tmp).unwrap().iter().next().unwrap();
+                link = sandbox.join(FOLDER).join(name).join(first);
+            }
+            fs::create_dir_all(link.parent().unwrap()).unwrap();
+            fs::create_dir(&victim).unwrap();
+            std::os::unix::fs::symlink(&victim, &link).unwrap();
+            let view = View {
+                data: &data,
+                sandbox: &sandbox,
+                volumes: Vec::new(),
+            };
+            assert!(view.mounts().is_err(), "{around}");
+            assert_eq!(fs::read_dir(&victim).unwrap().count(), 0);
+        }
+    }
+
+    #[test]
+    fn a_volume_that_would_be_hidden_is_named() {
+        let view = View {
+            data: Path::new("/tmp/data"),
+            sandbox: Path::new("/tmp/data/own"),
+            volumes: Vec::new(),
+        };
+        let check = |source: &str| {
+            view.check(&[Fixture::Bind {
+                source: source.to_owned(),
+                target: "/mnt".to_owned(),
+                read_only: true,
+            }])
+        };
+        assert_eq!(
+            (check("/srv/a"), check("/tmp/data/own/a")),
+            (Ok(()), Ok(()))
+        );
+        assert!(check("/tmp/a").unwrap_err().contains("/tmp/a is in /tmp"));
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use shoal_agent::Input;
@@ -90,7 +90,7 @@ pub struct Caretaker {
     logs: Arc<Mutex<Logs>>,
     /// Sends on what tasks write, if it is to.
     forwarder: Option<Arc<Mutex<Forwarder>>>,
-    /// Tasks that have ended since the last look, if their output is sent on; at most [`limits::LAST_WORDS`].
+    /// Tasks that have ended since the last look; at most [`limits::LAST_WORDS`].
     ended: Arc<Mutex<Vec<Running>>>,
     /// Hears when tasks lack memory.
     pressures: Arc<Mutex<Pressures>>,
@@ -141,14 +141,13 @@ impl Caretaker {
         Arc::clone(&self.pressures)
     }
 
-    /// Whether the output of tasks is sent on.
-    pub fn forwards(&self) -> bool {
-        self.forwarder.is_some()
-    }
-
     /// Whether it has something to look after also while no task runs.
     pub fn has_more(&self) -> bool {
-        self.forwards() || self.listens.load(Ordering::Relaxed)
+        self.forwarder.is_some() || self.listens.load(Ordering::Relaxed) || !self.ended().is_empty()
+    }
+
+    fn ended(&self) -> MutexGuard<'_, Vec<Running>> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn listen(&self, running: &[Running]) {
@@ -161,21 +160,18 @@ impl Caretaker {
             .store(pressures.is_listening(), Ordering::Relaxed);
     }
 
-    /// A task ends; what it wrote last is sent on at the next look.
+    /// A task ends; what it wrote last is cut and sent on at the next look.
     pub fn leave(&self, task: Running) {
-        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ended = self.ended();
         if ended.len() < limits::LAST_WORDS {
             ended.push(task);
         }
     }
 
-    fn forward(&self, running: &[Running]) {
+    fn forward(&self, running: &[Running], ended: &[Running]) {
         if let Some(forwarder) = &self.forwarder {
-            // Whoever says that a task ends does not wait for this look.
-            let ended =
-                std::mem::take(&mut *self.ended.lock().unwrap_or_else(PoisonError::into_inner));
             let mut forwarder = forwarder.lock().unwrap_or_else(PoisonError::into_inner);
-            forwarder.look(running, &ended);
+            forwarder.look(running, ended);
         }
     }
 
@@ -186,11 +182,14 @@ impl Caretaker {
         };
         let own = self.clone();
         tokio::task::spawn_blocking(move || {
+            // Whoever says that a task ends does not wait for this look.
+            let ended = std::mem::take(&mut *own.ended());
             let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
+            logs.cut(&own.sandboxes, clock::calendar(), &ended);
             logs.look(&own.sandboxes, clock::calendar(), &running);
             drop(logs);
             own.listen(&running);
-            own.forward(&running);
+            own.forward(&running, &ended);
             if own.rules.enforces_quota || own.ports.is_some() {
                 own.examine(&running);
             }
@@ -250,9 +249,7 @@ impl Caretaker {
             own.images.sweep(&known);
             let mut swept = own.swept.lock().unwrap_or_else(PoisonError::into_inner);
             // The disk fills slowly as a rule, and each look at all sandboxes costs something.
-            let soon = swept.is_some_and(|(at, before)| {
-                at.elapsed() < limits::SWEEP && age >= before / 20 * 19 && !age.is_zero()
-            });
+            let soon = swept.is_some_and(|(at, before)| may_wait(at.elapsed(), before, age));
             if !soon {
                 *swept = Some((Instant::now(), age));
                 let removed = own.sandboxes.sweep(&known, age);
@@ -266,6 +263,12 @@ impl Caretaker {
             drop(turn);
         });
     }
+}
+
+/// Whether a sweep may wait so long after the last one, by the age from which on sandboxes went then, and do now: none
+/// stays much longer than it should.
+fn may_wait(since: Duration, before: Duration, age: Duration) -> bool {
+    since < limits::SWEEP.min(age / 20) && age >= before / 20 * 19
 }
 
 /// Source: Mesos' isolator of disks.
@@ -302,6 +305,15 @@ mod tests {
         assert_eq!(rules.age(900), Duration::ZERO);
         assert_eq!(rules.age(1000), Duration::ZERO);
         assert!(used(Path::new("/")) <= 1000);
+    }
+
+    #[test]
+    fn what_is_kept_shortly_is_looked_for_often() {
+        let [minute, day] = [limits::DISK_WATCH, limits::SWEEP * 24];
+        assert!(may_wait(minute, day, day));
+        assert!(!may_wait(limits::SWEEP, day, day) && !may_wait(minute, day, day / 2));
+        assert!(!may_wait(minute, minute * 10, minute * 10));
+        assert!(!may_wait(minute, Duration::ZERO, Duration::ZERO));
     }
 
     #[test]

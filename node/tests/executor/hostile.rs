@@ -254,8 +254,7 @@ fn a_task_of_its_own_namespaces_has_its_sandbox_and_hears_that_it_is_to_end() {
     let mut session = life.session();
     let task = key("t", 1);
     // The sandbox is below the machine's /tmp, which the task does not see.
-    let line =
-        "cd $MESOS_SANDBOX && echo in > file && echo own > /tmp/file && ls /tmp && exec sleep 1000";
+    let line = "cd $MESOS_SANDBOX && echo in > file && echo own > /var/tmp/file && echo own > /tmp/file && ls /tmp && exec sleep 1000";
     life.launch(&mut session, &task, shell(line));
     life.updates(&mut session, 2);
     let latest = home.runs("t").join("latest");
@@ -264,6 +263,7 @@ fn a_task_of_its_own_namespaces_has_its_sandbox_and_hears_that_it_is_to_end() {
         fs::read_to_string(&own).is_ok_and(|text| text == "own\n")
     });
     assert_eq!(fs::read_to_string(latest.join("file")).unwrap(), "in\n");
+    assert!(latest.join(".private/var-tmp/file").exists());
     let fence = session.fence;
     let kill = MasterMessage::Kill {
         fence,

@@ -236,6 +236,23 @@ fn a_fork_bomb_stays_within_its_number_and_ends_whole() {
 }
 
 #[test]
+fn who_fails_for_want_of_processes_is_told_so_and_nobody_else() {
+    let Some(home) = isolated(&[Isolator::Pids(8)]) else {
+        return;
+    };
+    let mut life = Life::start(&home, 1);
+    let mut session = life.session();
+    let many = "for n in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done; exit 2";
+    for (number, line, is_named) in [(1, many, true), (2, "exit 2", false)] {
+        life.launch(&mut session, &key("t", number), shell(line));
+        let last = life.updates(&mut session, 3).remove(2);
+        assert_eq!(last.state, TaskState::Failed);
+        let named = last.message.ends_with("a process or thread: it may have 8");
+        assert_eq!(named, is_named, "{last:?}");
+    }
+}
+
+#[test]
 fn what_leaves_its_process_group_ends_with_its_task() {
     let Some(home) = isolated(&[Isolator::Cpu]) else {
         return;

@@ -44,6 +44,23 @@ fn who_floods_its_log_keeps_the_end_of_it() {
 }
 
 #[test]
+fn the_log_of_who_floods_it_and_ends_is_cut_too() {
+    let mut home = Home::new();
+    home.storage.log_bytes = Some(1 << 20);
+    let mut life = Life::start(&home, 1);
+    let mut session = life.session();
+    let line = "yes | head -c 5000000";
+    for number in [1, 2] {
+        life.launch(&mut session, &key("flood", number), shell(line));
+        life.updates(&mut session, 3);
+    }
+    let log = home.runs("flood").join("latest/stdout");
+    until("little is kept", || {
+        fs::metadata(&log).unwrap().blocks() * 512 <= 1 << 20
+    });
+}
+
+#[test]
 fn the_log_of_the_machine_has_what_short_and_long_tasks_write() {
     let mut home = Home::new();
     let socket = home.dir.path().join("log");

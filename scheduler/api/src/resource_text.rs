@@ -122,7 +122,7 @@ fn parse_value(text: &str) -> Result<Value, &'static str> {
     let number: f64 = text.parse().map_err(|_| "a scalar is a decimal number")?;
     Amount::from_f64(number)
         .map(Value::Scalar)
-        .ok_or("a scalar must be finite")
+        .ok_or("a scalar must be finite, and not so large")
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ fn depth_is_bounded() {
             "]".repeat(100_000)
         );
         let read = Codec::Json.decode::<Call>(arrays.as_bytes());
-        assert_eq!(read.is_ok(), known == "nosuch", "{known}");
+        assert!(read.is_err(), "{known}");
     }
     let mut headers: Vec<Vec<u8>> = Vec::new();
     let mut length = 0;

@@ -188,6 +188,11 @@ fn no_archive_leaves_the_sandbox() {
     assert_eq!((result, &*read(&sandbox, "a")), (Ok(()), "new"));
     assert_eq!(fs::read_to_string(target).unwrap(), "kept");
 
+    // The agent makes folders there, and has them mounted.
+    let entries = [(EntryType::Symlink, "./.private/agent", "/")];
+    let (_sandbox, result) = fetched("x.tar", &tar_of(&entries));
+    assert!(result.unwrap_err().contains("is the agent's own"));
+
     let mut zip = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
     zip.start_file("../evil", SimpleFileOptions::default())
         .unwrap();

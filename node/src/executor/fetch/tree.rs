@@ -8,6 +8,8 @@ use std::path::{Component, Path, PathBuf};
 
 use shoal_keeper::protocol::Identity;
 
+use crate::executor::private;
+
 /// A folder to fill. Only this process writes to it, so that what was looked at stays as it is.
 #[derive(Debug)]
 pub struct Tree<'a> {
@@ -129,6 +131,10 @@ fn parts(name: &Path) -> io::Result<Vec<&OsStr>> {
     let mut parts = Vec::new();
     for part in name.components() {
         match part {
+            Component::Normal(part) if parts.is_empty() && part == private::FOLDER => {
+                let why = format!("'{}' is the agent's own", private::FOLDER);
+                return Err(io::Error::other(why));
+            }
             Component::Normal(part) => parts.push(part),
             Component::CurDir => {}
             Component::Prefix(_) | Component::RootDir | Component::ParentDir => {
