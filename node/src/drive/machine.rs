@@ -12,7 +12,9 @@ use shoal_api::notice::Notice;
 use shoal_api::session::MasterMessage;
 use shoal_api::{Instant, RaftId};
 use shoal_failpoint::{Point, pass};
-use shoal_master::{Answer, Ask, Conn, Input, Leadership, Master, Output, PeerMessage, Refused};
+use shoal_master::{
+    Answer, Ask, Conn, EntryEvents, Input, Leadership, Master, Output, PeerMessage, Refused,
+};
 use shoal_quorum::Membership;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
@@ -54,6 +56,8 @@ pub struct Machine {
     next_ask: u64,
     /// What doing an output led to; stepped with the next batch.
     again: VecDeque<Input>,
+    /// Events that made room for the newest; freed once those who wait have their answers.
+    forgotten: Vec<Arc<EntryEvents>>,
     counts: Counts,
     export: Export,
     export_at: Instant,
@@ -141,6 +145,7 @@ impl Machine {
             asks: BTreeMap::new(),
             next_ask: 1,
             again: VecDeque::new(),
+            forgotten: Vec::new(),
             counts: Counts::new(),
             export: Export::new(),
             export_at: Instant::ZERO,
@@ -153,6 +158,7 @@ impl Machine {
         loop {
             // Here the connections between masters have their turn, so that what was said is written.
             tokio::task::yield_now().await;
+            self.forgotten.clear();
             if let Some(end) = self.end.take() {
                 return end;
             }
@@ -369,7 +375,7 @@ impl Machine {
                 self.addresses.book(&masters);
                 self.board.set_masters(masters.into());
             }
-            Output::Events(entry) => self.board.events().put(entry),
+            Output::Events(entry) => self.forgotten = self.board.events().put(entry),
             Output::EventsSkipped(through) => self.board.events().skip(through),
             Output::Halt { why } => self.halt(why),
             Output::Stopped => self.end = self.end.take().or(Some(End::Stopped)),

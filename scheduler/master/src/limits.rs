@@ -27,8 +27,6 @@ pub const ENTRIES_IN_FLIGHT: usize = 64;
 pub const ENTRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(2);
 /// So many commands do not wait for company. Ours.
 pub const COMMANDS_WORTH_ENTRY: usize = 512;
-/// So many commands take about as long to apply as an entry takes to be written. Ours.
-pub const COMMANDS_WORTH_HALF: usize = 64;
 /// Commands that wait at the leader for room in an entry; more are dropped and retried. Ours.
 pub const QUEUED_AT_LEADER: usize = 262_144;
 /// Commands in one forward to the leader. Ours.

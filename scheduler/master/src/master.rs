@@ -215,7 +215,6 @@ impl Master {
             Input::Member(event) => self.member_changed(event),
             Input::Shutdown => self.shut_down(),
         }
-        self.propose_ahead();
         self.hear_quorum();
     }
 

@@ -88,16 +88,6 @@ impl Master {
         }
     }
 
-    /// As leader: what waits goes out with the word that the last entry is committed, before that is applied.
-    pub(crate) fn propose_ahead(&mut self) {
-        if let Some(lead) = &mut self.lead
-            && self.quorum.is_all_committed()
-            && lead.queue.goes_ahead(self.now)
-        {
-            self.propose();
-        }
-    }
-
     /// As leader: the quorum did not take an entry.
     pub(crate) fn entry_dropped(&mut self, data: &Bytes) {
         if let (Some(lead), Ok(entry)) = (&mut self.lead, Entry::decode(data)) {

@@ -3,9 +3,6 @@
 //! One entry takes everything that queued while the last ones were under way, so a burst of a thousand
 //! commands costs one append and one sync. While one is under way, the next waits a moment for company:
 //! an entry costs every master messages, a sync and a turn of its threads, however small it is.
-//!
-//! Callers that wait for their answers come back all at once. One entry for them all would have the masters idle while it
-//! is written, and the disks while it is applied; so it goes in halves, of which one is written while the other is applied.
 
 use std::collections::VecDeque;
 
@@ -15,8 +12,8 @@ use shoal_ledger::entry::HEADER_VERSION;
 use shoal_ledger::{Command, Entry, Header, Sorted};
 
 use crate::limits::{
-    COMMAND_BYTES, COMMANDS_PER_ENTRY, COMMANDS_WORTH_ENTRY, COMMANDS_WORTH_HALF,
-    ENTRIES_IN_FLIGHT, ENTRY_BYTES, ENTRY_PAUSE, QUEUED_AT_LEADER,
+    COMMAND_BYTES, COMMANDS_PER_ENTRY, COMMANDS_WORTH_ENTRY, ENTRIES_IN_FLIGHT, ENTRY_BYTES,
+    ENTRY_PAUSE, QUEUED_AT_LEADER,
 };
 use crate::peer::Forwarded;
 
@@ -92,15 +89,6 @@ impl Queue {
         (few && self.flying == 0).then(|| self.waiting.iter().map(|queued| &queued.forwarded))
     }
 
-    /// All that flies is committed, and about to be applied. Whether enough waits to be written meanwhile.
-    pub fn goes_ahead(&mut self, now: Instant) -> bool {
-        let goes = self.flying > 0 && self.waiting.len() >= COMMANDS_WORTH_HALF;
-        if goes {
-            self.pause = now;
-        }
-        goes
-    }
-
     /// When the next entry has waited long enough for company, if one waits for that.
     pub fn next_deadline(&self) -> Option<Instant> {
         let waits = !self.waiting.is_empty() && self.flying < ENTRIES_IN_FLIGHT;
@@ -119,12 +107,7 @@ impl Queue {
         }
         self.pause = now + ENTRY_PAUSE;
         let lengths = self.waiting.iter().map(|next| next.forwarded.body.len());
-        let halves = 2 * COMMANDS_WORTH_HALF..COMMANDS_WORTH_ENTRY;
-        let most = match self.flying == 0 && halves.contains(&self.waiting.len()) {
-            true => self.waiting.len() / 2,
-            false => COMMANDS_PER_ENTRY,
-        };
-        let count = together(lengths, most);
+        let count = together(lengths, COMMANDS_PER_ENTRY);
         let commands = self.waiting.drain(..count).map(|queued| Command {
             header: Header {
                 version: HEADER_VERSION,
@@ -190,21 +173,6 @@ mod tests {
             assert_eq!(commands(&mut queue, now), count);
             now = now + ENTRY_PAUSE;
         }
-    }
-
-    #[test]
-    fn many_at_once_go_in_halves() {
-        let (mut queue, now) = (Queue::default(), Instant::from_nanos(1));
-        let half = COMMANDS_WORTH_HALF;
-        for counter in 1..=2 * half as u64 {
-            queue.push(forwarded(counter), 1);
-        }
-        assert_eq!([(); 2].map(|()| commands(&mut queue, now)), [half, 0]);
-        assert!(queue.goes_ahead(now));
-        assert_eq!(commands(&mut queue, now), half);
-        // A few wait for what applying leads to.
-        queue.push(forwarded(1_000), 1);
-        assert!(!queue.goes_ahead(now));
     }
 
     #[test]

@@ -161,12 +161,6 @@ impl Quorum {
         })
     }
 
-    /// Whether all that was proposed or appended here is committed; not all of it has to be given out.
-    pub fn is_all_committed(&self) -> bool {
-        let log = &self.raw.raft.raft_log;
-        self.proposals.is_empty() && log.committed == log.last_index()
-    }
-
     fn fill(&mut self) {
         if self.outputs.is_empty() && self.dirty {
             self.pump();

@@ -82,29 +82,6 @@ fn a_subscription_that_is_committed_too_late_is_over() {
 }
 
 #[test]
-fn half_of_a_burst_is_written_while_the_other_is_applied() {
-    let mut cluster = Cluster::new(1);
-    cluster.run(Duration::from_secs(5));
-    let (leader, now) = (cluster.leader(), cluster.now);
-    let master = cluster.masters.get_mut(&leader).unwrap();
-    for ask in (0..200).map(Ask) {
-        let request = run_of_three();
-        master.step(now, Input::Request { ask, request });
-    }
-    let Some(Output::Persist { ticket, .. }) = master.poll_output() else {
-        panic!("nothing is written");
-    };
-    assert!(master.poll_output().is_none());
-    let before = master.applied();
-    master.step(now, Input::Persisted(ticket));
-    assert!(matches!(master.poll_output(), Some(Output::Persist { .. })));
-    assert_eq!(master.applied(), before);
-    let outputs = std::iter::from_fn(|| master.poll_output());
-    let answers = outputs.filter(|output| matches!(output, Output::Answer { .. }));
-    assert_eq!(answers.count(), 100);
-}
-
-#[test]
 fn a_ledger_that_grows_is_written_ever_more_seldom() {
     let snapshots = |snapshot_expansion| {
         let tuning = Tuning {

@@ -56,8 +56,8 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// Takes in what an entry did; the oldest make room.
-    pub fn put(&self, entry: EntryEvents) {
+    /// Takes in what an entry did. The oldest make room, and come back: to free them takes a while.
+    pub fn put(&self, entry: EntryEvents) -> Vec<Arc<EntryEvents>> {
         let index = entry.index;
         let size = entry.events.iter().map(weight).sum();
         let mut kept = self.lock();
@@ -65,15 +65,17 @@ impl Ring {
         kept.events += entry.events.len();
         kept.bytes += size;
         kept.entries.push_back((Arc::new(entry), size));
+        let mut oldest = Vec::new();
         while kept.entries.len() > 1
             && (kept.events > limits::EVENTS_KEPT || kept.bytes > limits::EVENTS_KEPT_BYTES)
         {
-            kept.drop_oldest();
+            oldest.push(kept.take_oldest());
         }
         drop(kept);
         if self.newest.receiver_count() > 0 {
             self.newest.send_replace(index);
         }
+        oldest
     }
 
     /// Forgets everything: what the entries up to this one did will not be told.
@@ -144,11 +146,12 @@ impl Kept {
         start_of(Index(self.forgotten.0 + 1))
     }
 
-    fn drop_oldest(&mut self) {
+    fn take_oldest(&mut self) -> Arc<EntryEvents> {
         let (entry, size) = self.entries.pop_front().expect("the ring is not empty");
         self.events -= entry.events.len();
         self.bytes -= size;
         self.forgotten = entry.index;
+        entry
     }
 }
 
