@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -37,6 +37,8 @@ const HELD: [Isolator; 8] = [
     Isolator::Seccomp,
     Isolator::Images,
 ];
+/// The pause before each start, whosever: who ran before is still tidying up when it has ended.
+const PAUSE: Duration = Duration::from_millis(50);
 /// System calls that runc has the kernel refuse, so that it has a filter, too.
 const REFUSED: [&str; 6] = ["bpf", "kexec_load", "mount", "ptrace", "setns", "unshare"];
 
@@ -76,7 +78,7 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
         "one agent without a cluster, its checkpoint with fsync; {} tasks of {PROGRAM} one after the other, from the \
          agent's order until it tells that they run, and have ended; each in the files of an image, with namespaces for \
          processes, mounts, network, messages and names, the control groups cpu, memory and pids, and a filter for system \
-         calls",
+         calls; {PAUSE:?} before each start, also those of others",
         flags.rounds
     )];
     for peer in peers {
@@ -96,6 +98,7 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
 /// Runs the program as a task; how long it took until that was told to run, and to have ended.
 async fn start(life: &mut Life, number: u64) -> Result<(f64, f64), Failure> {
     let image = Demand::Image(Image::named("bench:1"));
+    tokio::time::sleep(PAUSE).await;
     let started = Instant::now();
     life.launch(number, PROGRAM, vec![image]).await?;
     let mut running = None;
@@ -137,6 +140,7 @@ impl Peer {
             return;
         }
         let name = format!("shoal-bench-{}-{round}", std::process::id());
+        std::thread::sleep(PAUSE);
         let started = Instant::now();
         match finish(&mut (self.once)(&name)) {
             Ok(()) => self.times.push(milliseconds(started.elapsed())),
