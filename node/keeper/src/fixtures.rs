@@ -9,7 +9,8 @@ use std::os::fd::OwnedFd;
 use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid, openat2};
 use rustix::io::Errno;
 use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags,
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags,
+    OpenTreeFlags,
 };
 
 use crate::protocol::Fixture;
@@ -139,7 +140,16 @@ pub(crate) fn find(path: &CStr) -> Result<OwnedFd, Errno> {
     openat2(CWD, path, flags, Mode::empty(), NO_LINKS)
 }
 
-fn attach(mount: &OwnedFd, target: &CString) -> Result<(), Errno> {
+/// As `mount` with `MS_BIND`, and perhaps `MS_REC`, but over no link.
+pub(crate) fn bind(source: &CStr, target: &CStr, flags: MountFlags) -> Result<(), Errno> {
+    let mut how = OpenTreeFlags::OPEN_TREE_CLONE
+        | OpenTreeFlags::OPEN_TREE_CLOEXEC
+        | OpenTreeFlags::AT_EMPTY_PATH;
+    how.set(OpenTreeFlags::AT_RECURSIVE, flags.contains(MountFlags::REC));
+    attach(&rustix::mount::open_tree(find(source)?, c"", how)?, target)
+}
+
+fn attach(mount: &OwnedFd, target: &CStr) -> Result<(), Errno> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     rustix::mount::move_mount(mount, c"", find(target)?, c"", flags)
 }

@@ -21,14 +21,15 @@ use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use libc::{c_char, c_int, c_long, c_ulong, c_void};
+use libc::{c_char, c_int, c_long, c_void};
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::Errno;
+use rustix::mount::MountFlags;
 use rustix::net::{AddressFamily, SocketType};
 use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::fixtures::Fixtures;
+use crate::fixtures::{self, Fixtures};
 use crate::limits;
 use crate::network::Network;
 use crate::process::MARKER;
@@ -168,7 +169,7 @@ struct Child<'a> {
     umask: libc::mode_t,
     limits: Vec<(u32, libc::rlimit)>,
     /// Source, target, kind and options, with flags.
-    mounts: Vec<([*const c_char; 4], c_ulong)>,
+    mounts: &'a [([CString; 4], u32)],
     fixtures: &'a Fixtures,
     space: Option<&'a OwnedFd>,
     raises_loopback: bool,
@@ -211,12 +212,7 @@ pub(crate) fn spawn(
         rights: &prepared.rights,
         umask: prepared.umask,
         limits: prepared.limits.iter().map(limit).collect(),
-        mounts: prepared
-            .private
-            .iter()
-            .flatten()
-            .map(|(texts, flags)| (texts.each_ref().map(|text| text.as_ptr()), (*flags).into()))
-            .collect(),
+        mounts: prepared.private.as_deref().unwrap_or_default(),
         fixtures: &prepared.fixtures,
         space: prepared.space.as_ref(),
         raises_loopback: prepared.no_network && prepared.space.is_none(),
@@ -344,10 +340,8 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         {
             give_up_by(child, Step::Network, error);
         }
-        for &([source, target, kind, options], flags) in &child.mounts {
-            if libc::mount(source, target, kind, flags, options.cast::<c_void>()) < 0 {
-                give_up(child, Step::Mount);
-            }
+        if let Err(error) = child.mounts.iter().try_for_each(make_mount) {
+            give_up_by(child, Step::Mount, error);
         }
         if let Err(error) = child.fixtures.set_up() {
             give_up_by(child, Step::Fixture, error);
@@ -389,6 +383,16 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         libc::sigprocmask(libc::SIG_SETMASK, none.as_ptr(), ptr::null_mut());
         execute(child);
         give_up(child, Step::Exec)
+    }
+}
+
+/// Mounts one of them. The user of a task owns its sandbox by now, and may have put links into it.
+fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) -> Result<(), Errno> {
+    let (source, target) = (source.as_c_str(), target.as_c_str());
+    let flags = MountFlags::from_bits_retain(*flags);
+    match flags.contains(MountFlags::BIND) {
+        true => fixtures::bind(source, target, flags),
+        false => rustix::mount::mount(source, target, kind.as_c_str(), flags, options.as_c_str()),
     }
 }
 

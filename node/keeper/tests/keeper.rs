@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use harness::{Keeper, alive, ended, shell, spec};
 use shoal_keeper::protocol::{
-    Body, Confinement, End, Failure, Identity, Request, Seclusion, State, Task,
+    Body, Confinement, End, Failure, Identity, Mount, Request, Seclusion, State, Task,
 };
 
 #[test]
@@ -638,4 +638,43 @@ fn starts_stay_fast() {
     }
     // A generous bound: it is a few milliseconds each on a machine that is busy with other tests.
     assert!(begin.elapsed() < Duration::from_secs(20));
+}
+
+#[test]
+fn nothing_is_mounted_over_a_link() {
+    if !rustix::process::getuid().is_root() {
+        eprintln!("skipped: mounting needs root");
+        return;
+    }
+    let keeper = Keeper::start();
+    let folder = fs::canonicalize(keeper.home()).unwrap();
+    fs::create_dir(folder.join("own")).unwrap();
+    std::os::unix::fs::symlink("own", folder.join("link")).unwrap();
+    let path = |name: &str| folder.join(name).display().to_string();
+    let mount = |source: String, target: String, flags: u64| Mount {
+        source,
+        target,
+        kind: String::new(),
+        flags: u32::try_from(flags).unwrap(),
+        options: String::new(),
+    };
+    for (source, target) in [("own", "own"), ("link", "own"), ("own", "link")] {
+        let mounts = vec![
+            mount("none".into(), "/".into(), libc::MS_SLAVE | libc::MS_REC),
+            mount(path(source), path(target), libc::MS_BIND),
+        ];
+        let request = Request::Confine {
+            key: format!("{source} at {target}"),
+            spec: Box::new(shell(&keeper, "true")),
+            confinement: Confinement {
+                private: Some(mounts),
+                ..Confinement::default()
+            },
+        };
+        let Body::Task(task) = keeper.subscribe().ask(&request).unwrap() else {
+            panic!("it is refused");
+        };
+        let runs = matches!(task.state, State::Running { .. });
+        assert_eq!(runs, source == target, "{task:?}");
+    }
 }

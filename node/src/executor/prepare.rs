@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -292,16 +292,18 @@ impl Workshop {
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
         let identity = means.owner(own)?;
         let with = (&means, root.as_ref(), cancel);
-        if spawn.start == Start::First {
-            return self.furnish(spawn, identity, with);
-        }
-        // What its last process left behind may still run: the sandbox is the agent's until all is in place.
+        // Other processes of its user may run, or what its last one left behind: the sandbox is the agent's until all is
+        // in place.
         let failed = |error| format!("the sandbox cannot be made: {error}");
-        let (sandboxes, agent) = (&self.sandboxes, assignment.agent);
-        sandbox::take_back(&sandboxes.path(agent, &spawn.task, spawn.container)).map_err(failed)?;
+        let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+        if spawn.start == Start::Again {
+            sandbox::take_back(&sandbox).map_err(failed)?;
+        }
         let request = self.furnish(spawn, identity.clone(), with)?;
-        let given = sandboxes.make(agent, &spawn.task, spawn.container, identity.as_ref());
-        given.map(|_| request).map_err(failed)
+        if let Some(owner) = identity {
+            chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
+        }
+        Ok(request)
     }
 
     /// Puts into a task's sandbox what it finds there, and makes what else it has for itself.
@@ -312,8 +314,8 @@ impl Workshop {
         (means, root, cancel): (&Means, Option<&Root>, &Cancel),
     ) -> Result<Request, String> {
         let (assignment, is_first) = (&spawn.assignment, spawn.start == Start::First);
-        let make = |owner| {
-            let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container, owner);
+        let make = || {
+            let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container);
             made.map_err(|error| format!("the sandbox cannot be made: {error}"))
         };
         (self.sandboxes)
@@ -338,7 +340,7 @@ impl Workshop {
             fetch::empty(&sandbox).map_err(failed)?;
             // Nobody but the agent may look into it, or change it, before all is there.
             let only = |mode| fs::set_permissions(&sandbox, fs::Permissions::from_mode(mode));
-            make(None)?;
+            make()?;
             only(0o700).map_err(failed)?;
             // First: a volume is not linked where something stands.
             link(&sandbox)?;
@@ -350,7 +352,7 @@ impl Workshop {
             fetch::fetch(uris, &sandbox, order, cancel.clone())?;
             only(0o755).map_err(failed)?;
         }
-        let sandbox = make(identity.as_ref().filter(|_| is_first))?;
+        let sandbox = make()?;
         link(&sandbox)?;
         let mut volumes = self.sandboxes.volumes(&assignment.spec.resources);
         volumes.extend(shared.into_iter().map(|shared| shared.folder));

@@ -1,11 +1,13 @@
 //! What a task sees of the machine if it has namespaces of its own: temporary files, shared memory and processes
 //! that are nobody else's, and of its agent's folder what it may use.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags};
 use shoal_keeper::protocol::{Fixture, Mount};
 
@@ -43,7 +45,9 @@ impl View<'_> {
         for (machines, name) in temporary() {
             let tmp = own.join(name);
             folder(&tmp, 0o1777)?;
-            covers.push(mount(text(&tmp)?, machines, "", bind.bits(), ""));
+            // The keeper follows no link.
+            let machines = fs::canonicalize(machines)?;
+            covers.push(mount(text(&tmp)?, text(&machines)?, "", bind.bits(), ""));
             // An agent's folder below the machine's own is to be found there still.
             if let Ok(rest) = self.data.strip_prefix(machines) {
                 inside = Some(Path::new(name).join(rest));
@@ -113,11 +117,14 @@ pub(super) fn folder(path: &Path, mode: u32) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         made => made?,
     }
-    if !fs::symlink_metadata(path)?.is_dir() {
-        let error = format!("{} is there and no folder", path.display());
-        return Err(io::Error::other(error));
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    match rustix::fs::open(path, flags, Mode::empty()) {
+        Err(Errno::NOTDIR | Errno::LOOP) => {
+            let error = format!("{} is there and no folder", path.display());
+            Err(io::Error::other(error))
+        }
+        found => Ok(rustix::fs::fchmod(found?, Mode::from_raw_mode(mode))?),
     }
-    fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
 fn text(path: &Path) -> io::Result<&str> {
@@ -137,6 +144,8 @@ fn mount(source: &str, target: &str, kind: &str, flags: u32, options: &str) -> M
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]

@@ -19,7 +19,6 @@ use rustix::fs::{Access, OFlags};
 use rustix::io::Errno;
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::{AgentId, ContainerId, TaskKey};
-use shoal_keeper::protocol::Identity;
 
 use super::files::read_at;
 use super::{logs, private};
@@ -61,13 +60,12 @@ impl Sandboxes {
     /// Makes a task's sandbox, or finds it made, and points the link to it.
     ///
     /// # Errors
-    /// The disk's, or the user may not own it.
+    /// The disk's.
     pub fn make(
         &self,
         agent: AgentId,
         task: &TaskKey,
         container: ContainerId,
-        owner: Option<&Identity>,
     ) -> io::Result<PathBuf> {
         let executor = self.executor(&agent.to_string(), task);
         let sandbox = self.path(agent, task, container);
@@ -78,9 +76,6 @@ impl Sandboxes {
         builder.create(&executor)?;
         builder.create(executor.join("runs"))?;
         builder.create(&sandbox)?;
-        if let Some(owner) = owner {
-            chown(&sandbox, Some(owner.uid), Some(owner.gid))?;
-        }
         point(&executor.join("runs/latest"), &container.to_string())?;
         Ok(sandbox)
     }
@@ -371,8 +366,8 @@ mod tests {
         ];
         for id in ids {
             let container = container(1);
-            let made = sandboxes.make(AGENT, &key(id, 1), container, None).unwrap();
-            let again = sandboxes.make(AGENT, &key(id, 1), container, None).unwrap();
+            let made = sandboxes.make(AGENT, &key(id, 1), container).unwrap();
+            let again = sandboxes.make(AGENT, &key(id, 1), container).unwrap();
             assert_eq!(made, again);
             assert!(made.ends_with(format!("executors/{id}/runs/{container}")));
             assert!(made.is_dir() && made.starts_with(dir.path()));
@@ -395,7 +390,7 @@ mod tests {
             let making = scope.spawn(move || {
                 for n in 0..300 {
                     let task = key(&format!("t{n}"), n);
-                    let made = sandboxes.make(AGENT, &task, ContainerId(n.into()), None);
+                    let made = sandboxes.make(AGENT, &task, ContainerId(n.into()));
                     assert!(made.unwrap().is_dir());
                 }
             });
@@ -411,7 +406,7 @@ mod tests {
         let sandboxes = Sandboxes::new(dir.path());
         for launch in 1..=2 {
             let made = sandboxes
-                .make(AGENT, &key("t", launch), container(launch), None)
+                .make(AGENT, &key("t", launch), container(launch))
                 .unwrap();
             fs::write(made.join("stdout"), format!("launch {launch}")).unwrap();
             let latest = made.parent().unwrap().join("latest");
@@ -437,7 +432,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let sandboxes = Sandboxes::new(dir.path());
         let key = key("t", 1);
-        let made = sandboxes.make(AGENT, &key, container(1), None).unwrap();
+        let made = sandboxes.make(AGENT, &key, container(1)).unwrap();
         assert_eq!(
             sandboxes.read(Some(AGENT), &read(&key, 0, 1), false),
             Err(FileError::NoSuchFile(Arc::from("stdout")))
@@ -471,12 +466,8 @@ mod tests {
     fn sweeping_leaves_what_is_known_or_young() {
         let dir = tempfile::tempdir().unwrap();
         let sandboxes = Sandboxes::new(dir.path());
-        let known = sandboxes
-            .make(AGENT, &key("a", 1), ContainerId(1), None)
-            .unwrap();
-        let gone = sandboxes
-            .make(AGENT, &key("b", 2), ContainerId(2), None)
-            .unwrap();
+        let known = sandboxes.make(AGENT, &key("a", 1), ContainerId(1)).unwrap();
+        let gone = sandboxes.make(AGENT, &key("b", 2), ContainerId(2)).unwrap();
         let keep = BTreeSet::from([ContainerId(1)]);
         assert_eq!(sandboxes.sweep(&keep, Duration::from_secs(3600)), 0);
         assert!(gone.is_dir());

@@ -70,7 +70,7 @@ impl Sandboxes {
             return Ok(Vec::new());
         };
         let container = ContainerId::of(assignment.agent, host.launch);
-        let sandbox = self.make(assignment.agent, &host, container, None)?;
+        let sandbox = self.make(assignment.agent, &host, container)?;
         let shared = folders.iter().map(|shared| {
             let folder = own(&sandbox, &inside(&shared.path)?)?;
             Ok(Shared {
@@ -96,7 +96,7 @@ impl Sandboxes {
             return Ok(());
         };
         let container = ContainerId::of(assignment.agent, host.launch);
-        let sandbox = self.make(assignment.agent, &host, container, None)?;
+        let sandbox = self.make(assignment.agent, &host, container)?;
         let shared = assignment.spec.shared().iter();
         let shared = shared.map(|shared| inside(&shared.path));
         let shared = shared.collect::<io::Result<Vec<PathBuf>>>()?;

@@ -23,6 +23,8 @@ use crate::executor::{Cancel, limits};
 
 /// How long before the end of a container a lack of memory counts as its cause. Ours.
 const OOM_SECONDS: i64 = 30;
+/// How long its daemon may take to tell of that. Ours: the end waits meanwhile.
+const OOM_PATIENCE: Duration = Duration::from_secs(3);
 /// By which the containers of a node are known from all others.
 pub const LABEL: &str = "shoal.node";
 /// By which it is known who could see the process that waits for a container: its agent's namespace of processes.
@@ -226,8 +228,19 @@ impl Client {
         let which = format!("--filter=container={name}");
         // Without an end, or with a later one, it would wait for more.
         let until = "--until=0s";
-        let told = self.ask(&["events", &since, until, &which, "--filter=event=oom"]);
-        told.is_ok_and(|events| !events.is_empty())
+        // An earlier one may have had its name.
+        let (start, oom) = ("--filter=event=start", "--filter=event=oom");
+        let words = [
+            "events",
+            &since,
+            until,
+            &which,
+            start,
+            oom,
+            "--format={{.Action}}",
+        ];
+        let told = self.tell(&words, "", OOM_PATIENCE, &Cancel::default());
+        told.is_ok_and(|events| events.lines().last() == Some("oom"))
     }
 
     /// All containers of agents.

@@ -43,6 +43,9 @@ impl Driver {
         let Some(limit) = words::memory(&spec.resources, spec.resource_limits()) else {
             return Some(news);
         };
+        // Its number may be another's from here on.
+        docker.lose_process(&name_of(container));
+        self.pids.remove(&task);
         self.inquests.spawn(async move {
             let _turn = LOOKS.acquire().await;
             let ask = move || docker.client.ran_out_of_memory(&name_of(container), at);
