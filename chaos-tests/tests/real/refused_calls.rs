@@ -247,7 +247,7 @@ fn values(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     };
     vec![
         (nested("revive", "[", "]"), 400, FIELDS),
-        (nested("nosuch", "[", "]"), 202, ""),
+        (nested("nosuch", "[", "]"), 400, SYNTAX),
         (nested("revive", r#"{"roles":["#, "]}"), 400, FIELDS),
         (grace("1"), 202, ""),
         (grace("9223372036854775807"), 202, ""),

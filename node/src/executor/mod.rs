@@ -217,7 +217,6 @@ impl Executor {
             unwritten: drive::Unwritten::default(),
             looks: BTreeMap::new(),
             pids: BTreeMap::new(),
-            inquests: tokio::task::JoinSet::new(),
             callers: callers::Callers::default(),
             measures: config.lends.is_some(),
         };
