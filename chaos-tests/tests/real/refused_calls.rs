@@ -250,6 +250,11 @@ fn values(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
         (nested("nosuch", "[", "]"), 400, SYNTAX),
         (nested("revive", r#"{"roles":["#, "]}"), 400, FIELDS),
         (grace("1"), 202, ""),
+        (
+            grace(r#"1,"nanoseconds":2"#),
+            400,
+            "Failed to convert JSON into Call protobuf: The key 'nanoseconds' stands twice",
+        ),
         (grace("9223372036854775807"), 202, ""),
         (
             grace("9223372036854775808"),

@@ -14,6 +14,9 @@ use crate::room;
 
 pub use super::element::{Base64, Boolean, Double, Integer, Named, Object, Text};
 
+/// Bytes of a key that an error repeats. Ours.
+const KEY_SHOWN: usize = 128;
+
 /// Where a value stands.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
@@ -170,7 +173,7 @@ pub fn list<'de, T: Element, A: MapAccess<'de>>(
 /// Takes an object as a map; entries that are null are left out.
 ///
 /// # Errors
-/// It is no object, or a value does not fit.
+/// It is no object, a value does not fit, or a key stands twice.
 pub fn map<'de, T: Element, A: MapAccess<'de>>(
     map: &mut A,
     field: &'static str,
@@ -313,12 +316,14 @@ impl<'de, T: Element> Visitor<'de> for Entries<T> {
         let mut entries = BTreeMap::new();
         while let Some(key) = map.next_key::<String>()? {
             room::take::<A::Error>(size_of::<String>())?;
-            match map.next_value_seed(self.0.clone())? {
-                Some(value) => entries.insert(key, value),
-                None => entries.remove(&key),
-            };
+            if entries.contains_key(&key) {
+                return Err(twice(&key));
+            }
+            entries.insert(key, map.next_value_seed(self.0.clone())?);
         }
-        Ok(entries)
+        let entries = entries.into_iter();
+        let given = entries.filter_map(|(key, value)| Some((key, value?)));
+        Ok(given.collect())
     }
 }
 
@@ -340,19 +345,50 @@ impl<'de, M: Message> Visitor<'de> for Whole<M> {
 /// Takes the fields of an object.
 ///
 /// # Errors
-/// A value does not fit.
+/// A value does not fit, or a field stands twice.
 pub fn fields<'de, M: Message, A: MapAccess<'de>>(mut map: A) -> Result<M, A::Error> {
     let mut message = M::default();
-    while let Some(field) = map.next_key_seed(Key::<M>(PhantomData))? {
+    let mut seen = Seen::default();
+    while let Some(field) = map.next_key_seed(Key::<M>(&mut seen, PhantomData))? {
         message.read(field, &mut map)?;
     }
     Ok(message)
 }
 
-/// A key, as the number of the field; no text is copied for it.
-struct Key<M>(PhantomData<M>);
+/// Mesos takes the last of two equal keys. Whoever checks a call on its way here may have taken the first.
+fn twice<E: Error>(key: &str) -> E {
+    let key = &key[..key.floor_char_boundary(KEY_SHOWN)];
+    E::custom(format_args!(
+        "The key '{key}' stands twice in one object: leave one out"
+    ))
+}
 
-impl<'de, M: Message> DeserializeSeed<'de> for Key<M> {
+/// The fields that an object has had, by their numbers.
+#[derive(Default)]
+struct Seen {
+    low: u64,
+    /// Few messages have any.
+    high: Vec<u32>,
+}
+
+impl Seen {
+    /// Takes note of one; false if it is not the first time.
+    fn add(&mut self, field: u32) -> bool {
+        let Some(bit) = 1_u64.checked_shl(field) else {
+            let is_new = !self.high.contains(&field);
+            self.high.push(field);
+            return is_new;
+        };
+        let is_new = self.low & bit == 0;
+        self.low |= bit;
+        is_new
+    }
+}
+
+/// A key, as the number of the field; no text is copied for it.
+struct Key<'a, M>(&'a mut Seen, PhantomData<M>);
+
+impl<'de, M: Message> DeserializeSeed<'de> for Key<'_, M> {
     type Value = u32;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<u32, D::Error> {
@@ -360,7 +396,7 @@ impl<'de, M: Message> DeserializeSeed<'de> for Key<M> {
     }
 }
 
-impl<M: Message> Visitor<'_> for Key<M> {
+impl<M: Message> Visitor<'_> for Key<'_, M> {
     type Value = u32;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -368,6 +404,10 @@ impl<M: Message> Visitor<'_> for Key<M> {
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<u32, E> {
-        Ok(M::field(name))
+        match M::field(name) {
+            // What is unknown is skipped, however often.
+            field if field == 0 || self.0.add(field) => Ok(field),
+            _ => Err(twice(name)),
+        }
     }
 }

@@ -130,15 +130,19 @@ fn null_is_unset_and_unknown_fields_are_skipped() {
 }
 
 #[test]
-fn of_two_equal_keys_the_last_wins() {
+fn two_equal_keys_are_refused() {
+    fn refused<M: Message + std::fmt::Debug>(text: &str, key: &str) {
+        let why = read::<M>(text).unwrap_err().to_string();
+        assert!(why.contains(&format!("'{key}' stands twice")), "{why}");
+    }
+    refused::<v1::TaskId>(r#"{"value":"a","value":"b"}"#, "value");
+    refused::<v1::TaskId>(r#"{"value":null,"\u0076alue":"b"}"#, "value");
+    let info = r#"{"user":"u","name":"n","offer_filters":{"r":null,"r":{}}}"#;
+    refused::<v1::FrameworkInfo>(info, "r");
     assert_eq!(
-        again::<v1::TaskId>(r#"{"value":"a","value":"b"}"#),
-        r#"{"value":"b"}"#
+        again::<v1::TaskId>(r#"{"x":1,"value":"a","x":2,"y":3}"#),
+        r#"{"value":"a"}"#
     );
-    let info: v1::FrameworkInfo =
-        read(r#"{"user":"u","name":"n","roles":["a"],"roles":["b"]}"#).unwrap();
-    assert_eq!(info.roles, ["b"]);
-    assert!(read::<v1::TaskId>(r#"{"value":"a","value":null}"#).is_err());
 }
 
 #[test]
