@@ -7,6 +7,7 @@ pub mod body;
 mod chronos;
 mod counters;
 mod door;
+mod endpoint;
 pub mod facts;
 mod followers;
 mod gzip;

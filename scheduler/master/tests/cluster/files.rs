@@ -22,14 +22,7 @@ fn who_reads_a_file_is_answered_though_the_master_between_dies() {
     let mut others = cluster.masters.keys().copied().filter(|id| *id != leader);
     let (holder, asked_at) = (others.next().unwrap(), others.next().unwrap());
     let stage = Stage::set(&mut cluster, holder);
-    let accept = stage.call(Call::Accept {
-        offers: vec![Ok(stage.offer.id)],
-        launches: vec![Launch::Task {
-            agent: AgentName::Id(stage.agent),
-            spec: spec("t1"),
-        }],
-        filters: Filters::default(),
-    });
+    let accept = stage.accept(stage.offer.id);
     assert!(matches!(cluster.ask(holder, accept), Answer::Done));
 
     cluster.next += 1;

@@ -367,6 +367,18 @@ impl Stage {
         }
     }
 
+    /// Launches the task `t1` on this offer.
+    fn accept(&self, offer: shoal_api::OfferId) -> Request {
+        self.call(Call::Accept {
+            offers: vec![Ok(offer)],
+            launches: vec![Launch::Task {
+                agent: AgentName::Id(self.agent),
+                spec: spec("t1"),
+            }],
+            filters: Filters::default(),
+        })
+    }
+
     fn call(&self, call: Call) -> Request {
         let (framework, stream) = (self.framework.clone(), self.stream);
         Request::Call(FrameworkCall {
@@ -412,14 +424,7 @@ fn a_task_goes_the_whole_road() {
             .find(|id| **id != leader)
             .unwrap_or(&leader);
         let stage = Stage::set(&mut cluster, other);
-        let accept = stage.call(Call::Accept {
-            offers: vec![Ok(stage.offer.id)],
-            launches: vec![Launch::Task {
-                agent: AgentName::Id(stage.agent),
-                spec: spec("t1"),
-            }],
-            filters: Filters::default(),
-        });
+        let accept = stage.accept(stage.offer.id);
         let answer = cluster.ask(leader, accept);
         assert!(matches!(answer, Answer::Done), "{answer:?}");
         let launched = cluster

@@ -69,14 +69,7 @@ fn with_launch() -> (Cluster, Stage) {
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.call(Call::Accept {
-        offers: vec![Ok(stage.offer.id)],
-        launches: vec![Launch::Task {
-            agent: AgentName::Id(stage.agent),
-            spec: spec("t1"),
-        }],
-        filters: Filters::default(),
-    });
+    let accept = stage.accept(stage.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     (cluster, stage)
 }

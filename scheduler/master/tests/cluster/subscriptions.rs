@@ -53,14 +53,7 @@ fn the_next_instance_has_its_own_description_and_is_told_what_nobody_acknowledge
     let leader = cluster.leader();
     let other = *cluster.masters.keys().find(|id| **id != leader).unwrap();
     let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.call(Call::Accept {
-        offers: vec![Ok(stage.offer.id)],
-        launches: vec![Launch::Task {
-            agent: AgentName::Id(stage.agent),
-            spec: spec("t1"),
-        }],
-        filters: Filters::default(),
-    });
+    let accept = stage.accept(stage.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     let state = cluster.masters[&leader].state();
     let key = state.offers.tasks().next().expect("it is launched").key;
@@ -108,14 +101,7 @@ fn only_an_offer_that_is_not_answered_in_time_is_taken_back() {
     assert!(rescinded(&cluster, stage.offer.id));
     let again = offers_of(&cluster, &stage.framework);
     assert_eq!(again.len(), 1, "it is offered again at once");
-    let accept = stage.call(Call::Accept {
-        offers: vec![Ok(again[0])],
-        launches: vec![Launch::Task {
-            agent: AgentName::Id(stage.agent),
-            spec: spec("t1"),
-        }],
-        filters: Filters::default(),
-    });
+    let accept = stage.accept(again[0]);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     stage.live(&mut cluster, 6);
     let rest = offers_of(&cluster, &stage.framework);
@@ -135,14 +121,7 @@ fn who_reconciles_is_told_what_the_checks_of_a_task_found() {
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.call(Call::Accept {
-        offers: vec![Ok(stage.offer.id)],
-        launches: vec![Launch::Task {
-            agent: AgentName::Id(stage.agent),
-            spec: spec("t1"),
-        }],
-        filters: Filters::default(),
-    });
+    let accept = stage.accept(stage.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     let state = cluster.masters[&leader].state();
     let key = state.offers.tasks().next().expect("it is launched").key;
