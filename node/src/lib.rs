@@ -42,6 +42,7 @@ mod outputs;
 pub mod peer;
 mod program;
 pub mod rate_limits;
+mod reserve;
 pub mod roles;
 mod scaler;
 pub mod scripts;

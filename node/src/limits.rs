@@ -415,3 +415,18 @@ pub const DNS_STREAMS: usize = 64;
 pub const DNS_STREAM: Duration = Duration::from_secs(10);
 /// After a connection that could not be taken.
 pub const DNS_REST: Duration = Duration::from_millis(100);
+
+/// Images and fetched files leave one part in so many of a disk free, of its bytes and of its files. Ours.
+pub const RESERVE_PART: u64 = 20;
+/// Bytes that are free enough, however large the disk is. Ours.
+pub const RESERVE_BYTES: u64 = 1024 * 1024 * 1024;
+/// The same of files. Ours.
+pub const RESERVE_FILES: u64 = 100_000;
+/// What a file counts as before anything is in it. Ours: a block, as a rule.
+pub const RESERVE_FILE_BYTES: u64 = 4096;
+/// After so many bytes at the latest it is looked at whether the disk has room for more. Ours.
+pub const RESERVE_LOOK_BYTES: u64 = 16 * 1024 * 1024;
+/// So many may write at once, and all see in time that the disk is nearly full. Ours: as many as fetch at one time.
+pub const RESERVE_WRITERS: u64 = 16;
+
+const _: () = assert!(RESERVE_LOOK_BYTES < RESERVE_BYTES);

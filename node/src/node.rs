@@ -444,6 +444,7 @@ impl Node {
             },
             isolation: Arc::clone(&self.isolation),
             asks_executors: known.is_some_and(|known| known.asks_for(Realm::Executors)),
+            ends: self.config.ends,
             storage: self.config.storage.clone(),
         };
         let masters = masters::watch(self.gossip.watch_members(), self.me.node);

@@ -481,7 +481,10 @@ impl Cluster {
                 );
             }
             // No data is simulated, and nothing takes long to prepare.
-            Output::RemoveVolume { .. } | Output::GiveUp { .. } | Output::OpenTunnel(_) => {}
+            Output::RemoveVolume { .. }
+            | Output::Expect(_)
+            | Output::GiveUp { .. }
+            | Output::OpenTunnel(_) => {}
             // Nobody brings a program for executors: agents stand for those of pods.
             Output::Answer { .. }
             | Output::ToExecutor { .. }

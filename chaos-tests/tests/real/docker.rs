@@ -237,6 +237,12 @@ fn a_run_ends_as_its_container(nodes: &Nodes) {
     assert!(output.stdout.starts_with(b"shoal-"), "{}", said(&output));
     let output = run("exit 7");
     assert_eq!(output.status.code(), Some(7), "{}", said(&output));
+    let output = run("a=x; for n in 1 2 3 4 5 6 7 8 9; do a=$a$a$a$a$a$a$a$a; done");
+    let said = said(&output);
+    assert!(
+        said.contains("Memory limit exceeded: Requested: 32MB"),
+        "{said}"
+    );
 }
 
 /// Its agent is killed and finds it again; what waits for the container is killed, and the container goes, too; and

@@ -49,4 +49,5 @@ mod quorum_recovered;
 mod refused_calls;
 mod restored;
 mod services;
+mod usage;
 mod volumes;

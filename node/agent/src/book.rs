@@ -100,7 +100,8 @@ impl Standing {
             | Source::Executor
             | Source::Checked(_)
             | Source::Told(_)
-            | Source::Attached(_) => None,
+            | Source::Attached(_)
+            | Source::Measured(_) => None,
         });
         Some(told.unwrap_or(job.progress))
     }

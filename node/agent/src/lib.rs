@@ -36,6 +36,7 @@ mod session;
 mod text;
 mod timer;
 mod updates;
+mod usage;
 mod view;
 
 pub use callers::{ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, RequestNumber};

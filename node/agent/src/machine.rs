@@ -193,6 +193,7 @@ impl Agent {
             }
             Input::PortTaken { task, port, why } => self.exceeded(&task, Excess::Port(port), why),
             Input::Joined { task, networks } => self.joined(&task, networks),
+            Input::Used { task, used } => self.used(&task, used),
             Input::Probed {
                 task,
                 kind,

@@ -26,7 +26,8 @@ impl Agent {
             | Source::Agent
             | Source::Told(_)
             | Source::Attached(_)
-            | Source::Ran(_) => return source,
+            | Source::Ran(_)
+            | Source::Measured(_) => return source,
         };
         let networks = match &self.runtime[task].networks[..] {
             // An earlier life of the agent may have said it.

@@ -10,6 +10,7 @@ use shoal_api::session::{
     AgentMessage, FileError, FilePiece, FileRead, MasterMessage, SessionRefusal, Tunnel,
 };
 use shoal_api::task::{Assignment, Exit};
+use shoal_api::usage::Used;
 use shoal_api::{
     AgentId, Amount, ClusterId, ContainerId, HostPort, NodeId, Resources, Room, TaskKey, Terms,
     Timestamp,
@@ -99,6 +100,13 @@ pub enum Input {
         task: TaskKey,
         /// Where it is found.
         networks: Vec<Joined>,
+    },
+    /// A task's processes have used this; said before the keeper says that they have ended.
+    Used {
+        /// Which.
+        task: TaskKey,
+        /// What.
+        used: Box<Used>,
     },
     /// The answer to [`Output::Probe`].
     Probed {
@@ -243,6 +251,9 @@ pub enum Output {
         /// What.
         record: Record,
     },
+    /// A task with an image is to start once its launch is written: that may be got ready meanwhile, but no process. A
+    /// [`Output::Spawn`] or a [`Output::GiveUp`] follows.
+    Expect(Spawn),
     /// Make the sandbox and have the keeper start the process; the keeper's answer follows as
     /// [`KeeperEvent::Task`]. May be asked twice: a key that the keeper knows is not started again.
     Spawn(Spawn),

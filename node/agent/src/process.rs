@@ -7,6 +7,7 @@ use std::time::Duration;
 use shoal_api::check::Findings;
 use shoal_api::network::Joined;
 use shoal_api::task::{Assignment, Exit};
+use shoal_api::usage::Used;
 use shoal_api::{
     ContainerId, Fence, Instant, Plant, Reason, Source, TaskKey, TaskState, Timestamp,
 };
@@ -39,6 +40,8 @@ pub(crate) struct Runtime {
     pub hosted: bool,
     /// Those that it has for itself.
     pub networks: Vec<Joined>,
+    /// What its last process has used, if that has ended and was measured.
+    pub used: Option<Box<Used>>,
     /// What becomes of it if a master hears of it.
     pub held: Option<Box<Held>>,
     /// Absent until its process has ended, and it has not.
@@ -133,6 +136,7 @@ impl Runtime {
             flight: None,
             hosted: false,
             networks: Vec::new(),
+            used: None,
             held: None,
             tries: None,
         }
@@ -192,6 +196,8 @@ impl Agent {
                 if self.config.plants.has(Plant::SpawnBeforeCheckpoint) {
                     runtime.launched = Ticket(0);
                     self.advance_process(&key);
+                } else if self.is_expected(&key) {
+                    self.output(Output::Expect(self.order(&key, Start::First)));
                 }
             }
         }
@@ -352,8 +358,18 @@ impl Agent {
             self.begin_pin(task);
             return;
         }
+        self.output(Output::Spawn(self.order(task, start)));
+    }
+
+    /// Whether something is done for a task while its launch is being written.
+    fn is_expected(&self, task: &TaskKey) -> bool {
+        let has_image = self.book.tasks[task].assignment.spec.image().is_some();
+        has_image && !self.runtime[task].hosted && !self.is_stand_in(task) && !self.is_pin(task)
+    }
+
+    fn order(&self, task: &TaskKey, start: Start) -> Spawn {
         let standing = &self.book.tasks[task];
-        let spawn = Spawn {
+        Spawn {
             task: task.clone(),
             container: standing.container,
             assignment: Arc::clone(&standing.assignment),
@@ -361,8 +377,7 @@ impl Agent {
             limits: self.limits(task),
             host_volumes: self.host_volumes(task),
             start,
-        };
-        self.output(Output::Spawn(spawn));
+        }
     }
 
     /// Has the preparations of a task end that was killed meanwhile.
@@ -596,6 +611,7 @@ impl Agent {
         let now = self.now;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         let before = std::mem::replace(&mut runtime.stage, Stage::Running);
+        runtime.used = None;
         if runtime.kill.is_none() {
             // A kill of an earlier life of the agent: its grace begins again.
             runtime.kill = grace.map(|grace| Kill::quiet(now + grace));
@@ -704,6 +720,10 @@ impl Agent {
     /// Ends a task: nothing follows for it but forgetting.
     pub(crate) fn end(&mut self, task: &TaskKey, minted: Minted) {
         self.end_tasks_of(task, &minted);
+        let is_unborn = matches!(self.runtime[task].stage, Stage::Writing | Stage::Asked);
+        if is_unborn && self.is_expected(task) {
+            self.output(Output::GiveUp { task: task.clone() });
+        }
         let standing = &self.book.tasks[task];
         if standing.latest().is_some() || standing.is_hosted() {
             self.running -= 1;

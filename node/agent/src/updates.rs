@@ -147,6 +147,9 @@ impl Agent {
     /// Makes an update out of it; it goes out once it is on disk.
     pub(crate) fn mint(&mut self, task: &TaskKey, mut minted: Minted) -> Ticket {
         minted.source = self.complete(task, minted.source);
+        if minted.state.is_terminal() {
+            minted.source = self.with_usage(task, minted.source);
+        }
         let sequence = self.book.tasks[task].next_sequence();
         let id = UpdateId(self.update_dice.next_u128());
         let ticket = self.record(Record::Updated(minted.numbered(task, sequence, id)));

@@ -17,6 +17,7 @@ pub(crate) struct Client {
     requests: u64,
     pub greeted: bool,
     pub subscribed: bool,
+    pub wants_accounts: bool,
     broken: bool,
 }
 
@@ -29,6 +30,7 @@ impl Client {
             requests: 0,
             greeted: false,
             subscribed: false,
+            wants_accounts: false,
             broken: false,
         }
     }

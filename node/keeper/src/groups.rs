@@ -300,6 +300,11 @@ impl Groups {
         !self.leaving.is_empty() || !self.ended.is_empty()
     }
 
+    /// The folders of one task.
+    pub fn of(&self, key: &str) -> &[PathBuf] {
+        self.all.get(key).map_or(&[], |own| &own.folders)
+    }
+
     /// The folders of all of them, by task.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Vec<PathBuf>)> {
         self.all.iter().map(|(key, own)| (key, &own.folders))

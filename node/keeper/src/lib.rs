@@ -8,6 +8,7 @@
 // It panics where nothing can be written: `complain` does not.
 #![warn(clippy::print_stderr)]
 
+mod account;
 mod around;
 mod blocking;
 mod client;

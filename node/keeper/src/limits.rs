@@ -36,6 +36,8 @@ pub const USERS: u32 = 1 << 16;
 /// Bytes of the stack on which a child runs until it executes its program. Ours.
 pub const CHILD_STACK_BYTES: usize = 64 * 1024;
 
+/// Files of its control groups that are read at the end of a task; a request for more is refused. Ours.
+pub const ACCOUNT_FILES: usize = 32;
 /// Processes of one control group that get a signal at one time: each costs a descriptor. Ours.
 pub const SIGNALLED_AT_ONCE: usize = 256;
 /// How often a control group is tried to be made while others remove the folder around it. Ours.

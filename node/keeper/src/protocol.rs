@@ -4,6 +4,8 @@
 //! A client says [`Request::Hello`] first. Requests are answered in order, each answer with the number
 //! of its request; changes of tasks come in between, once subscribed.
 
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -11,7 +13,7 @@ use thiserror::Error;
 use crate::limits;
 
 /// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
-pub const VERSION: u32 = 5;
+pub const VERSION: u32 = 6;
 /// Since this version there is [`Request::Confine`].
 pub const CONFINES: u32 = 2;
 /// Since this version there is [`Request::Seclude`].
@@ -20,6 +22,8 @@ pub const SECLUDES: u32 = 3;
 pub const ROOTS: u32 = 4;
 /// Since this version there is [`Request::Upgrade`].
 pub const UPGRADES: u32 = 5;
+/// Since this version there is [`Request::Account`].
+pub const ACCOUNTS: u32 = 6;
 /// The name of the socket in the keeper's folder.
 pub const SOCKET: &str = "keeper.sock";
 
@@ -85,6 +89,11 @@ pub enum Request {
         /// The path of the program, as the keeper finds it.
         program: String,
     },
+    /// Tell of the end of each child by [`Body::Accounted`] from here on.
+    Account {
+        /// What is read of its control groups; at most [`limits::ACCOUNT_FILES`] names. The latest request counts.
+        files: Vec<String>,
+    },
 }
 
 impl Request {
@@ -107,6 +116,7 @@ impl Request {
             }
             Request::Seclude { .. } => SECLUDES,
             Request::Upgrade { .. } => UPGRADES,
+            Request::Account { .. } => ACCOUNTS,
         }
     }
 }
@@ -458,6 +468,32 @@ pub enum Body {
     Refused(String),
     /// To a spawn: the keeper is about to end and starts nothing; ask its successor.
     Ending,
+    /// A change: a task has ended, and has used this. It is said once, and is not in the journal.
+    Accounted(Task, Account),
+}
+
+/// What a task has used.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    /// By its first process.
+    pub spent: Spent,
+    /// By its control groups: the files that were asked for and are there, each with its first 2 048 bytes.
+    pub files: Vec<(String, String)>,
+}
+
+/// What a process has used, with the children that it waited for. Source: getrusage(2).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Spent {
+    /// Of a processor, in programs.
+    pub user: Duration,
+    /// The same, in the kernel.
+    pub system: Duration,
+    /// The most that one of them had in memory.
+    pub peak_bytes: u64,
+    /// From disks.
+    pub read_bytes: u64,
+    /// To disks.
+    pub written_bytes: u64,
 }
 
 /// Why bytes are not a frame; the connection is of no use any more.

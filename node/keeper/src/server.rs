@@ -11,13 +11,16 @@ use rustix::fs::{Mode, OFlags};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use rustix::process::Signal;
 
+use crate::account::Accountant;
 use crate::client::Client;
 use crate::handover::{self, State};
 use crate::home::Home;
 use crate::journal::Journal;
 use crate::limits;
 use crate::process;
-use crate::protocol::{Body, Confinement, Request, SOCKET, Seclusion, Spec, Task, VERSION};
+use crate::protocol::{
+    Account, Body, Confinement, Request, SOCKET, Seclusion, Spec, Task, VERSION,
+};
 use crate::spawn;
 use crate::table::Table;
 use crate::{KeeperError, Options, complain};
@@ -118,8 +121,9 @@ impl Server {
                 self.end(limits::ORPHANED_GRACE);
             }
             for key in ready.adopted {
-                let ended = self.table.adopted_ended(&key);
-                self.tell(ended);
+                if let Some(task) = self.table.adopted_ended(&key) {
+                    self.tell(&task, None);
+                }
             }
             if ready.listener {
                 self.accept();
@@ -134,6 +138,9 @@ impl Server {
                 client.flush();
             }
             self.clients.retain(|client| !client.is_broken());
+            if !self.clients.iter().any(|client| client.wants_accounts) {
+                self.table.accountant = None;
+            }
             self.table.groups.tidy();
             self.table.spare.tidy();
             if self.is_abandoned() {
@@ -219,21 +226,26 @@ impl Server {
                 break;
             }
         }
-        for task in self.table.reap() {
-            self.tell(Some(task));
-        }
+        self.reap();
         if end {
             self.end(limits::SHUTDOWN_GRACE);
         }
     }
 
+    fn reap(&mut self) {
+        for (task, account) in self.table.reap() {
+            self.tell(&task, account.as_ref());
+        }
+    }
+
     /// Tells all who subscribed.
-    fn tell(&mut self, task: Option<Task>) {
-        let Some(task) = task else {
-            return;
-        };
+    fn tell(&mut self, task: &Task, account: Option<&Account>) {
         for client in self.clients.iter_mut().filter(|c| c.subscribed) {
-            client.say(0, Body::Task(task.clone()));
+            let body = match account.filter(|_| client.wants_accounts) {
+                Some(account) => Body::Accounted(task.clone(), account.clone()),
+                None => Body::Task(task.clone()),
+            };
+            client.say(0, body);
         }
     }
 
@@ -307,6 +319,14 @@ impl Server {
                 Body::Done
             }
             Request::Upgrade { program } => self.upgrade(&program),
+            Request::Account { files } => match Accountant::new(files) {
+                Ok(accountant) => {
+                    client.wants_accounts = true;
+                    self.table.accountant = Some(accountant);
+                    Body::Done
+                }
+                Err(why) => Body::Refused(why),
+            },
         }
     }
 
@@ -389,9 +409,7 @@ impl Server {
     /// KILL to everything that tasks started, their orphans too; true if nothing is left.
     fn force(&mut self) -> bool {
         self.table.signal_all(Signal::KILL);
-        for task in self.table.reap() {
-            self.tell(Some(task));
-        }
+        self.reap();
         let orphans = process::living_children(std::process::id());
         for &number in &orphans {
             if let Some(pid) = process::pid(number) {

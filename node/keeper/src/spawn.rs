@@ -20,6 +20,7 @@ use std::os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
 
 use libc::{c_char, c_int, c_long, c_void};
 use rustix::fs::{CWD, Mode, OFlags};
@@ -33,7 +34,7 @@ use crate::fixtures::{self, Fixtures};
 use crate::limits;
 use crate::network::Network;
 use crate::process::MARKER;
-use crate::protocol::{Confinement, Limit, Mount, Seclusion, Spec};
+use crate::protocol::{Confinement, Limit, Mount, Seclusion, Spec, Spent};
 use crate::rights::{Rights, Step};
 use crate::root::Root;
 
@@ -626,6 +627,34 @@ pub(crate) fn ended_child() -> Option<Pid> {
             return None;
         }
     }
+}
+
+/// What a child has used that has ended and is not reaped.
+pub(crate) fn spent(child: Pid) -> Option<Spent> {
+    let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
+    let mut used = MaybeUninit::<libc::rusage>::zeroed();
+    let options = c_long::from(libc::WEXITED | libc::WNOHANG | libc::WNOWAIT);
+    let (by, child) = (libc::P_PID as c_long, child.as_raw_nonzero().get());
+    // SAFETY: both records are all zeroes before the call, which is valid for them, and it only writes to them. The
+    // wrapper of the C library leaves the last one out.
+    let used = unsafe {
+        let (info, to) = (info.as_mut_ptr(), used.as_mut_ptr());
+        if libc::syscall(libc::SYS_waitid, by, c_long::from(child), info, options, to) < 0 {
+            return None;
+        }
+        used.assume_init()
+    };
+    let count = |number: c_long| u64::try_from(number).unwrap_or(0);
+    let time = |time: libc::timeval| {
+        Duration::from_secs(count(time.tv_sec)) + Duration::from_micros(count(time.tv_usec))
+    };
+    Some(Spent {
+        user: time(used.ru_utime),
+        system: time(used.ru_stime),
+        peak_bytes: count(used.ru_maxrss).saturating_mul(1024),
+        read_bytes: count(used.ru_inblock).saturating_mul(512),
+        written_bytes: count(used.ru_oublock).saturating_mul(512),
+    })
 }
 
 /// Has a child go on that made the keeper its tracer (`PTRACE_TRACEME`) and stands still for a signal, as if it had not.

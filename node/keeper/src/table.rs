@@ -16,11 +16,12 @@ use rustix::process::{
 };
 use shoal_failpoint::{Point, pass};
 
+use crate::account::Accountant;
 use crate::groups::{self, Groups};
 use crate::journal::{Journal, Record};
 use crate::network::Spare;
 use crate::process::{self, BootId};
-use crate::protocol::{Confinement, End, Failure, Seclusion, Spec, State, Task};
+use crate::protocol::{Account, Confinement, End, Failure, Seclusion, Spec, State, Task};
 use crate::rights::Step;
 use crate::spawn::{self, Prepared, SpawnError};
 use crate::{complain, limits};
@@ -55,6 +56,8 @@ pub(crate) struct Table {
     pub groups: Groups,
     /// For a process without a network.
     pub spare: Spare,
+    /// There if a client wants to know what tasks have used.
+    pub accountant: Option<Accountant>,
     /// User namespaces, by the first of their users. Each agent has one, as a rule.
     users: BTreeMap<u32, OwnedFd>,
     /// Bytes of the journal that its shortest form had when it was last written anew.
@@ -100,6 +103,7 @@ impl Table {
             children,
             groups: Groups::default(),
             spare: Spare::default(),
+            accountant: None,
             users: BTreeMap::new(),
             compact: 0,
         };
@@ -402,8 +406,8 @@ impl Table {
         self.groups.is_leaving() || self.entries.values().any(|entry| entry.process.is_some())
     }
 
-    /// Takes all ended children in, and all orphans of ours; says whose task ended.
-    pub fn reap(&mut self) -> Vec<Task> {
+    /// Takes all ended children in, and all orphans of ours; says whose task ended, and what it used.
+    pub fn reap(&mut self) -> Vec<(Task, Option<Account>)> {
         let mut ended = Vec::new();
         while let Some(pid) = spawn::ended_child() {
             let key = self.children.remove(&pid.as_raw_nonzero().get());
@@ -411,12 +415,14 @@ impl Table {
                 // What the task left behind in its group ends with it. Its number is still its own.
                 let _ = kill_process_group(pid, Signal::KILL);
             }
+            let account = (self.accountant.as_ref().zip(key.as_ref()))
+                .and_then(|(by, key)| Some(by.account(spawn::spent(pid)?, self.groups.of(key))));
             let status = match waitpid(Some(pid), WaitOptions::NOHANG) {
                 Ok(Some((_, status))) => status,
                 Ok(None) | Err(_) => break,
             };
             if let Some(key) = key {
-                ended.extend(self.end(&key, end_of(status)));
+                ended.extend(self.end(&key, end_of(status)).map(|task| (task, account)));
             }
         }
         ended

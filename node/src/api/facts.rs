@@ -54,6 +54,10 @@ impl Facts {
                 shoal_mesos::bytes::write(config.storage.fetched_bytes),
             ),
             (
+                "gc_delay",
+                format!("{}secs", config.storage.kept.as_secs_f64()),
+            ),
+            (
                 "gc_disk_headroom",
                 (f64::from(config.storage.headroom) / 1000.0).to_string(),
             ),

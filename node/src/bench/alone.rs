@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 use super::guest::failed;
 use crate::authorize::Reach;
 use crate::cli::Failure;
-use crate::executor::{Executor, ExecutorConfig, Isolation, KeeperProgram, Storage};
+use crate::executor::{Ends, Executor, ExecutorConfig, Isolation, KeeperProgram, Storage};
 use crate::peer::{self, Connection, Identity};
 use crate::program;
 use crate::roles::NodeRoles;
@@ -195,6 +195,7 @@ impl Home {
             },
             isolation: Arc::clone(&self.isolation),
             asks_executors: false,
+            ends: Ends::Plain,
             storage: Storage {
                 // What a task leaves on the disk goes at the next look.
                 kept: Duration::ZERO,

@@ -84,8 +84,7 @@ fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Fai
         Ok(document) => return print_list(form, &document, "masters", columns),
         Err(failure) => failure,
     };
-    if form == OutputForm::Table
-        && failure.exit == Exit::NoMaster
+    if failure.exit == Exit::NoMaster
         && let Ok(stale) = client.get("/shoal/v1/quorum?stale=ok")
     {
         print_list(form, &stale, "masters", columns)?;

@@ -249,6 +249,7 @@ mod tests {
         ("insecure_registries", "a:5000,b"),
         ("task_log_size", "7MB"),
         ("task_log_forward", "syslog"),
+        ("task_usage", "true"),
         ("task_core_size", "0B"),
         ("fetcher_cache_size", "1GB"),
         ("enforce_container_disk_quota", "true"),

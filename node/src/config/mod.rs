@@ -42,7 +42,7 @@ use shoal_membership::{Label, Profile, Tuning};
 use crate::acls::Acls;
 use crate::cli::{Exit, Failure};
 use crate::credentials::{Credentials, Realm};
-use crate::executor::Storage;
+use crate::executor::{Ends, Storage};
 use crate::handlers::HandlerSpec;
 use crate::images::Sources;
 use crate::keyring;
@@ -125,6 +125,8 @@ pub struct NodeConfig {
     pub isolation: Holding,
     /// How the agent looks after its disk.
     pub storage: Storage,
+    /// Whether the agent tells what tasks have used.
+    pub ends: Ends,
     /// How much the agent lends of what its tasks hold and do not use.
     pub oversubscribe: Option<Share>,
     /// What distinguishes the agent.
@@ -277,6 +279,10 @@ impl NodeConfig {
             resources,
             isolation,
             storage,
+            ends: match settings.task_usage {
+                true => Ends::Measured,
+                false => Ends::Plain,
+            },
             oversubscribe: settings.oversubscribe.map(|percent| percent.0),
             attributes: settings.attributes.map_or(vec![], |it| it.list().to_vec()),
             domain: settings.domain,

@@ -169,6 +169,8 @@ settings! {
         "how much is kept of what a task writes to its standard output, and of what it writes to its standard error: the newest; a task may say otherwise by CONTAINER_LOGGER_MAX_STDOUT_SIZE and CONTAINER_LOGGER_MAX_STDERR_SIZE in its environment";
     task_log_forward: Option<MachineLog>, Unset("it is in files only"), Restart,
         "the log of the machine to which the agent sends on what tasks write to their standard output and error";
+    task_usage: bool, Value("false"), Restart,
+        "whether the last update of a task says what it has used of processors, memory and disks, in a field of `container_status` that Mesos does not have";
     task_core_size: Option<Size>, Unset("what the agent itself may"), Restart,
         "how large a core dump of a task is at most; a task that asks for larger ones by `rlimit_info` fails";
     fetcher_cache_size: Size, Value("2GB"), Restart,

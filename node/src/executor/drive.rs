@@ -14,7 +14,7 @@ use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
 use shoal_failpoint::{Point, pass};
 use shoal_keeper::protocol::Request;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::MissedTickBehavior;
 
 use super::callers::{Caller, Callers, Visit};
@@ -54,6 +54,8 @@ pub struct Driver {
     pub measures: bool,
     /// Looks after the disk.
     pub caretaker: Caretaker,
+    /// Ends of containers about which their daemon is being asked; no more than there are tasks.
+    pub inquests: JoinSet<KeeperNews>,
     /// Where connections go by which a master asks something.
     pub tunnels: mpsc::Sender<Stream>,
 }
@@ -136,6 +138,7 @@ impl Driver {
                     self.keeper_news(news);
                     self.more(&mut ears);
                 }
+                Some(Ok(news)) = self.inquests.join_next() => self.inquired(news),
                 Some(event) = ears.store.recv() => self.stored(event)?,
                 Ok(()) = ears.masters.changed() => {
                     let masters = ears.masters.borrow_and_update().clone();
@@ -224,6 +227,20 @@ impl Driver {
     }
 
     fn keeper_news(&mut self, news: KeeperNews) {
+        if let Some(news) = self.inquire(news) {
+            self.hear_keeper(news);
+        }
+    }
+
+    /// The daemon has said why a container ended. A later life of the keeper has told of that end already.
+    fn inquired(&mut self, news: KeeperNews) {
+        if self.life == Some(news.life) {
+            self.take(Input::Calendar(clock::calendar()));
+            self.hear_keeper(news);
+        }
+    }
+
+    fn hear_keeper(&mut self, news: KeeperNews) {
         let Some(news) = self.dock(news) else {
             return;
         };
@@ -247,6 +264,10 @@ impl Driver {
         self.pids.extend(news.running);
         if let Over::Task(task) = &over {
             self.leave_output(task);
+            if let Some(used) = news.used {
+                let task = task.clone();
+                self.take(Input::Used { task, used });
+            }
         }
         self.take(Input::Keeper(news.event));
         match over {
@@ -355,6 +376,7 @@ impl Driver {
                     }
                 }
                 Output::Checkpoint { ticket, record } => self.unwritten.take(ticket, &record),
+                Output::Expect(spawn) => self.preparer.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),
                 Output::Signal { task, signal } => self.signal(task, signal),
                 Output::Forget { task } => {

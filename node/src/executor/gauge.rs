@@ -1,19 +1,41 @@
 //! What the control groups of a task say of its use.
 
+use std::cmp;
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::time::Duration;
 
+use shoal_api::usage::Used;
+use shoal_keeper::protocol::Account;
 use shoal_mesos::agent::{Grouped, Transfers};
 
 use super::isolation::PARENT;
 use crate::cgroups::{self, Hierarchy};
 
+/// The files that [`used`] reads, of both versions.
+pub const ACCOUNTED: [&str; 15] = [
+    "cpuacct.stat",
+    "cpu.stat",
+    "cpu.max",
+    "cpu.cfs_quota_us",
+    "cpu.cfs_period_us",
+    "memory.max_usage_in_bytes",
+    "memory.peak",
+    "io.stat",
+    "blkio.throttle.io_service_bytes_recursive",
+    "blkio.throttle.io_serviced_recursive",
+    "blkio.bfq.io_service_bytes_recursive",
+    "blkio.bfq.io_serviced_recursive",
+    "cpu.pressure",
+    "memory.pressure",
+    "io.pressure",
+];
+
 /// The hierarchies as they are mounted.
 #[derive(Debug)]
 pub struct Gauge {
     mounted: Vec<Hierarchy>,
-    ticks: f64,
 }
 
 /// What is measured of one task.
@@ -34,7 +56,6 @@ impl Gauge {
     pub fn new() -> Gauge {
         Gauge {
             mounted: cgroups::mounted(),
-            ticks: rustix::param::clock_ticks_per_second() as f64,
         }
     }
 
@@ -52,7 +73,7 @@ impl Gauge {
         let [time, cpu, memory, disks] = folders;
         let mut reading = Reading::default();
         if let Some(folder) = time {
-            reading.seconds = self.seconds(&folder);
+            reading.seconds = seconds(&folder);
         }
         if let Some(folder) = cpu {
             quota(&folder, &mut reading.grouped);
@@ -77,22 +98,55 @@ impl Gauge {
         let is_own = cgroups::is_in(PARENT, &folder) || cgroups::is_of_container(mount, &folder);
         is_own.then_some(folder)
     }
+}
 
-    fn seconds(&self, folder: &Path) -> Option<(f64, f64)> {
-        if let Some(stat) = Table::read(folder, "cpuacct.stat") {
-            let seconds = |name| stat.get(name).map(|ticks| ticks as f64 / self.ticks);
-            return Some((seconds("user")?, seconds("system")?));
-        }
-        let stat = Table::read(folder, "cpu.stat")?;
-        let seconds = |name| stat.get(name).map(|micros| micros as f64 / 1e6);
-        Some((seconds("user_usec")?, seconds("system_usec")?))
+/// What a task has used by its end. Its groups know of processes that nobody waited for, but count time in ticks.
+pub fn used(account: &Account) -> Used {
+    let time = |seconds: f64| Duration::try_from_secs_f64(seconds).unwrap_or_default();
+    let (user, system) = seconds(account).unwrap_or_default();
+    let (own, grouped) = (
+        (account.spent.user, account.spent.system),
+        (time(user), time(system)),
+    );
+    let (user, system) =
+        cmp::max_by_key(own, grouped, |(user, system)| user.saturating_add(*system));
+    let peak = ["memory.max_usage_in_bytes", "memory.peak"].iter();
+    let mut peak = peak.filter_map(|name| account.text(name)?.trim().parse().ok());
+    let disks = transfers(account);
+    let moved = |way: usize| disks.iter().map(|disk| disk.bytes[way]).sum::<u64>();
+    let mut grouped = Grouped::default();
+    quota(account, &mut grouped);
+    Used {
+        user,
+        system,
+        peak_bytes: peak.next().unwrap_or(account.spent.peak_bytes),
+        read_bytes: moved(0).max(account.spent.read_bytes),
+        written_bytes: moved(1).max(account.spent.written_bytes),
+        throttled: grouped.throttled_seconds.map(time),
+        cpu_stalled: stalled(account, "cpu.pressure").map(time),
+        memory_stalled: stalled(account, "memory.pressure").map(time),
+        io_stalled: stalled(account, "io.pressure").map(time),
     }
 }
 
+/// Seconds of a processor, in programs and in the kernel.
+fn seconds(folder: &impl Files) -> Option<(f64, f64)> {
+    if let Some(stat) = Table::read(folder, "cpuacct.stat") {
+        let seconds = |name| {
+            stat.get(name)
+                .map(|ticks| ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+        };
+        return Some((seconds("user")?, seconds("system")?));
+    }
+    let stat = Table::read(folder, "cpu.stat")?;
+    let seconds = |name| stat.get(name).map(|micros| micros as f64 / 1e6);
+    Some((seconds("user_usec")?, seconds("system_usec")?))
+}
+
 /// What a group that has a quota says of it.
-fn quota(folder: &Path, grouped: &mut Grouped) {
-    let number = |name: &str| text(folder, name)?.trim().parse::<f64>().ok();
-    let limit = match text(folder, "cpu.max") {
+fn quota(folder: &impl Files, grouped: &mut Grouped) {
+    let number = |name: &str| folder.text(name)?.trim().parse::<f64>().ok();
+    let limit = match folder.text("cpu.max") {
         Some(text) => text.split_once(' ').and_then(|(quota, period)| {
             let (quota, period): (f64, f64) = (quota.parse().ok()?, period.trim().parse().ok()?);
             Some(quota / period)
@@ -115,8 +169,8 @@ fn quota(folder: &Path, grouped: &mut Grouped) {
 }
 
 /// What a group says of memory; gives back what is no file's.
-fn memory_of(folder: &Path, grouped: &mut Grouped) -> Option<u64> {
-    let number = |name: &str| text(folder, name)?.trim().parse::<u64>().ok();
+fn memory_of(folder: &impl Files, grouped: &mut Grouped) -> Option<u64> {
+    let number = |name: &str| folder.text(name)?.trim().parse::<u64>().ok();
     let stat = Table::read(folder, "memory.stat")?;
     if let Some(total) = number("memory.usage_in_bytes") {
         grouped.total_bytes = Some(total);
@@ -138,12 +192,12 @@ fn memory_of(folder: &Path, grouped: &mut Grouped) -> Option<u64> {
 }
 
 /// What a group did on each disk.
-fn transfers(folder: &Path) -> Vec<Transfers> {
+fn transfers(folder: &impl Files) -> Vec<Transfers> {
     let mut found = Disks::new();
-    let Some(stat) = text(folder, "io.stat") else {
+    let Some(stat) = folder.text("io.stat") else {
         // BFQ tells of its own disks; the other of all, but since Linux 6.10 only of those with limits.
         for owner in ["throttle", "bfq"] {
-            let lines = |what: &str| text(folder, &format!("blkio.{owner}.{what}_recursive"));
+            let lines = |what: &str| folder.text(&format!("blkio.{owner}.{what}_recursive"));
             let (bytes, requests) = (lines("io_service_bytes"), lines("io_serviced"));
             count(&mut found, bytes, |disk| &mut disk.bytes);
             count(&mut found, requests, |disk| &mut disk.requests);
@@ -199,8 +253,8 @@ fn place<'a>(found: &'a mut Disks, disk: &str) -> Option<&'a mut Transfers> {
 }
 
 /// For how long some process of a group had to wait; only version 2 says so, where the kernel counts it.
-fn stalled(folder: &Path, name: &str) -> Option<f64> {
-    let text = text(folder, name)?;
+fn stalled(folder: &impl Files, name: &str) -> Option<f64> {
+    let text = folder.text(name)?;
     let some = text.lines().find_map(|line| line.strip_prefix("some "))?;
     let total = some
         .split(' ')
@@ -208,16 +262,31 @@ fn stalled(folder: &Path, name: &str) -> Option<f64> {
     Some(total.parse::<f64>().ok()? / 1e6)
 }
 
-fn text(folder: &Path, name: &str) -> Option<String> {
-    fs::read_to_string(folder.join(name)).ok()
+/// Where the files of a group are read: in its folder, or in what the keeper has taken of them.
+trait Files {
+    fn text(&self, name: &str) -> Option<String>;
+}
+
+impl Files for PathBuf {
+    fn text(&self, name: &str) -> Option<String> {
+        fs::read_to_string(self.join(name)).ok()
+    }
+}
+
+impl Files for Account {
+    fn text(&self, name: &str) -> Option<String> {
+        debug_assert!(ACCOUNTED.contains(&name), "{name} is not asked for");
+        let found = self.files.iter().find(|(file, _)| file == name);
+        found.map(|(_, text)| text.clone())
+    }
 }
 
 /// A file of names and numbers.
 struct Table(String);
 
 impl Table {
-    fn read(folder: &Path, name: &str) -> Option<Table> {
-        text(folder, name).map(Table)
+    fn read(folder: &impl Files, name: &str) -> Option<Table> {
+        folder.text(name).map(Table)
     }
 
     fn get(&self, name: &str) -> Option<u64> {
@@ -228,6 +297,10 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use shoal_keeper::protocol::Spent;
+
     use super::*;
 
     /// A gauge for groups that are files of a test.
@@ -235,7 +308,6 @@ mod tests {
         let table = format!("1 1 0:1 / {} rw - {kind} x rw,{words}", place.display());
         Gauge {
             mounted: cgroups::hierarchies(&table),
-            ticks: 100.0,
         }
     }
 
@@ -253,6 +325,47 @@ mod tests {
             bytes,
             requests,
         }
+    }
+
+    #[test]
+    fn an_account_has_the_more_of_what_the_first_process_and_the_groups_say() {
+        let spent = Spent {
+            user: Duration::from_millis(3),
+            peak_bytes: 7,
+            read_bytes: 9000,
+            ..Spent::default()
+        };
+        let mut account = Account {
+            spent,
+            files: Vec::new(),
+        };
+        let alone = Used {
+            user: spent.user,
+            peak_bytes: 7,
+            read_bytes: 9000,
+            ..Used::default()
+        };
+        assert_eq!(used(&account), alone);
+        let files = [
+            ("cpu.max", "50000 100000\n"),
+            (
+                "cpu.stat",
+                "user_usec 2000000\nsystem_usec 0\nthrottled_usec 500000\n",
+            ),
+            ("memory.peak", "4096\n"),
+            ("io.stat", "8:0 rbytes=1 wbytes=512\n8:16 wbytes=512\n"),
+            ("io.pressure", "some avg10=0.00 total=1500000\n"),
+        ];
+        account.files = files.map(|(name, text)| (name.into(), text.into())).into();
+        let grouped = Used {
+            user: Duration::from_secs(2),
+            peak_bytes: 4096,
+            written_bytes: 1024,
+            throttled: Some(Duration::from_millis(500)),
+            io_stalled: Some(Duration::from_millis(1500)),
+            ..alone
+        };
+        assert_eq!(used(&account), grouped);
     }
 
     #[test]

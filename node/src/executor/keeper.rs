@@ -19,14 +19,17 @@ use std::time::Instant;
 
 use shoal_agent::{End, Failure, KeeperEvent, KeeperTask, Process};
 use shoal_api::task::Exit;
+use shoal_api::usage::Used;
 use shoal_api::{FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
-use shoal_keeper::protocol::{self, Answer, Body, Frames, Request, UPGRADES, VERSION, frame};
+use shoal_keeper::protocol::{
+    self, ACCOUNTS, Answer, Body, Frames, Request, UPGRADES, VERSION, frame,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-use super::{apart, limits};
+use super::{apart, gauge, limits};
 use crate::program;
 
 /// How a keeper is started.
@@ -44,6 +47,15 @@ pub struct KeeperProgram {
 const OLD: &str = "the keeper of this agent's tasks is of an older version, which cannot isolate them so: it is \
                    replaced once none of them runs, or let the agent isolate nothing (isolation = \"posix\")";
 
+/// What is heard of the end of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ends {
+    /// How it came about.
+    Plain,
+    /// What the task has used, too.
+    Measured,
+}
+
 /// One connection to the keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Life(u64);
@@ -57,6 +69,8 @@ pub struct KeeperNews {
     pub event: KeeperEvent,
     /// The tasks of the event that run, each with its first process.
     pub running: Vec<(TaskKey, u32)>,
+    /// What the task of the event has used, if it has ended and was measured.
+    pub used: Option<Box<Used>>,
 }
 
 /// What the keeper is asked for.
@@ -91,6 +105,7 @@ fn key_of(text: &str) -> Option<TaskKey> {
 pub async fn run(
     dir: PathBuf,
     program: KeeperProgram,
+    ends: Ends,
     mut orders: mpsc::Receiver<Order>,
     news: mpsc::Sender<KeeperNews>,
 ) {
@@ -109,7 +124,7 @@ pub async fn run(
         };
         life = Life(life.0 + 1);
         let mut link = Link::new(connected, life, &news);
-        match link.serve(&mut orders).await {
+        match link.serve(ends, &mut orders).await {
             Ok(Over::Orders) => return,
             Ok(Over::Keeper) => {
                 starter.replaced = true;
@@ -124,6 +139,7 @@ pub async fn run(
             life,
             event,
             running: Vec::new(),
+            used: None,
         };
         if news.send(lost).await.is_err() {
             return;
@@ -370,8 +386,14 @@ impl<'a> Link<'a> {
 
     /// Carries orders and answers until the connection breaks, no more orders can come, or the keeper has to make
     /// room for another one.
-    async fn serve(&mut self, orders: &mut mpsc::Receiver<Order>) -> io::Result<Over> {
-        let mut out = encode(&Request::Subscribe)?;
+    async fn serve(&mut self, ends: Ends, orders: &mut mpsc::Receiver<Order>) -> io::Result<Over> {
+        let mut out = Vec::new();
+        if ends == Ends::Measured && self.version >= ACCOUNTS {
+            let files = gauge::ACCOUNTED.map(str::to_owned).into();
+            out = encode(&Request::Account { files })?;
+            self.waiting.push_back(None);
+        }
+        out.extend(encode(&Request::Subscribe)?);
         self.waiting.push_back(None);
         let mut given = Vec::new();
         let mut bytes = vec![0; 64 * 1024];
@@ -421,7 +443,8 @@ impl<'a> Link<'a> {
             // The keeper would hang up, on all tasks and each time that this one is tried again.
             Err(error) => format!("what it is started with is too much: {error}"),
         };
-        self.tell(not_started(order.task, &why), Vec::new()).await
+        self.tell(not_started(order.task, &why), Vec::new(), None)
+            .await
     }
 
     /// Whether the keeper is to make room for another one, and nothing keeps it: it answered all that it was asked, and
@@ -457,8 +480,12 @@ impl<'a> Link<'a> {
             self.waiting.pop_front().ok_or_else(unasked)?
         };
         let mut running = Vec::new();
+        let mut used = None;
+        if let Body::Accounted(_, account) = &answer.body {
+            used = Some(Box::new(gauge::used(account)));
+        }
         let event = match answer.body {
-            Body::Task(task) => {
+            Body::Task(task) | Body::Accounted(task, _) => {
                 self.note(&task);
                 running.extend(process(&task));
                 keeper_task(&task).map(KeeperEvent::Task)
@@ -475,16 +502,22 @@ impl<'a> Link<'a> {
             Body::Hello { .. } | Body::Done | Body::NoSuchTask => None,
         };
         match event {
-            Some(event) => self.tell(event, running).await,
+            Some(event) => self.tell(event, running, used).await,
             None => Ok(()),
         }
     }
 
-    async fn tell(&self, event: KeeperEvent, running: Vec<(TaskKey, u32)>) -> io::Result<()> {
+    async fn tell(
+        &self,
+        event: KeeperEvent,
+        running: Vec<(TaskKey, u32)>,
+        used: Option<Box<Used>>,
+    ) -> io::Result<()> {
         let news = KeeperNews {
             life: self.life,
             event,
             running,
+            used,
         };
         let stopped = |_| io::Error::other("the agent has stopped");
         self.news.send(news).await.map_err(stopped)
@@ -609,7 +642,7 @@ mod tests {
         };
         let (orders, ears) = mpsc::channel(8);
         let (news, mut told) = mpsc::channel(8);
-        tokio::spawn(run(dir.path().to_owned(), program, ears, news));
+        tokio::spawn(run(dir.path().to_owned(), program, Ends::Plain, ears, news));
         let (mut agent, _) = listener.accept().await.unwrap();
         let mut frames = Frames::default();
         let key = "f/t@1".to_owned();

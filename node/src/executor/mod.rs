@@ -69,7 +69,7 @@ use tokio::task::JoinHandle;
 
 pub(crate) use fetch::Cancel;
 pub use isolation::Isolation;
-pub use keeper::KeeperProgram;
+pub use keeper::{Ends, KeeperProgram};
 pub use log::LogError;
 pub use storage::Storage;
 pub use usage::{Stat, measure};
@@ -100,6 +100,8 @@ pub struct ExecutorConfig {
     pub isolation: Arc<Isolation>,
     /// Whether executors of frameworks must prove who they are.
     pub asks_executors: bool,
+    /// Whether it tells what tasks have used.
+    pub ends: Ends,
     /// How it looks after its disk.
     pub storage: Storage,
 }
@@ -200,7 +202,8 @@ impl Executor {
         let (orders, order_ears) = mpsc::channel(limits::ORDERS);
         let (news, keeper_ears) = mpsc::channel(limits::EVENTS);
         let preparer = prepare::Preparer::new(&data, orders, events.clone(), around);
-        tokio::spawn(keeper::run(keeper_dir, config.keeper, order_ears, news));
+        let (keeper, ends) = (config.keeper, config.ends);
+        tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_ears, news));
         let caretaker = storage::Caretaker::new(config.storage, &config.info, &preparer.workshop);
         let (window, asks, visits) =
             Window::new(config.info, &preparer.workshop, status.clone(), &caretaker);
@@ -217,6 +220,7 @@ impl Executor {
             unwritten: drive::Unwritten::default(),
             looks: BTreeMap::new(),
             pids: BTreeMap::new(),
+            inquests: tokio::task::JoinSet::new(),
             callers: callers::Callers::default(),
             measures: config.lends.is_some(),
         };

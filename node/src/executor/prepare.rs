@@ -12,7 +12,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{HostPort, LaunchIndex, NodeId, Resources, TaskKey};
 use shoal_failpoint::{Point, pass};
 use shoal_keeper::protocol::{Confinement, Group, Identity, Request, Seclusion};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::docker::{self, Docker};
@@ -26,7 +26,7 @@ use super::private::View;
 use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
-use super::{ExecutorConfig, ExecutorError, command, entry, folder, image, limits};
+use super::{ExecutorConfig, ExecutorError, command, entry, folder, image, limits, weigh};
 use crate::exec::Wanted;
 use crate::exec::enter::Entry;
 use crate::images::{Images, Root};
@@ -88,6 +88,8 @@ pub struct Surroundings {
     pub tokens: Arc<Tokens>,
     /// This program, as a command goes by it to where a task is.
     pub(super) program: Arc<Path>,
+    /// Whether a task fails that takes more of the disk than it has.
+    enforces_quota: bool,
     /// What was fetched for earlier tasks.
     cache: Arc<Cache>,
     /// The images of tasks.
@@ -118,6 +120,7 @@ impl Surroundings {
             isolation: Arc::clone(&config.isolation),
             tokens: Arc::new(tokens.map_err(|error| folder(data, error))?),
             program: Arc::from(config.keeper.program.as_path()),
+            enforces_quota: config.storage.enforces_quota,
             cache: Arc::new(kept),
             images: Arc::new(Images::new(data, images.unwrap_or_default())),
             networks: Arc::new(networks.map_err(|error| folder(data, error))?),
@@ -155,7 +158,12 @@ impl Surroundings {
 struct Fetch {
     cancel: Cancel,
     work: JoinHandle<()>,
+    /// There while it has begun early, and waits for the word that its task may start.
+    go: Option<oneshot::Sender<(Spawn, Life)>>,
 }
+
+/// What a task is held by, and the files of its image; or why it cannot start.
+type Provided = Result<(Means, Option<Root>), String>;
 
 impl Preparer {
     pub fn new(
@@ -192,7 +200,8 @@ impl Preparer {
             let workshop = self.workshop.clone();
             tokio::task::spawn_blocking(move || {
                 for spawn in quick {
-                    workshop.start(&spawn, life, &Cancel::default());
+                    let cancel = Cancel::default();
+                    workshop.start(&spawn, workshop.provide(&spawn, &cancel), life, &cancel);
                 }
             });
         }
@@ -202,28 +211,70 @@ impl Preparer {
         }
     }
 
+    /// Has the image and the sandbox of a task ready while its launch is being written. Neither outlasts it if that
+    /// is lost: they are collected as those of an ended task are.
+    pub fn expect(&mut self, spawn: Spawn) {
+        let (go, word) = oneshot::channel();
+        self.begin(spawn.task.clone(), Some(go), move |workshop, cancel| {
+            let provided = workshop.provide(&spawn, cancel);
+            if provided.is_ok() && !cancel.is_cancelled() {
+                // It is tried again, and then told.
+                let _later =
+                    (workshop.sandboxes).make(spawn.assignment.agent, &spawn.task, spawn.container);
+            }
+            match word.blocking_recv() {
+                Ok((spawn, life)) => workshop.start(&spawn, provided, life, cancel),
+                Err(_) => workshop.around.images.leave(spawn.container),
+            }
+        });
+    }
+
     fn fetch(&mut self, spawn: Spawn, life: Life) {
+        let waiting = self
+            .fetches
+            .get_mut(&spawn.task)
+            .and_then(|fetch| fetch.go.take());
+        let unheard = match waiting {
+            Some(go) => go.send((spawn, life)).err(),
+            None => Some((spawn, life)),
+        };
+        if let Some((spawn, life)) = unheard {
+            self.begin(spawn.task.clone(), None, move |workshop, cancel| {
+                workshop.start(&spawn, workshop.provide(&spawn, cancel), life, cancel);
+            });
+        }
+    }
+
+    /// Does something for a task on a thread of its own, once it is its turn.
+    fn begin(
+        &mut self,
+        task: TaskKey,
+        go: Option<oneshot::Sender<(Spawn, Life)>>,
+        work: impl FnOnce(&Workshop, &Cancel) + Send + 'static,
+    ) {
         let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
         let cancel = Cancel::default();
-        let earlier = self.fetches.remove(&spawn.task);
-        let (task, wanted) = (spawn.task.clone(), cancel.clone());
+        let earlier = self.fetches.remove(&task);
+        let earlier = earlier.map(|earlier| (earlier.cancel, earlier.work));
+        let wanted = cancel.clone();
         let work = tokio::spawn(async move {
             // One of an earlier life of the keeper would write to the same sandbox.
-            if let Some(earlier) = earlier {
-                earlier.cancel.cancel();
-                let _ended = earlier.work.await;
+            if let Some((cancel, work)) = earlier {
+                cancel.supersede();
+                let _ended = work.await;
             }
-            let start = move || workshop.start(&spawn, life, &wanted);
+            let start = move || work(&workshop, &wanted);
             let work = async { tokio::task::spawn_blocking(start).await };
             let _ended = turns.take(work).await;
         });
-        self.fetches.insert(task, Fetch { cancel, work });
+        self.fetches.insert(task, Fetch { cancel, work, go });
     }
 
     /// Nobody wants this task any more: what is being fetched for it fails.
-    pub fn give_up(&self, task: &TaskKey) {
-        if let Some(fetch) = self.fetches.get(task) {
+    pub fn give_up(&mut self, task: &TaskKey) {
+        if let Some(fetch) = self.fetches.get_mut(task) {
             fetch.cancel.cancel();
+            fetch.go = None;
         }
     }
 }
@@ -257,9 +308,15 @@ impl Workshop {
         Ok(goes.then(|| (Arc::clone(&self.around.program), entry)))
     }
 
-    fn start(&self, spawn: &Spawn, life: Life, cancel: &Cancel) {
+    fn provide(&self, spawn: &Spawn, cancel: &Cancel) -> Provided {
+        let means = self.around.isolation.means(&spawn.assignment.spec)?;
+        let root = image::provide(self, spawn, &means, cancel)?;
+        Ok((means, root))
+    }
+
+    fn start(&self, spawn: &Spawn, provided: Provided, life: Life, cancel: &Cancel) {
         let task = spawn.task.clone();
-        match self.prepare(spawn, cancel) {
+        match self.prepare(spawn, provided, cancel) {
             Ok(request) => {
                 pass(Point::AgentOrder);
                 let order = Order {
@@ -271,12 +328,15 @@ impl Workshop {
                 let _stopped = self.orders.blocking_send(order);
             }
             Err(why) => {
-                tracing::warn!(%task, why, "a task cannot be started");
                 self.around.networks.leave(&task);
                 self.around.free(&task);
                 if spawn.assignment.spec.image().is_some() {
                     self.around.images.leave(spawn.container);
                 }
+                if cancel.is_superseded() {
+                    return;
+                }
+                tracing::warn!(%task, why, "a task cannot be started");
                 let event = keeper::not_started(task, &why);
                 let _stopped = self.events.blocking_send(Input::Keeper(event));
             }
@@ -284,10 +344,13 @@ impl Workshop {
     }
 
     /// Makes a task's sandbox; what the keeper is to be asked for, or why the task cannot start.
-    fn prepare(&self, spawn: &Spawn, cancel: &Cancel) -> Result<Request, String> {
-        let assignment = &spawn.assignment;
-        let means = self.around.isolation.means(&assignment.spec)?;
-        let root = image::provide(self, spawn, &means, cancel)?;
+    fn prepare(
+        &self,
+        spawn: &Spawn,
+        provided: Provided,
+        cancel: &Cancel,
+    ) -> Result<Request, String> {
+        let (assignment, (means, root)) = (&spawn.assignment, provided?);
         let own = command::identity(assignment, self.root)?;
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
         let identity = means.owner(own)?;
@@ -296,9 +359,8 @@ impl Workshop {
         // in place.
         let failed = |error| format!("the sandbox cannot be made: {error}");
         let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
-        if spawn.start == Start::Again {
-            sandbox::take_back(&sandbox).map_err(failed)?;
-        }
+        // Also a first start may have been prepared before, for a keeper that never heard of it.
+        sandbox::take_back(&sandbox).map_err(failed)?;
         let request = self.furnish(spawn, identity.clone(), with)?;
         if let Some(owner) = identity {
             chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
@@ -344,12 +406,12 @@ impl Workshop {
             only(0o700).map_err(failed)?;
             // First: a volume is not linked where something stands.
             link(&sandbox)?;
-            let order = fetch::Order {
-                owner: identity.as_ref(),
-                cache: Some(&self.around.cache),
-                kept: assignment.spec.kept_uris(),
-            };
-            fetch::fetch(uris, &sandbox, order, cancel.clone())?;
+            if let Err(why) = self.fetch(spawn, &sandbox, identity.as_ref(), cancel) {
+                // What has come of it may be much, and no process will use it.
+                fetch::empty(&sandbox).map_err(failed)?;
+                make()?;
+                return Err(why);
+            }
             only(0o755).map_err(failed)?;
         }
         let sandbox = make()?;
@@ -368,6 +430,28 @@ impl Workshop {
         let place = self.network(assignment)?;
         let places = (place.as_ref(), root);
         self.request(spawn, identity, &view, means, places)
+    }
+
+    /// Brings what a task's URIs name into its sandbox.
+    fn fetch(
+        &self,
+        spawn: &Spawn,
+        sandbox: &Path,
+        owner: Option<&Identity>,
+        cancel: &Cancel,
+    ) -> Result<(), String> {
+        let spec = &spawn.assignment.spec;
+        let resources = spawn.holds.as_ref().unwrap_or(&spec.resources);
+        let (quota, _) = weigh::quotas(&self.sandboxes, resources);
+        let order = fetch::Order {
+            owner,
+            cache: Some(&self.around.cache),
+            kept: spec.kept_uris(),
+            quota: quota
+                .filter(|_| self.around.enforces_quota)
+                .map(weigh::bytes_of),
+        };
+        fetch::fetch(spec.uris(), sandbox, order, cancel.clone())
     }
 
     /// The networks of its own that a task asks for.

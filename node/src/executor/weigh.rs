@@ -5,10 +5,10 @@ use std::ffi::CString;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags};
-use shoal_api::{Amount, Value};
+use shoal_api::{Amount, Resources, Value};
 
 use super::sandbox::Sandboxes;
 use super::storage::Running;
@@ -33,22 +33,10 @@ pub fn excess(
     }: &Running,
     nameless: &BTreeMap<u32, u64>,
 ) -> Option<(Amount, u64)> {
-    let mut own = None;
-    let mut folders = Vec::new();
     let resources = holds.as_ref().unwrap_or(&task.spec.resources);
-    for disk in resources.named("disk") {
-        let Value::Scalar(amount) = disk.value else {
-            continue;
-        };
-        let volume = disk
-            .terms
-            .as_ref()
-            .and_then(|terms| sandboxes.volume(terms));
-        match volume {
-            Some(volume) => folders.push((volume, amount, 0)),
-            None => own = Some(Amount(own.map_or(0, |Amount(own)| own) + amount.0)),
-        }
-    }
+    let (own, volumes) = quotas(sandboxes, resources);
+    let volumes = volumes.into_iter();
+    let mut folders: Vec<_> = volumes.map(|(folder, quota)| (folder, quota, 0)).collect();
     if let Some(quota) = own {
         let sandbox = sandboxes.path(task.agent, &task.key, *container);
         let nameless = pid.and_then(|pid| nameless.get(&pid));
@@ -61,6 +49,28 @@ pub fn excess(
         let used = weigh(&folder, bytes_of(quota), more);
         (used > bytes_of(quota)).then_some((quota, used))
     })
+}
+
+/// What these resources allow a sandbox, if they say, and each of their volumes.
+pub fn quotas(
+    sandboxes: &Sandboxes,
+    resources: &Resources,
+) -> (Option<Amount>, Vec<(PathBuf, Amount)>) {
+    let (mut own, mut volumes) = (None, Vec::new());
+    for disk in resources.named("disk") {
+        let Value::Scalar(amount) = disk.value else {
+            continue;
+        };
+        let volume = disk
+            .terms
+            .as_ref()
+            .and_then(|terms| sandboxes.volume(terms));
+        match volume {
+            Some(volume) => volumes.push((volume, amount)),
+            None => own = Some(Amount(own.map_or(0, |Amount(own)| own) + amount.0)),
+        }
+    }
+    (own, volumes)
 }
 
 /// Bytes of files on a folder's disk that were deleted and are kept open, by the process groups that do: nothing

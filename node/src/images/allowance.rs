@@ -2,23 +2,22 @@
 
 use std::cell::Cell;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use super::limits;
 use crate::executor::Cancel;
+use crate::limits::RESERVE_FILE_BYTES;
+use crate::reserve::Reserve;
 
 /// What is left of it. Shared by all that takes part in one pull, on one thread.
 #[derive(Debug)]
 pub struct Allowance {
     bytes: Cell<u64>,
     files: Cell<u64>,
-    /// Bytes until the disk is looked at.
-    unseen: Cell<u64>,
     until: Instant,
     cancel: Cancel,
-    /// On the disk that it is for.
-    home: PathBuf,
+    reserve: Reserve,
 }
 
 impl Allowance {
@@ -27,10 +26,9 @@ impl Allowance {
         Allowance {
             bytes: Cell::new(limits::IMAGE_BYTES),
             files: Cell::new(limits::IMAGE_FILES),
-            unseen: Cell::new(0),
             until: Instant::now() + limits::PULL_TIME,
             cancel,
-            home: home.to_owned(),
+            reserve: Reserve::of(home),
         }
     }
 
@@ -53,14 +51,16 @@ impl Allowance {
             ));
         };
         self.bytes.set(left);
-        match self.unseen.get().checked_sub(bytes) {
-            Some(unseen) => self.unseen.set(unseen),
-            None => {
-                check_room(&self.home, bytes)?;
-                self.unseen.set(limits::ROOM_BYTES);
-            }
-        }
-        Ok(())
+        self.reserve.take(bytes)
+    }
+
+    /// Takes room for the folders on the way to a file, of which none may be there.
+    ///
+    /// # Errors
+    /// For people: the disk is too full.
+    pub fn take_way(&self, path: &[u8]) -> io::Result<()> {
+        let folders = path.split(|byte| *byte == b'/').count() as u64;
+        self.reserve.take(folders * RESERVE_FILE_BYTES)
     }
 
     /// Takes a file.
@@ -72,20 +72,7 @@ impl Allowance {
             io::Error::other(format!("it has more than {} files", limits::IMAGE_FILES))
         })?;
         self.files.set(left);
+        self.reserve.take_file()?;
         self.take(0)
-    }
-}
-
-/// Others need the disk, too: an image does not get the last of it for these bytes.
-fn check_room(home: &Path, bytes: u64) -> io::Result<()> {
-    let disk = rustix::fs::statvfs(home)?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let all = disk.f_blocks.saturating_mul(disk.f_frsize);
-    let least = (all / limits::FREE_PART).min(limits::FREE_BYTES);
-    match free.saturating_sub(bytes) < least {
-        true => Err(io::Error::other(format!(
-            "the disk has {free} bytes left, and images leave {least} free: remove something, or prune images"
-        ))),
-        false => Ok(()),
     }
 }

@@ -22,12 +22,6 @@ pub const TRIES: u32 = 5;
 pub const TRY_AGAIN: Duration = Duration::from_millis(500);
 /// How soon a task looks again whether it is still wanted, while another one unpacks what it needs, too. Ours.
 pub const LOOK: Duration = Duration::from_millis(200);
-/// Images leave one part in so many of the disk free, and need no more than [`FREE_BYTES`] for that. Ours.
-pub const FREE_PART: u64 = 20;
-/// Bytes that are free enough, however large the disk is. Ours.
-pub const FREE_BYTES: u64 = 1024 * 1024 * 1024;
-/// After so many bytes it is looked at whether the disk has room for more. Ours.
-pub const ROOM_BYTES: u64 = 16 * 1024 * 1024;
 /// The files of a task that is not known are kept for this long: it may have come after the question. Ours.
 pub const ROOT_YOUNG: Duration = Duration::from_secs(60);
 /// Bytes of a file of users, or of a configuration of Docker. Ours.
@@ -42,5 +36,3 @@ pub const FOLDERS_BYTES: usize = 64 * 1024 * 1024;
 pub const LINKS: usize = 100_000;
 /// Files that one archive may have of images. Ours.
 pub const ARCHIVE_FILES: usize = 100_000;
-
-const _: () = assert!(ROOM_BYTES < FREE_BYTES);

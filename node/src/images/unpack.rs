@@ -89,6 +89,7 @@ fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::
             allowance.take(entry.size())?;
         }
         let path = entry.path_bytes().into_owned();
+        allowance.take_way(&path)?;
         add(&mut entry, &path, tree).map_err(|error| {
             let path = String::from_utf8_lossy(&path).into_owned();
             io::Error::new(error.kind(), format!("'{}': {error}", path.escape_debug()))

@@ -31,7 +31,7 @@ use shoal_api::{
 };
 use shoal_node::authorize::Reach;
 use shoal_node::executor::{
-    Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram, Storage,
+    Ends, Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram, Storage,
 };
 use shoal_node::peer::{self, Connection, Identity};
 use shoal_node::roles::NodeRoles;
@@ -321,6 +321,7 @@ fn config(home: &Home, number: u64, resources: &str) -> ExecutorConfig {
         },
         isolation: Arc::clone(&home.isolation),
         asks_executors: false,
+        ends: Ends::Plain,
         storage: home.storage.clone(),
     }
 }
@@ -525,6 +526,46 @@ fn a_dead_keeper_is_replaced() {
     assert_eq!((&last.task, last.state), (&task, TaskState::Failed));
     assert_eq!(last.reason, Some(Reason::ExecutorTerminated));
     assert!(last.message.contains("unknown"), "{}", last.message);
+}
+
+#[test]
+fn a_task_whose_keeper_dies_while_it_fetches_runs_all_the_same() {
+    use std::io::{BufRead as _, BufReader, Write as _};
+
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let file = shoal_api::task::Uri {
+        value: Arc::from(format!("http://{}/f", server.local_addr().unwrap())),
+        file: Arc::from("f"),
+        executable: false,
+        extract: false,
+    };
+    let answer = move |length: u64| {
+        let (mut stream, _) = server.accept().unwrap();
+        let mut lines = BufReader::new(&stream).lines();
+        lines.find(|line| line.as_ref().unwrap().is_empty());
+        write!(
+            stream,
+            "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\nx"
+        )
+        .unwrap();
+        stream
+    };
+    let home = Home::new();
+    let mut life = Life::start(&home, 1);
+    let mut session = life.session();
+    let mut assignment = assignment(&key("t", 1), shell("test $(cat f) = x"));
+    Arc::make_mut(&mut assignment.spec).demands = vec![shoal_api::task::Demand::Uris(vec![file])];
+    let (fence, assignment) = (session.fence, Arc::new(assignment));
+    life.say(&mut session, MasterMessage::Launch { fence, assignment });
+    life.updates(&mut session, 1);
+    let mut endless = answer(1 << 30);
+    rustix::process::kill_process(keeper_pid(&home), rustix::process::Signal::KILL).unwrap();
+    std::thread::spawn(move || {
+        while endless.write_all(b"x").is_ok() {}
+        answer(1);
+    });
+    let last = life.updates(&mut session, 2).remove(1);
+    assert_eq!(last.state, TaskState::Finished, "{last:?}");
 }
 
 fn keeper_pid(home: &Home) -> rustix::process::Pid {

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 
+use shoal_api::task::{Demand, Uri};
 use shoal_node::config::isolation::Isolator;
 use shoal_node::config::storage::{LogKind, MachineLog};
 
@@ -112,6 +113,37 @@ fn who_takes_more_than_its_disk_fails_and_says_so() {
         );
     }
     assert_eq!(life.executor.status.borrow().running, 2);
+}
+
+#[test]
+fn what_is_fetched_beyond_the_quota_fails_its_task_and_goes() {
+    let mut home = Home::new();
+    home.storage.enforces_quota = true;
+    let bomb = home.dir.path().join("bomb.gz");
+    let mut pack = std::process::Command::new("sh");
+    pack.args(["-c", "head -c 30000000 /dev/zero | gzip > $0"]);
+    assert!(pack.arg(&bomb).status().unwrap().success());
+    let mut life = Life::with(&home, 1, "cpus:4;mem:1024;disk:100").unwrap();
+    let mut session = life.session();
+    let mut assignment = assignment(&key("bomb", 1), shell("true"));
+    let spec = Arc::make_mut(&mut assignment.spec);
+    spec.resources = Resources::parse("cpus:0.1;mem:8;disk:10").unwrap();
+    spec.demands = vec![Demand::Uris(vec![Uri {
+        value: Arc::from(bomb.to_str().unwrap()),
+        file: Arc::from("bomb.gz"),
+        executable: false,
+        extract: true,
+    }])];
+    let (fence, assignment) = (session.fence, Arc::new(assignment));
+    life.say(&mut session, MasterMessage::Launch { fence, assignment });
+    let last = life.updates(&mut session, 2).remove(1);
+    assert_eq!(last.reason, Some(Reason::ContainerLaunchFailed), "{last:?}");
+    assert!(
+        last.message.contains("exceeds the task's quota (10MB)"),
+        "{last:?}"
+    );
+    let left = fs::read_dir(home.runs("bomb").join("latest")).unwrap();
+    assert_eq!(left.count(), 0);
 }
 
 #[test]

@@ -13,7 +13,8 @@ use crate::maintenance::InverseOffer;
 use crate::network::Joined;
 use crate::offer::Offered;
 use crate::operation::OperationStatus;
-use crate::task::{Exit, Reason, Source, TaskState};
+use crate::source::Source;
+use crate::task::{Exit, Reason, TaskState};
 use crate::time::Timestamp;
 
 /// One event of a framework's stream, in the order in which the ledger made it.

@@ -7,16 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::check::{Check, CheckKind, Findings, HealthCheck, Pace, Probe};
-use crate::executor::{Host, Told};
+use crate::check::{Check, CheckKind, HealthCheck, Pace, Probe};
+use crate::executor::Host;
 use crate::id::{AgentId, ContainerId, FrameworkId, Role, TaskId, TaskKey, UpdateId};
 use crate::image::Image;
 use crate::isolation::{Capabilities, Mounted, ResourceLimits, SystemCalls};
-use crate::local::{LocalJob, LocalReport, LocalRun};
-use crate::network::{Attached, Joined, Network};
+use crate::local::{LocalJob, LocalRun};
+use crate::network::Network;
 use crate::notice::Within;
 use crate::resource::{Amount, Resources};
 use crate::secret::Secret;
+use crate::source::Source;
 use crate::standing::RestartPolicy;
 use crate::time::Timestamp;
 
@@ -514,79 +515,6 @@ impl TaskState {
 impl fmt::Display for TaskState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
-    }
-}
-
-/// Who made a status update.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Source {
-    /// A master.
-    Master,
-    /// The agent itself.
-    Agent,
-    /// The part of the agent that runs the command.
-    Executor,
-    /// The same, of a task that it checks: with what it found last.
-    Checked(Findings),
-    /// An executor of the task's framework, with all that it said.
-    Told(Arc<Told>),
-    /// The part of the agent that runs the command, of a task in networks of its own.
-    Attached(Arc<Attached>),
-    /// The agent, of a job that it runs by itself: what became of one of its times.
-    Ran(Arc<LocalReport>),
-}
-
-impl Source {
-    /// The name on the wire, as in Mesos' v1 API.
-    pub fn as_str(&self) -> &'static str {
-        match self {
-            Source::Master => "SOURCE_MASTER",
-            Source::Agent | Source::Ran(_) => "SOURCE_AGENT",
-            Source::Executor | Source::Checked(_) | Source::Told(_) | Source::Attached(_) => {
-                "SOURCE_EXECUTOR"
-            }
-        }
-    }
-
-    /// What the task's checks found.
-    pub fn findings(&self) -> Findings {
-        match self {
-            Source::Checked(findings) => *findings,
-            Source::Attached(attached) => attached.findings,
-            Source::Told(told) => Findings {
-                healthy: told.healthy,
-                check: None,
-            },
-            Source::Master | Source::Agent | Source::Executor | Source::Ran(_) => {
-                Findings::default()
-            }
-        }
-    }
-
-    /// The networks that the task is in, if it has any of its own.
-    pub fn networks(&self) -> &[Joined] {
-        match self {
-            Source::Attached(attached) => &attached.networks,
-            Source::Master
-            | Source::Agent
-            | Source::Executor
-            | Source::Checked(_)
-            | Source::Told(_)
-            | Source::Ran(_) => &[],
-        }
-    }
-
-    /// The same for people, without what only a framework reads.
-    #[must_use]
-    pub fn brief(&self) -> Source {
-        match self {
-            Source::Told(told) if !told.raw.is_empty() => Source::Told(Arc::new(Told {
-                healthy: told.healthy,
-                raw: Bytes::new(),
-            })),
-            Source::Ran(_) => Source::Agent,
-            other => other.clone(),
-        }
     }
 }
 

@@ -16,10 +16,8 @@ use shoal_api::id::{
     Name, NodeId, Origin, Principal, Role, StreamId, TaskId, TaskKey, UpdateId,
 };
 use shoal_api::session::{Hello, TaskReport};
-use shoal_api::task::{
-    Assignment, Command, Exit, Reason, Source, StatusUpdate, TaskSpec, TaskState,
-};
-use shoal_api::{Amount, Capability, FrameworkInfo, HostPort, Resources, Timestamp};
+use shoal_api::task::{Assignment, Command, Exit, Reason, StatusUpdate, TaskSpec, TaskState};
+use shoal_api::{Amount, Capability, FrameworkInfo, HostPort, Resources, Source, Timestamp};
 
 pub(super) fn resources() -> Resources {
     Resources::parse("cpus:4;mem:1024.5;ports:[31000-31009,32000-32000];names:{a,b}").expect("fine")

@@ -202,6 +202,13 @@ fn input(command: &str, words: &Words<'_>) -> Input {
                 is_local: true,
             }],
         },
+        "used" => Input::Used {
+            task: key(words.plain[0]),
+            used: Box::new(shoal_api::usage::Used {
+                user: words.duration("user").unwrap(),
+                ..Default::default()
+            }),
+        },
         "room" => Input::Room(match words.plain[0] {
             "free" => Room::Free,
             "full" => Room::Full,

@@ -36,6 +36,7 @@ pub fn output(output: &Output) -> String {
             resources,
             ..
         } => format!("hold {} by {resources}", key(executor)),
+        Output::Expect(spawn) => format!("expect {}", key(&spawn.task)),
         Output::GiveUp { task } => format!("give up {}", key(task)),
         Output::Probe { task, kind, .. } => {
             let kind = match kind {
@@ -175,6 +176,7 @@ fn source(of: &Source) -> String {
             let places: Vec<String> = places.collect();
             format!("{} in {}", source(&own), places.join(", "))
         }
+        Source::Measured(measured) => format!("{} after {:?}", of.as_str(), measured.used.user),
         Source::Ran(report) => format!("Agent ({:?})", report.result),
         Source::Master | Source::Agent | Source::Executor => format!("{of:?}"),
     }

@@ -126,7 +126,7 @@ fn container(run: &Run<'_>, status: v1::ContainerStatus) -> Container {
     Container {
         framework_id: Some(show::framework_id(run.task.framework)),
         executor_id: Some(v1::ExecutorId {
-            value: Some(run.task.spec.id.to_string()),
+            value: Some(executor_id(run)),
         }),
         executor_name: Some(name(run)),
         container_id: status.container_id.clone(),

@@ -7,7 +7,7 @@ mod network;
 mod status;
 
 pub use network::networks;
-pub use status::{container_id, container_status, ended, has_container, state, status_at};
+pub use status::{container_id, container_status, ended, has_container, state, status_at, usage};
 
 use std::net::IpAddr;
 

@@ -3,6 +3,7 @@
 //! A task's container is its sandbox, with the process in it.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use prost::Message as _;
 use shoal_api::call::AgentName;
@@ -10,6 +11,7 @@ use shoal_api::check::Found;
 use shoal_api::network::Joined;
 use shoal_api::notice::TaskStatus;
 use shoal_api::task::Exit;
+use shoal_api::usage::Used;
 use shoal_api::{ContainerId, Range, Reason, Source, TaskState, Value};
 
 use super::{Surroundings, network};
@@ -39,7 +41,8 @@ pub fn status_at(status: &TaskStatus, address: Option<IpAddr>) -> v1::TaskStatus
         | Source::Executor
         | Source::Checked(_)
         | Source::Attached(_)
-        | Source::Ran(_) => v1::TaskStatus::default(),
+        | Source::Ran(_)
+        | Source::Measured(_) => v1::TaskStatus::default(),
     };
     let message = message(status);
     let container = container(status, address);
@@ -81,7 +84,8 @@ fn executor_id(status: &TaskStatus) -> Option<v1::ExecutorId> {
         | Source::Executor
         | Source::Checked(_)
         | Source::Attached(_)
-        | Source::Ran(_) => {
+        | Source::Ran(_)
+        | Source::Measured(_) => {
             let within = status.within.as_ref();
             within.map_or_else(
                 || status.task.to_string(),
@@ -204,7 +208,26 @@ fn container(status: &TaskStatus, address: Option<IpAddr>) -> Option<v1::Contain
     let container = status.container.filter(|_| lives)?;
     let executor = status.within.as_ref().map(|within| within.container);
     let networks = &status.networks;
-    Some(container_status(container, executor, networks, address))
+    Some(v1::ContainerStatus {
+        usage: status.source.used().map(usage),
+        ..container_status(container, executor, networks, address)
+    })
+}
+
+/// What a task has used. Mesos has no such field.
+pub fn usage(used: &Used) -> v1::container_status::Usage {
+    let seconds = |time: Option<Duration>| time.as_ref().map(Duration::as_secs_f64);
+    v1::container_status::Usage {
+        cpus_user_time_secs: Some(used.user.as_secs_f64()),
+        cpus_system_time_secs: Some(used.system.as_secs_f64()),
+        cpus_throttled_time_secs: seconds(used.throttled),
+        mem_peak_bytes: Some(used.peak_bytes),
+        io_read_bytes: Some(used.read_bytes),
+        io_written_bytes: Some(used.written_bytes),
+        cpus_stalled_time_secs: seconds(used.cpu_stalled),
+        mem_stalled_time_secs: seconds(used.memory_stalled),
+        io_stalled_time_secs: seconds(used.io_stalled),
+    }
 }
 
 /// Whether who says that a task is in this state tells of its container, too.
@@ -214,7 +237,11 @@ pub fn has_container(state: TaskState, source: &Source) -> bool {
         TaskState::Finished | TaskState::Failed | TaskState::Killed => {
             matches!(
                 source,
-                Source::Executor | Source::Checked(_) | Source::Told(_) | Source::Attached(_)
+                Source::Executor
+                    | Source::Checked(_)
+                    | Source::Told(_)
+                    | Source::Attached(_)
+                    | Source::Measured(_)
             )
         }
         TaskState::Staging
@@ -279,9 +306,12 @@ fn source(source: &Source) -> WireSource {
     match source {
         Source::Master => WireSource::Master,
         Source::Agent | Source::Ran(_) => WireSource::Agent,
-        Source::Executor | Source::Checked(_) | Source::Told(_) | Source::Attached(_) => {
-            WireSource::Executor
-        }
+        Source::Measured(measured) if measured.executor.is_none() => WireSource::Agent,
+        Source::Executor
+        | Source::Checked(_)
+        | Source::Told(_)
+        | Source::Attached(_)
+        | Source::Measured(_) => WireSource::Executor,
     }
 }
 

@@ -8,7 +8,7 @@ use super::stream::Stream;
 use super::values::{self, Sum};
 use super::{AgentEntry, FrameworkEntry, Source, StatusEntry, TaskEntry, Tasks};
 use crate::call::{self, volume::without_secrets};
-use crate::event::{container_status, has_container};
+use crate::event::{container_status, has_container, usage};
 use crate::executor;
 use crate::json::{Message, write};
 use crate::master::{self, AGENT_CAPABILITIES, MESOS_VERSION};
@@ -312,7 +312,8 @@ fn status(out: &mut Vec<u8>, entry: &StatusEntry<'_>, task: &TaskEntry<'_>) {
         let executor = task.spec.host();
         let executor = executor.map(|host| ContainerId::of(task.agent, host.launch));
         let networks = entry.source.networks();
-        let container = container_status(task.container, executor, networks, task.address);
+        let mut container = container_status(task.container, executor, networks, task.address);
+        container.usage = entry.source.used().map(usage);
         container.put(object.field(",\"container_status\":"));
     }
     if let Some(healthy) = entry.source.findings().healthy {

@@ -105,7 +105,7 @@ impl Call<'_> {
         let Some(found) = found else {
             return Err(Box::new(reply::problem(
                 StatusCode::NOT_FOUND,
-                format!("task {task} has no sandbox"),
+                format!("task {task} does not exist, or has no sandbox"),
                 "",
                 "`shoal tasks --all` lists tasks; one that waits for resources has not begun",
             )));

@@ -13,14 +13,18 @@ use std::time::Duration;
 use serde::Deserialize;
 use shoal_agent::Signal;
 use shoal_agent::image::ImageName;
-use shoal_api::Image;
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
+use shoal_api::{Image, Timestamp};
 use shoal_keeper::protocol::Spec;
 
 use crate::config::docker::Daemon;
 use crate::executor::network::{finish_within, search_path};
 use crate::executor::{Cancel, limits};
 
+/// How long before the end of a container a lack of memory counts as its cause. Ours.
+const OOM_SECONDS: i64 = 30;
+/// How long its daemon may take to tell of that. Ours: the end waits meanwhile.
+pub const OOM_PATIENCE: Duration = Duration::from_secs(3);
 /// By which the containers of a node are known from all others.
 pub const LABEL: &str = "shoal.node";
 /// By which it is known who could see the process that waits for a container: its agent's namespace of processes.
@@ -214,6 +218,30 @@ impl Client {
             Ok(running) if running.is_empty() => Ok(false),
             Ok(_) | Err(_) => Err(why),
         }
+    }
+
+    /// Whether the kernel killed a process of a container for want of memory shortly before that ended. The container
+    /// is gone by then, so that only the daemon's last events tell.
+    pub fn ran_out_of_memory(&self, name: &str, ended: Timestamp) -> bool {
+        const SECOND: i64 = 1_000_000_000;
+        let since = format!("--since={}", ended.as_nanos() / SECOND - OOM_SECONDS);
+        let which = format!("--filter=container={name}");
+        // Without an end, or with a later one, it would wait for more. One that is given as an age is cut to whole seconds.
+        let now = crate::clock::calendar().as_nanos();
+        let until = format!("--until={}.{:09}", now / SECOND, now % SECOND);
+        // An earlier one may have had its name.
+        let (start, oom) = ("--filter=event=start", "--filter=event=oom");
+        let words = [
+            "events",
+            &since,
+            &until,
+            &which,
+            start,
+            oom,
+            "--format={{.Action}}",
+        ];
+        let told = self.tell(&words, "", OOM_PATIENCE, &Cancel::default());
+        told.is_ok_and(|events| events.lines().last() == Some("oom"))
     }
 
     /// All containers of agents.

@@ -271,14 +271,19 @@ impl Docker {
         }
     }
 
+    /// A container runs no more, and is not waited for.
+    fn lose_process(&self, name: &str) {
+        if let Some(known) = self.containers().get_mut(name) {
+            known.stop_waiting();
+            known.process = None;
+        }
+    }
+
     /// What the keeper started for a container has ended, or never began. The container has not, perhaps, if that did
     /// not go well: nobody would hear it any more.
     fn ended(self: &Arc<Docker>, container: ContainerId, process: &Process) {
         let name = name_of(container);
-        if let Some(known) = self.containers().get_mut(&name) {
-            known.stop_waiting();
-            known.process = None;
-        }
+        self.lose_process(&name);
         let went_well = matches!(
             process,
             Process::Ended {

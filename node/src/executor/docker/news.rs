@@ -3,15 +3,19 @@
 use std::slice;
 use std::sync::Arc;
 
-use shoal_agent::{Input, KeeperEvent, KeeperTask, Process, Signal};
-use shoal_api::task::Assignment;
+use shoal_agent::{End, Input, KeeperEvent, KeeperTask, Process, Signal};
+use shoal_api::task::{Assignment, Exit};
 use shoal_api::{ContainerId, TaskKey};
 use shoal_keeper::protocol::Request;
 
-use super::{Docker, name_of};
+use super::client::OOM_PATIENCE;
+use super::{Docker, LOOKS, name_of, words};
 use crate::executor::drive::Driver;
 use crate::executor::keeper::{KeeperNews, Order, key_text};
 use crate::executor::lending;
+
+/// How `docker start --attach` ends when its container got KILL: as a shell tells of that.
+const KILLED: End = End::Exit(Exit::Code(128 + 9));
 
 impl Driver {
     /// The container of a task, if that is a daemon's.
@@ -22,6 +26,39 @@ impl Driver {
         let docker = self.preparer.workshop.around.docker.as_ref()?;
         let (task, container) = self.agent.find_task(task)?;
         docker.has(container).then_some((docker, task, container))
+    }
+
+    /// Holds back the end of a container that was killed, until its daemon has said whether for want of memory. Other
+    /// news come back.
+    pub(in crate::executor) fn inquire(&mut self, mut news: KeeperNews) -> Option<KeeperNews> {
+        let KeeperEvent::Task(KeeperTask { task, process }) = &news.event else {
+            return Some(news);
+        };
+        let (Process::Ended { end: KILLED, at }, Some((docker, assignment, container))) =
+            (process, self.container_of(task))
+        else {
+            return Some(news);
+        };
+        let (docker, task, at) = (Arc::clone(docker), task.clone(), *at);
+        let spec = &assignment.spec;
+        let Some(limit) = words::memory(&spec.resources, spec.resource_limits()) else {
+            return Some(news);
+        };
+        // Its number may be another's from here on.
+        docker.lose_process(&name_of(container));
+        self.pids.remove(&task);
+        self.inquests.spawn(async move {
+            // Others may hold all turns while the daemon hangs.
+            let turn = tokio::time::timeout(OOM_PATIENCE, LOOKS.acquire()).await;
+            let ask = move || docker.client.ran_out_of_memory(&name_of(container), at);
+            if turn.is_ok() && tokio::task::spawn_blocking(ask).await.unwrap_or(false) {
+                let end = End::OutOfMemory { limit, used: limit };
+                let process = Process::Ended { end, at };
+                news.event = KeeperEvent::Task(KeeperTask { task, process });
+            }
+            news
+        });
+        None
     }
 
     /// Takes news of the keeper: what it started for a container is not the container, which has its own process.
@@ -45,6 +82,7 @@ impl Driver {
                     docker.watch(assignment, *since, &self.preparer.workshop.events);
                 }
                 (Process::Ended { .. } | Process::NotStarted { .. }, _) => {
+                    news.used = None;
                     docker.ended(container, process);
                 }
             }

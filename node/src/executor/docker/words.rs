@@ -59,15 +59,11 @@ impl Options {
             let quota = thousandths(most).saturating_mul(PERIOD) / 1000;
             self.add("cpu-quota", quota.max(1000));
         }
-        let bytes = |mem: Amount| {
-            let bytes = thousandths(mem).saturating_mul(MEBIBYTE) / 1000;
-            bytes.max(limits::TASK_MEMORY_LEAST)
-        };
         if limits.mem.is_some() {
             self.add("memory-reservation", bytes(mem));
         }
-        if let Ceiling::Amount(most) = limits.mem.unwrap_or(Ceiling::Amount(mem)) {
-            self.add("memory", bytes(most));
+        if let Some(most) = memory(resources, limits) {
+            self.add("memory", most);
         }
     }
 
@@ -279,6 +275,20 @@ fn is_line(name: &str, value: &str) -> bool {
         && !value.contains('\n')
         && !value.ends_with('\r')
         && name.len() + value.len() < limits::CONTAINER_VARIABLE
+}
+
+/// How many bytes of memory a container may have, if it has a limit.
+pub fn memory(resources: &Resources, limits: ResourceLimits) -> Option<u64> {
+    match limits.mem {
+        None => Some(bytes(resources.scalar("mem"))),
+        Some(Ceiling::Amount(most)) => Some(bytes(most)),
+        Some(Ceiling::Infinite) => None,
+    }
+}
+
+fn bytes(mem: Amount) -> u64 {
+    let bytes = thousandths(mem).saturating_mul(MEBIBYTE) / 1000;
+    bytes.max(limits::TASK_MEMORY_LEAST)
 }
 
 #[cfg(test)]

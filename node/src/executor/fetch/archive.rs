@@ -93,7 +93,7 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
         };
         let mut entry = entry?;
         keeper.open();
-        budget.take_file()?;
+        budget.take_file(tree)?;
         let name = entry.path()?.into_owned();
         let mode = entry.header().mode()?;
         let target = || -> io::Result<PathBuf> {
@@ -178,7 +178,7 @@ fn unzip(from: BufReader<File>, tree: &Tree<'_>, budget: &mut Budget) -> io::Res
     let mut archive = zip::ZipArchive::new(from)?;
     for at in 0..archive.len() {
         let mut entry = archive.by_index(at)?;
-        budget.take_file()?;
+        budget.take_file(tree)?;
         let name = PathBuf::from(entry.name()?.into_owned());
         let mode = entry.unix_mode();
         if entry.is_dir() {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -139,8 +139,7 @@ impl Place<'_> {
         }
         tracing::warn!(file = %self.path().display(), "a kept file has changed on the disk");
         self.forget();
-        to.set_len(0)?;
-        to.seek(SeekFrom::Start(0))?;
+        budget.take_back(to)?;
         Ok(false)
     }
 

@@ -9,7 +9,7 @@ mod source;
 mod tree;
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,20 +22,39 @@ pub use self::cache::Cache;
 use self::source::Fetched;
 use self::tree::Tree;
 use super::limits;
+use crate::limits::RESERVE_FILE_BYTES;
+use crate::reserve::Reserve;
 
 /// Says that nobody wants the files any more.
 #[derive(Clone, Debug, Default)]
-pub struct Cancel(Arc<AtomicBool>);
+pub struct Cancel(Arc<Causes>);
+
+#[derive(Debug, Default)]
+struct Causes {
+    unwanted: AtomicBool,
+    superseded: AtomicBool,
+}
 
 impl Cancel {
     /// From here on every read fails.
     pub fn cancel(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.unwanted.store(true, Ordering::Release);
+    }
+
+    /// The same, as somebody else begins anew: that it fails is no fault of its task.
+    pub fn supersede(&self) {
+        self.0.superseded.store(true, Ordering::Relaxed);
+        self.cancel();
+    }
+
+    /// Whether somebody else does.
+    pub fn is_superseded(&self) -> bool {
+        self.0.superseded.load(Ordering::Relaxed)
     }
 
     /// Whether nobody wants them.
     pub fn is_cancelled(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.0.unwanted.load(Ordering::Acquire)
     }
 }
 
@@ -43,12 +62,27 @@ impl Cancel {
 #[derive(Debug)]
 struct Budget {
     bytes: u64,
+    /// What the task may take of the disk, if that is what `bytes` began with.
+    quota: Option<u64>,
+    reserve: Reserve,
     files: u64,
     until: Instant,
     cancel: Cancel,
 }
 
 impl Budget {
+    fn new(sandbox: &Path, quota: Option<u64>, cancel: Cancel) -> Budget {
+        let quota = quota.filter(|quota| *quota < limits::FETCHED_BYTES);
+        Budget {
+            bytes: quota.unwrap_or(limits::FETCHED_BYTES),
+            quota,
+            reserve: Reserve::of(sandbox),
+            files: limits::FETCHED_FILES,
+            until: Instant::now() + limits::FETCH_TIME,
+            cancel,
+        }
+    }
+
     /// Takes these bytes, or says why not.
     fn take(&mut self, bytes: u64) -> io::Result<()> {
         let why = if self.cancel.is_cancelled() {
@@ -56,19 +90,32 @@ impl Budget {
         } else if Instant::now() >= self.until {
             format!("it takes longer than {:?}", limits::FETCH_TIME)
         } else if bytes > self.bytes {
-            format!("it is more than {} bytes", limits::FETCHED_BYTES)
+            match self.quota.map(shoal_mesos::bytes::write) {
+                Some(quota) => format!("it exceeds the task's quota ({quota}): ask for more disk"),
+                None => format!("it is more than {} bytes", limits::FETCHED_BYTES),
+            }
         } else {
             self.bytes -= bytes;
-            return Ok(());
+            return self.reserve.take(bytes);
         };
         Err(io::Error::other(why))
     }
 
-    fn take_file(&mut self) -> io::Result<()> {
+    /// Empties a file that is to be written again; what was in it counts no more.
+    fn take_back(&mut self, file: &mut File) -> io::Result<()> {
+        self.bytes += file.stream_position()?;
+        file.set_len(0)?;
+        file.rewind()
+    }
+
+    /// Takes an entry of this tree, and the folders that were made in it since the last one.
+    fn take_file(&mut self, tree: &Tree<'_>) -> io::Result<()> {
         self.files = self.files.checked_sub(1).ok_or_else(|| {
             io::Error::other(format!("it has more than {} files", limits::FETCHED_FILES))
         })?;
-        Ok(())
+        self.reserve.take_file()?;
+        // A file leaves half of its last block unused, on average.
+        self.take(tree.new_folders() * RESERVE_FILE_BYTES + RESERVE_FILE_BYTES / 2)
     }
 }
 
@@ -95,6 +142,8 @@ pub struct Order<'a> {
     pub cache: Option<&'a Cache>,
     /// The URIs whose files may be; those with a digest always may.
     pub kept: &'a [Arc<str>],
+    /// Bytes that the task may take of the disk, if it is held to that.
+    pub quota: Option<u64>,
 }
 
 /// Fetches one URI after the other into a folder that nobody else may write to, and gives everything
@@ -103,24 +152,31 @@ pub struct Order<'a> {
 /// # Errors
 /// For people: which URI, and why.
 pub fn fetch(uris: &[Uri], sandbox: &Path, order: Order<'_>, cancel: Cancel) -> Result<(), String> {
-    let mut budget = Budget {
-        bytes: limits::FETCHED_BYTES,
-        files: limits::FETCHED_FILES,
-        until: Instant::now() + limits::FETCH_TIME,
-        cancel,
-    };
+    let mut budget = Budget::new(sandbox, order.quota, cancel);
     let tree = Tree::new(sandbox, order.owner);
     for uri in uris {
         fetch_one(uri, &tree, order, &mut budget)
-            .map_err(|error| format!("failed to fetch '{}': {error}", uri.value))?;
+            .map_err(|error| format!("failed to fetch '{}': {error}", shown(&uri.value)))?;
     }
     Ok(())
+}
+
+/// A URI without its login: logs and status updates have more readers than the task has.
+fn shown(uri: &str) -> String {
+    let Some((scheme, rest)) = uri.split_once("://") else {
+        return uri.to_owned();
+    };
+    let authority = rest.find(['/', '?', '#']).unwrap_or(rest.len());
+    match rest[..authority].rfind('@') {
+        Some(at) => format!("{scheme}://***{}", &rest[at..]),
+        None => uri.to_owned(),
+    }
 }
 
 fn fetch_one(uri: &Uri, tree: &Tree<'_>, order: Order<'_>, budget: &mut Budget) -> io::Result<()> {
     let name = Path::new(&*uri.file);
     let mode = if uri.executable { 0o755 } else { 0o644 };
-    budget.take_file()?;
+    budget.take_file(tree)?;
     let mut file = tree.create(name, mode)?;
     let path = tree.path(name)?;
     let (from, digest) = digest(&uri.value)?;
@@ -191,7 +247,9 @@ fn bring(
         check(digest, &version.sum)?;
     }
     let can_be_known = digest.is_some() || version.etag.is_some() || version.modified.is_some();
-    if let Some(place) = place.filter(|_| can_be_known) {
+    if let Some(place) = place.filter(|_| can_be_known)
+        && budget.reserve.take(file.stream_position()?).is_ok()
+    {
         place.keep(path, &version);
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Where files come from: HTTP, with or without TLS, and the agent's own disk.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use super::super::limits;
 use super::cache::Version;
-use super::{Budget, Counted};
+use super::{Budget, Counted, shown};
 use crate::web;
 
 /// What came of a URI.
@@ -128,8 +128,7 @@ async fn download(
         tokio::time::sleep(pause).await;
         pause *= 2;
         tries += 1;
-        to.set_len(0)?;
-        to.rewind()?;
+        budget.take_back(to)?;
     }
 }
 
@@ -147,7 +146,10 @@ async fn follow(
             Answer::There(next) => next,
         };
         if uri.scheme_str() == Some("https") && next.scheme_str() == Some("http") {
-            let why = format!("it points to {next}, which is without TLS");
+            let why = format!(
+                "it points to {}, which is without TLS",
+                shown(&next.to_string())
+            );
             return Err(io::Error::other(why).into());
         }
         uri = next;
@@ -247,5 +249,11 @@ fn resolve(from: &Uri, next: &str) -> io::Result<Uri> {
         }
         other => return Err(io::Error::other(format!("it points to '{other}'"))),
     };
-    text.parse().map_err(io::Error::other)
+    let foreign = |_| {
+        io::Error::other(format!(
+            "it points to '{}', which is no address of HTTP",
+            shown(&text)
+        ))
+    };
+    text.parse().map_err(foreign)
 }

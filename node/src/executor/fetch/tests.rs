@@ -17,6 +17,7 @@ const PLAIN: Order<'_> = Order {
     owner: None,
     cache: None,
     kept: &[],
+    quota: None,
 };
 
 fn uri(value: &str) -> Uri {
@@ -210,7 +211,7 @@ fn what_is_too_much_or_too_late_ends() {
         bytes,
         files,
         until: Instant::now() + Duration::from_secs(60),
-        cancel: Cancel::default(),
+        ..Budget::new(sandbox.path(), None, Cancel::default())
     };
     let unpack = |path: &Path, budget: &mut Budget| {
         let name = Path::new(path.file_name().unwrap());
@@ -370,6 +371,7 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
         let order = Order {
             owner: owner.as_ref(),
             cache: Some(&cache),
+            quota: None,
             kept: &[Arc::clone(&uri.value)],
         };
         fetch(&[uri], sandbox.path(), order, Cancel::default())?;
@@ -529,4 +531,31 @@ async fn a_kept_archive_is_unpacked_for_each_task() {
         assert_eq!((result, &*read(&sandbox, "a")), (Ok(()), "text"));
         assert!(sandbox.path().join("below/x.tar").is_file());
     }
+}
+
+#[test]
+fn a_login_is_not_repeated() {
+    assert_eq!(shown("http://u:p@w@h:1/a@b"), "http://***@h:1/a@b");
+    for plain in ["http://h/a@b", "/a@b", "http://h?a@b"] {
+        assert_eq!(shown(plain), plain);
+    }
+}
+
+#[test]
+fn folders_on_the_way_to_a_file_count_for_the_quota() {
+    let names = ["1", "2", "3"].map(|first| format!("{first}{}", "/a".repeat(40)));
+    let entries = names
+        .each_ref()
+        .map(|name| (EntryType::Regular, name.as_str(), ""));
+    let (from, sandbox) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let path = from.path().join("deep.tar");
+    fs::write(&path, tar_of(&entries)).unwrap();
+    let (uris, quota) = ([uri(path.to_str().unwrap())], Some(200_000));
+    let why = fetch(
+        &uris,
+        sandbox.path(),
+        Order { quota, ..PLAIN },
+        Cancel::default(),
+    );
+    assert!(why.unwrap_err().contains("exceeds the task's quota"));
 }

@@ -1,5 +1,6 @@
 //! A folder that is filled from names that others chose, and never left.
 
+use std::cell::Cell;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -15,12 +16,23 @@ use crate::executor::private;
 pub struct Tree<'a> {
     root: &'a Path,
     owner: Option<&'a Identity>,
+    /// Made since somebody asked.
+    folders: Cell<u64>,
 }
 
 impl<'a> Tree<'a> {
     /// Everything in it will belong to that owner.
     pub fn new(root: &'a Path, owner: Option<&'a Identity>) -> Tree<'a> {
-        Tree { root, owner }
+        Tree {
+            root,
+            owner,
+            folders: Cell::new(0),
+        }
+    }
+
+    /// How many folders were made since the last call: one name may need two thousand.
+    pub fn new_folders(&self) -> u64 {
+        self.folders.take()
     }
 
     /// Where a name is, with its folders made. No part before the last is a link.
@@ -115,6 +127,7 @@ impl<'a> Tree<'a> {
         }
         // Its owner must be able to look into it and to remove it.
         DirBuilder::new().mode(mode & 0o777 | 0o700).create(path)?;
+        self.folders.set(self.folders.get() + 1);
         self.own(path)
     }
 
