@@ -205,8 +205,8 @@ fn garbled(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
         (text(r#"{"type":"\ud800"}"#), 400, SYNTAX),
         (
             text(r#"{"type":"KILL","type":"SUPPRESS","framework_id":ID}"#),
-            202,
-            "",
+            400,
+            FIELDS,
         ),
         (
             sent(own(), large),

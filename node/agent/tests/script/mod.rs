@@ -158,6 +158,15 @@ impl Script {
     }
 }
 
+fn used(words: &Words<'_>) -> Input {
+    let (task, user) = (key(words.plain[0]), words.duration("user").unwrap());
+    let used = Box::new(shoal_api::usage::Used {
+        user,
+        ..Default::default()
+    });
+    Input::Used { task, used }
+}
+
 fn input(command: &str, words: &Words<'_>) -> Input {
     let message = |message| Input::Message {
         connection: words.connection(),
@@ -202,13 +211,7 @@ fn input(command: &str, words: &Words<'_>) -> Input {
                 is_local: true,
             }],
         },
-        "used" => Input::Used {
-            task: key(words.plain[0]),
-            used: Box::new(shoal_api::usage::Used {
-                user: words.duration("user").unwrap(),
-                ..Default::default()
-            }),
-        },
+        "used" => used(words),
         "room" => Input::Room(match words.plain[0] {
             "free" => Room::Free,
             "full" => Room::Full,
