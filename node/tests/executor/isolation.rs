@@ -22,6 +22,10 @@ pub fn isolated(isolators: &[Isolator]) -> Option<Home> {
         eprintln!("skipped: making control groups needs root");
         return None;
     }
+    if isolators.contains(&Isolator::Landlock) && shoal_keeper::landlock() < Some(3) {
+        eprintln!("skipped: it needs the Landlock of Linux 6.2");
+        return None;
+    }
     let mut home = Home::new();
     home.isolation = Arc::new(Isolation::of(Some(isolators)).unwrap());
     Some(home)

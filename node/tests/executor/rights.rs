@@ -131,8 +131,8 @@ fn root_has_many_without() {
 #[test]
 fn each_means_holds_alone() {
     for (isolator, held) in [
-        (Isolator::Landlock, "writes elsewhere"),
         (Isolator::Seccomp, "makes a user namespace"),
+        (Isolator::Landlock, "writes elsewhere"),
     ] {
         let Some(home) = isolated(&[isolator]) else {
             return;
