@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
 
 /// What does the arithmetic.
 #[expect(
@@ -37,6 +39,25 @@ pub fn trusting() -> Result<Arc<ClientConfig>, String> {
         .with_root_certificates(roots)
         .with_no_client_auth();
     Ok(Arc::clone(TRUST.get_or_init(|| Arc::new(config))))
+}
+
+/// Why a server is not trusted, for people. The library has sentences for a wrong name or time, and for the rest only
+/// the names of its own cases, with their bytes.
+pub fn doubt(error: &std::io::Error) -> String {
+    let Some(Error::InvalidCertificate(why)) =
+        error.get_ref().and_then(|inner| inner.downcast_ref())
+    else {
+        return error.to_string();
+    };
+    match why {
+        CertificateError::ExpiredContext { .. }
+        | CertificateError::NotValidYetContext { .. }
+        | CertificateError::NotValidForNameContext { .. }
+        | CertificateError::InvalidPurposeContext { .. } => why.to_string(),
+        _ => "its certificate is not that of a server, signed by an authority that this machine trusts; add the \
+              authority to the machine's ca-certificates, or name a file with it in SSL_CERT_FILE, and start this node again"
+            .to_owned(),
+    }
 }
 
 /// For tasks on this machine, whose certificates are for names that their clients know. Nothing is told them, and all
@@ -95,5 +116,28 @@ impl ServerCertVerifier for Anybody {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_doubt_is_told_in_words() {
+        let told = |why| doubt(&std::io::Error::other(Error::InvalidCertificate(why)));
+        let bytes = CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+            signature_algorithm_id: vec![6, 8],
+            public_key_algorithm_id: vec![6, 7],
+        };
+        for why in [CertificateError::UnknownIssuer, bytes] {
+            assert!(told(why).contains("ca-certificates"));
+        }
+        let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let (time, not_after) = (at(9), at(2));
+        assert!(told(CertificateError::ExpiredContext { time, not_after }).contains("expired"));
+        assert_eq!(doubt(&std::io::Error::other("reset")), "reset");
     }
 }

@@ -55,7 +55,8 @@ pub async fn ask(
     let stream = TlsConnector::from(tls::trusting()?)
         .connect(name, stream)
         .await;
-    let stream = stream.map_err(|error| format!("{host}:{port} is not trusted: {error}"))?;
+    let stream =
+        stream.map_err(|error| format!("{host}:{port} is not trusted: {}", tls::doubt(&error)))?;
     send(stream, request).await
 }
 
