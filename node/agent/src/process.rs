@@ -364,7 +364,9 @@ impl Agent {
     /// Whether something is done for a task while its launch is being written.
     fn is_expected(&self, task: &TaskKey) -> bool {
         let has_image = self.book.tasks[task].assignment.spec.image().is_some();
-        has_image && !self.runtime[task].hosted && !self.is_stand_in(task) && !self.is_pin(task)
+        // What an executor holds changes meanwhile, with each of its tasks.
+        let is_own = !self.runtime[task].hosted && !task.task.is_executor();
+        has_image && is_own && !self.is_stand_in(task) && !self.is_pin(task)
     }
 
     fn order(&self, task: &TaskKey, start: Start) -> Spawn {

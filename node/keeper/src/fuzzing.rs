@@ -215,10 +215,8 @@ fn root() -> Root {
     }
 }
 
-/// What both sides say.
-pub fn sockets() -> Vec<Vec<u8>> {
-    let key = || "task-1".to_owned();
-    let spec = Spec {
+fn spec() -> Spec {
+    Spec {
         program: "/bin/sh".to_owned(),
         arguments: vec!["sh".to_owned(), "-c".to_owned(), "true".to_owned()],
         environment: vec![("A".to_owned(), "b".to_owned())],
@@ -231,7 +229,13 @@ pub fn sockets() -> Vec<Vec<u8>> {
             groups: vec![27],
         }),
         umask: 0o22,
-    };
+    }
+}
+
+/// What both sides say.
+pub fn sockets() -> Vec<Vec<u8>> {
+    let key = || "task-1".to_owned();
+    let spec = spec();
     let asked = [
         Request::Hello { version: 1 },
         Request::Spawn {
@@ -255,6 +259,10 @@ pub fn sockets() -> Vec<Vec<u8>> {
             spec: Box::new(spec),
             confinement: confinement(),
             seclusion: Box::new(seclusion()),
+        },
+        Request::Stack {
+            folder: "/images/new/7".to_owned(),
+            layers: 2,
         },
         Request::Upgrade {
             program: "/nowhere/shoal".to_owned(),

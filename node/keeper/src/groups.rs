@@ -82,11 +82,10 @@ impl Groups {
     pub fn make(&mut self, key: &str, groups: &[Group]) -> Result<Vec<OwnedFd>, String> {
         self.take_back();
         let kind = kind(groups);
-        if let Some(kind) = kind {
-            self.hand_on(kind, groups);
-        }
+        let are_there = kind.is_some_and(|kind| self.hand_on(kind, groups));
         let made = groups.iter().map(|group| {
-            self.make_one(group).map_err(|(file, error)| {
+            let door = are_there.then(|| self.door(group)).flatten();
+            self.make_one(group, door).map_err(|(file, error)| {
                 format!(
                     "the control group {} cannot be had: {error}",
                     file.display()
@@ -100,29 +99,40 @@ impl Groups {
         Ok(made)
     }
 
-    /// Has a task find groups that one left which was held alike, as if they had been made for it.
-    fn hand_on(&mut self, kind: u64, groups: &[Group]) {
+    /// Has a task find groups that one left which was held alike, as if they had been made for it; false if there are none.
+    fn hand_on(&mut self, kind: u64, groups: &[Group]) -> bool {
         let all = &self.all;
         let is_alike = |key: &String| all.get(key).is_some_and(|own| own.kind == Some(kind));
         let Some(at) = self.spare.iter().rposition(is_alike) else {
-            return;
+            return false;
         };
         let key = self.spare.remove(at);
         let Some(own) = self.all.get(&key) else {
-            return;
+            return false;
         };
         let mut names = own.folders.iter().zip(groups);
-        if names.all(|(old, new)| fs::rename(old, &new.folder).is_ok()) {
+        let are_renamed = names.all(|(old, new)| fs::rename(old, &new.folder).is_ok());
+        if are_renamed {
             self.all.remove(&key);
         } else {
             // Those that have their new names are not found by the old ones.
             self.dissolve(&key);
         }
+        are_renamed
     }
 
-    fn make_one(&mut self, group: &Group) -> Result<OwnedFd, Fault> {
+    /// By which file a process enters a group that this keeper made.
+    fn door(&self, group: &Group) -> Option<&'static str> {
+        Some(self.around.get(Path::new(&group.folder).parent()?)?.door)
+    }
+
+    /// One whose door is known is there already.
+    fn make_one(&mut self, group: &Group, door: Option<&str>) -> Result<OwnedFd, Fault> {
         let folder = Path::new(&group.folder);
-        let door = self.make_folder(folder, &group.around)?;
+        let door = match door {
+            Some(door) => door,
+            None => self.make_folder(folder, &group.around)?,
+        };
         write_all(folder, &group.values)?;
         let door = folder.join(door);
         let opened = OpenOptions::new().write(true).open(&door);
@@ -326,7 +336,7 @@ fn kind(groups: &[Group]) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     for group in groups {
         let around = Path::new(&group.folder).parent();
-        (around, &group.values, &group.later).hash(&mut hasher);
+        (around, &group.around, &group.values, &group.later).hash(&mut hasher);
     }
     let mut later = groups.iter().flat_map(|group| &group.later);
     let has_quota = later.any(|(file, value)| file == "cpu.cfs_quota_us" && value != "-1");

@@ -28,6 +28,7 @@ mod rights;
 mod root;
 mod server;
 mod spawn;
+mod stack;
 mod table;
 
 use std::fmt;

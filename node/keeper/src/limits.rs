@@ -49,14 +49,15 @@ pub const GROUP_LOOK_MIN: Duration = Duration::from_millis(1);
 pub const GROUP_LOOK_MAX: Duration = Duration::from_secs(1);
 /// Ended tasks whose control groups are kept for others; those of more go. Ours.
 pub const SPARE_GROUPS: usize = 64;
-/// How long they are kept after the last one was added, and how long a network is that no process takes. Ours.
+/// How long they are kept after the last one was added, and how long a network or a stack of layers is that no process
+/// takes. Ours.
 pub const SPARE_FOR: Duration = Duration::from_secs(1);
 /// Bytes of memory that a task had at most whose control groups another one may have: what is left of its files
 /// counts for that one. Ours: far below the least limit of a task.
 pub const SPARE_MEMORY_BYTES: u64 = 4 * 1024 * 1024;
-/// How long after the start of a process without a network one is made for the next. Ours: those that start together do
-/// not wait for that, nor is the end of a short one told later.
-pub const SPARE_NETWORK_AFTER: Duration = Duration::from_millis(20);
+/// How long after the start of a process without a network one is made for the next; and layers are stacked, after the
+/// request. Ours: those that start together do not wait for that, nor is the end of a short one told later.
+pub const SPARE_AFTER: Duration = Duration::from_millis(20);
 
 const _: () = assert!(SPEC_BYTES < FRAME_BYTES);
 const _: () = assert!(FRAME_BYTES <= CLIENT_BACKLOG_BYTES);

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
-use rustix::thread::LinkNameSpaceType;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::protocol::OwnNetwork;
 use crate::{limits, spawn};
@@ -34,24 +34,42 @@ impl Network {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
         let space = openat(CWD, self.space.as_c_str(), flags, Mode::empty())?;
         let kind = Some(LinkNameSpaceType::Network);
-        rustix::thread::move_into_link_name_space(space.as_fd(), kind)?;
+        move_into_link_name_space(space.as_fd(), kind)?;
         rustix::system::sethostname(self.hostname.as_bytes())
     }
 }
 
-/// The network of the next process that is to have nothing but a loopback. It is made once nobody has asked for one for a
-/// moment: that takes the kernel a good part of what it takes to start such a process.
+/// Namespaces in which nobody is.
+#[derive(Debug)]
+pub(crate) struct Spaces {
+    /// It answers itself, and nobody else.
+    pub network: OwnedFd,
+    /// For messages and shared memory; none for a process that shares those of the machine.
+    pub ipc: Option<OwnedFd>,
+}
+
+impl Spaces {
+    /// Enters them, by system calls only.
+    pub fn enter(&self) -> Result<(), Errno> {
+        move_into_link_name_space(self.network.as_fd(), Some(LinkNameSpaceType::Network))?;
+        let kind = Some(LinkNameSpaceType::InterProcessCommunication);
+        (self.ipc.iter()).try_for_each(|ipc| move_into_link_name_space(ipc.as_fd(), kind))
+    }
+}
+
+/// The namespaces of the next process that is to have nothing but a loopback. They are made once nobody has asked for
+/// them for a moment: that takes the kernel a good part of what it takes to start such a process.
 #[derive(Debug, Default)]
 pub(crate) struct Spare {
-    space: Option<OwnedFd>,
+    space: Option<Spaces>,
     /// When one is made; or when the one that is there goes.
     next: Option<Instant>,
 }
 
 impl Spare {
     /// The one that is there, for this process alone. There will be another one.
-    pub fn take(&mut self) -> Option<OwnedFd> {
-        self.next = Some(Instant::now() + limits::SPARE_NETWORK_AFTER);
+    pub fn take(&mut self) -> Option<Spaces> {
+        self.next = Some(Instant::now() + limits::SPARE_AFTER);
         self.space.take()
     }
 
@@ -65,7 +83,7 @@ impl Spare {
             return;
         }
         // Without it the next process makes its own, and says why if it cannot.
-        if let Ok(space) = spawn::network_space() {
+        if let Ok(space) = spawn::spaces() {
             self.space = Some(space);
             self.next = Some(Instant::now() + limits::SPARE_FOR);
         }

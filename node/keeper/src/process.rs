@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -62,12 +63,12 @@ pub(crate) fn ticks() -> u64 {
     now.tv_sec.unsigned_abs() * each_second + now.tv_nsec.unsigned_abs() * each_second / NANOS
 }
 
-/// When a child started that was made after so many [`ticks`]. Mostly there was no further one, and `/proc` need not be
+/// When a child started that was made within these [`ticks`]. Mostly they are one, and `/proc` need not be
 /// asked, which answers only once the child's program is loaded.
-pub(crate) fn started(child: u32, after: u64) -> u64 {
-    match ticks() == after {
-        true => after,
-        false => stat(child).map_or(0, |stat| stat.started),
+pub(crate) fn started(child: Pid, within: RangeInclusive<u64>) -> u64 {
+    match within.start() == within.end() {
+        true => *within.start(),
+        false => stat(child.as_raw_nonzero().get().unsigned_abs()).map_or(0, |stat| stat.started),
     }
 }
 
@@ -242,7 +243,7 @@ mod tests {
         for _ in 0..200 {
             let before = ticks();
             let mut child = std::process::Command::new("true").spawn().unwrap();
-            let told = started(child.id(), before);
+            let told = started(Pid::from_child(&child), before..=ticks());
             assert_eq!(Some(told), stat(child.id()).map(|stat| stat.started));
             child.wait().unwrap();
         }

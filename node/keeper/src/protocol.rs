@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::limits;
 
 /// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
-pub const VERSION: u32 = 6;
+pub const VERSION: u32 = 7;
 /// Since this version there is [`Request::Confine`].
 pub const CONFINES: u32 = 2;
 /// Since this version there is [`Request::Seclude`].
@@ -24,6 +24,8 @@ pub const ROOTS: u32 = 4;
 pub const UPGRADES: u32 = 5;
 /// Since this version there is [`Request::Account`].
 pub const ACCOUNTS: u32 = 6;
+/// Since this version there is [`Request::Stack`].
+pub const STACKS: u32 = 7;
 /// The name of the socket in the keeper's folder.
 pub const SOCKET: &str = "keeper.sock";
 
@@ -94,6 +96,14 @@ pub enum Request {
         /// What is read of its control groups; at most [`limits::ACCOUNT_FILES`] names. The latest request counts.
         files: Vec<String>,
     },
+    /// A process may soon come whose [`Root`] is this folder, by whatever name: its layers are put together ahead. Only
+    /// a hint, of which the latest counts; the answer is [`Body::Done`] whatever comes of it.
+    Stack {
+        /// As [`Root::folder`]; no process has had it as it is.
+        folder: String,
+        /// As [`Root::layers`].
+        layers: u32,
+    },
 }
 
 impl Request {
@@ -117,6 +127,7 @@ impl Request {
             Request::Seclude { .. } => SECLUDES,
             Request::Upgrade { .. } => UPGRADES,
             Request::Account { .. } => ACCOUNTS,
+            Request::Stack { .. } => STACKS,
         }
     }
 }

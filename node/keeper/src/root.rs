@@ -21,6 +21,7 @@ use rustix::mount::{
 use crate::fixtures::find;
 use crate::protocol::{self, Part};
 use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY, set_mount};
+use crate::stack;
 
 /// The folder of a root in which its files are.
 const FILES: &CStr = c"root";
@@ -36,6 +37,8 @@ pub(crate) struct Root {
     folder: CString,
     /// How its layers are seen as one; none if there is but one.
     options: Option<CString>,
+    /// Its layers, if they are seen as one already.
+    stack: Option<OwnedFd>,
     owner: (Uid, Gid),
     parts: Vec<Ready>,
 }
@@ -170,12 +173,11 @@ impl Root {
     /// # Errors
     /// A path has a NUL byte.
     pub fn new(root: &protocol::Root) -> Result<Root, NulError> {
-        let layers: Vec<String> = (0..root.layers).map(|layer| layer.to_string()).collect();
         // Without the last word the kernel would sync the whole disk when the process has ended, and have that wait;
         // what it changed is gone then anyway.
         let options = format!(
             "lowerdir={},upperdir=changes,workdir=work,volatile",
-            layers.join(":")
+            stack::lower(root.layers)
         );
         Ok(Root {
             folder: CString::new(root.folder.as_str())?,
@@ -183,9 +185,15 @@ impl Root {
                 0 => None,
                 _ => Some(CString::new(options)?),
             },
+            stack: None,
             owner: (Uid::from_raw(root.owner), Gid::from_raw(root.owner)),
             parts: root.parts.iter().map(ready).collect::<Result<_, _>>()?,
         })
+    }
+
+    /// With layers that were put together ahead, if there are such.
+    pub fn stacked(self, stack: Option<OwnedFd>) -> Root {
+        Root { stack, ..self }
     }
 
     /// Puts it together and makes it the root of this process, which must have a mount namespace of its own.
@@ -197,7 +205,10 @@ impl Root {
         let umask = rustix::process::umask(Mode::from_raw_mode(0o022));
         let folder = find(&self.folder)?;
         rustix::process::fchdir(&folder)?;
-        if let Some(options) = &self.options {
+        let from_descriptor = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
+        if let Some(stack) = &self.stack {
+            rustix::mount::move_mount(stack, c"", &folder, FILES, from_descriptor)?;
+        } else if let Some(options) = &self.options {
             // Many paths are too long for one option, so that they are names in this folder.
             let flags = MountFlags::NOSUID | MountFlags::NODEV;
             let options = Some(options.as_c_str());
@@ -205,8 +216,7 @@ impl Root {
         } else {
             let files = rustix::mount::open_tree(&folder, FILES, CLONE)?;
             set_mount(&files, NO_OWNERS | NO_DEVICES)?;
-            let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
-            rustix::mount::move_mount(&files, c"", &folder, FILES, flags)?;
+            rustix::mount::move_mount(&files, c"", &folder, FILES, from_descriptor)?;
         }
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::openat(&folder, FILES, flags, Mode::empty())?;

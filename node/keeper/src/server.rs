@@ -143,6 +143,7 @@ impl Server {
             }
             self.table.groups.tidy();
             self.table.spare.tidy();
+            self.table.ahead.tidy();
             if self.is_abandoned() {
                 complain("the agent's folder is gone or another's: ending all tasks");
                 self.end(limits::ORPHANED_GRACE);
@@ -211,7 +212,8 @@ impl Server {
             }
             None => idle_until,
         };
-        let tidy = [self.table.groups.next(), self.table.spare.next()];
+        let table = &self.table;
+        let tidy = [table.groups.next(), table.spare.next(), table.ahead.next()];
         let until = until.into_iter().chain(tidy.into_iter().flatten()).min()?;
         let wait = until.saturating_duration_since(Instant::now());
         Timespec::try_from(wait).ok()
@@ -319,14 +321,22 @@ impl Server {
                 Body::Done
             }
             Request::Upgrade { program } => self.upgrade(&program),
-            Request::Account { files } => match Accountant::new(files) {
-                Ok(accountant) => {
-                    client.wants_accounts = true;
-                    self.table.accountant = Some(accountant);
-                    Body::Done
-                }
-                Err(why) => Body::Refused(why),
-            },
+            Request::Account { files } => self.account(at, files),
+            Request::Stack { folder, layers } => {
+                self.table.ahead.want(folder, layers);
+                Body::Done
+            }
+        }
+    }
+
+    fn account(&mut self, at: usize, files: Vec<String>) -> Body {
+        match Accountant::new(files) {
+            Ok(accountant) => {
+                self.clients[at].wants_accounts = true;
+                self.table.accountant = Some(accountant);
+                Body::Done
+            }
+            Err(why) => Body::Refused(why),
         }
     }
 

@@ -16,7 +16,7 @@
 use std::ffi::{CStr, CString, NulError};
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -28,12 +28,11 @@ use rustix::io::Errno;
 use rustix::mount::MountFlags;
 use rustix::net::{AddressFamily, SocketType};
 use rustix::process::{Pid, Signal, WaitOptions, waitpid};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::fixtures::{self, Fixtures};
 use crate::limits;
-use crate::network::Network;
-use crate::process::MARKER;
+use crate::network::{Network, Spaces};
+use crate::process::{self, MARKER};
 use crate::protocol::{Confinement, Limit, Mount, Seclusion, Spec, Spent};
 use crate::rights::{Rights, Step};
 use crate::root::Root;
@@ -65,7 +64,7 @@ pub(crate) struct Prepared {
     fixtures: Fixtures,
     no_network: bool,
     /// Where it has no network but its own loopback; a new one without it.
-    space: Option<OwnedFd>,
+    space: Option<Spaces>,
     root: Option<Root>,
     network: Option<Network>,
 }
@@ -115,10 +114,31 @@ impl Prepared {
         })
     }
 
-    /// Has a process without a network enter this space, in which nobody is.
-    pub fn entering(mut self, space: Option<OwnedFd>) -> Prepared {
-        self.space = space;
+    /// Has a process without a network enter these spaces, in which nobody is; and one with a root these layers.
+    pub fn entering(mut self, space: Option<Spaces>, stack: Option<OwnedFd>) -> Prepared {
+        self.root = self.root.map(|root| root.stacked(stack));
+        self.space = space.map(|Spaces { network, ipc }| Spaces {
+            network,
+            ipc: ipc.filter(|_| self.private.is_some()),
+        });
         self
+    }
+
+    /// Those that are made with its process, as flags of `clone`.
+    fn namespaces(&self) -> c_int {
+        let mut namespaces = self.private.as_ref().map_or(0, |_| NAMESPACES);
+        if !self.fixtures.is_empty() || self.root.is_some() {
+            namespaces |= libc::CLONE_NEWNS;
+        }
+        if self.space.is_some() {
+            namespaces &= !libc::CLONE_NEWIPC;
+        } else if self.no_network {
+            namespaces |= libc::CLONE_NEWNET;
+        }
+        if self.network.is_some() {
+            namespaces |= libc::CLONE_NEWUTS;
+        }
+        namespaces
     }
 }
 
@@ -172,10 +192,12 @@ struct Child<'a> {
     /// Source, target, kind and options, with flags.
     mounts: &'a [([CString; 4], u32)],
     fixtures: &'a Fixtures,
-    space: Option<&'a OwnedFd>,
+    space: Option<&'a Spaces>,
     raises_loopback: bool,
     root: Option<&'a Root>,
     network: Option<&'a Network>,
+    /// The [`process::ticks`] of its first step.
+    began: u64,
     failed_step: AtomicI32,
     failed_error: AtomicI32,
 }
@@ -188,7 +210,7 @@ fn pointers(strings: &[CString]) -> Vec<*const c_char> {
 
 /// Starts a process in a session and group of its own. `input`, `output` and `errors` become its
 /// first three descriptors; everything else that the keeper has open is close-on-exec. It enters the
-/// control groups of `groups` before all else.
+/// control groups of `groups` before all else. Says, too, when it started, in [`process::ticks`].
 ///
 /// # Errors
 /// [`SpawnError`]; there is then no process, and nothing to reap.
@@ -198,7 +220,7 @@ pub(crate) fn spawn(
     output: &OwnedFd,
     errors: &OwnedFd,
     groups: &[OwnedFd],
-) -> Result<Pid, SpawnError> {
+) -> Result<(Pid, u64), SpawnError> {
     let mut script = vec![SHELL.as_ptr(), ptr::null()];
     script.extend(pointers(prepared.arguments.get(1..).unwrap_or_default()));
     let mut child = Child {
@@ -216,9 +238,10 @@ pub(crate) fn spawn(
         mounts: prepared.private.as_deref().unwrap_or_default(),
         fixtures: &prepared.fixtures,
         space: prepared.space.as_ref(),
-        raises_loopback: prepared.no_network && prepared.space.is_none(),
+        raises_loopback: prepared.namespaces() & libc::CLONE_NEWNET != 0,
         root: prepared.root.as_ref(),
         network: prepared.network.as_ref(),
+        began: 0,
         failed_step: AtomicI32::new(0),
         failed_error: AtomicI32::new(0),
     };
@@ -226,24 +249,15 @@ pub(crate) fn spawn(
         child.descriptors.iter().all(|&fd| fd > 2),
         "the keeper's own first three descriptors are open"
     );
-    let mut namespaces = prepared.private.as_ref().map_or(0, |_| NAMESPACES);
-    if !prepared.fixtures.is_empty() || prepared.root.is_some() {
-        namespaces |= libc::CLONE_NEWNS;
-    }
-    if child.raises_loopback {
-        namespaces |= libc::CLONE_NEWNET;
-    }
-    if prepared.network.is_some() {
-        namespaces |= libc::CLONE_NEWUTS;
-    }
+    let before = process::ticks();
     // SAFETY: it is what `child_main` takes.
-    let pid = unsafe { clone_child(child_main, &mut child, namespaces) };
+    let pid = unsafe { clone_child(child_main, &mut child, prepared.namespaces()) };
     let pid = pid.map_err(|error| SpawnError {
         step: Step::Clone,
         error,
     })?;
     let step = match child.failed_step.load(Ordering::Relaxed) {
-        0 => return Ok(pid),
+        0 => return Ok((pid, process::started(pid, before..=child.began))),
         number => Step::of(number).expect("the child names a step"),
     };
     // It has called `_exit`; only its record is left.
@@ -321,6 +335,7 @@ unsafe fn clone_child<T>(
 extern "C" fn child_main(argument: *mut c_void) -> c_int {
     // SAFETY: `argument` is the `Child` that the stopped parent holds; nobody else uses it now.
     let child = unsafe { &mut *argument.cast::<Child<'_>>() };
+    child.began = process::ticks();
     // SAFETY: all pointers in `child` are to strings and arrays that the stopped parent holds, arrays
     // end with a null; each call is a plain system call, or a wrapper around one that takes no lock.
     unsafe {
@@ -336,8 +351,7 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
             give_up_by(child, Step::Network, error);
         }
         if let Some(space) = child.space
-            && let Err(error) =
-                move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))
+            && let Err(error) = space.enter()
         {
             give_up_by(child, Step::Network, error);
         }
@@ -414,24 +428,29 @@ fn raise_loopback() -> Result<(), Errno> {
     }
 }
 
-/// A network in which nobody is, and that answers itself. It is there as long as its descriptor, or somebody in it.
-pub(crate) fn network_space() -> io::Result<OwnedFd> {
-    let mut made: Result<OwnedFd, Errno> = Err(Errno::CANCELED);
+/// Namespaces in which nobody is. Each is there as long as its descriptor, or somebody in it.
+pub(crate) fn spaces() -> io::Result<Spaces> {
+    let mut made: Result<Spaces, Errno> = Err(Errno::CANCELED);
     // What the child opens is open here then.
-    let flags = libc::CLONE_FILES | libc::CLONE_NEWNET;
-    // SAFETY: it is what `network_main` takes.
-    let pid = unsafe { clone_child(network_main, &mut made, flags) }?;
+    let flags = libc::CLONE_FILES | libc::CLONE_NEWNET | libc::CLONE_NEWIPC;
+    // SAFETY: it is what `spaces_main` takes.
+    let pid = unsafe { clone_child(spaces_main, &mut made, flags) }?;
     waitpid(Some(pid), WaitOptions::empty())?;
     made.map_err(io::Error::from)
 }
 
 /// What the child does for that: system calls only, too.
-extern "C" fn network_main(argument: *mut c_void) -> c_int {
+extern "C" fn spaces_main(argument: *mut c_void) -> c_int {
     // SAFETY: `argument` is the result that the stopped parent holds; nobody else uses it now.
-    let made = unsafe { &mut *argument.cast::<Result<OwnedFd, Errno>>() };
+    let made = unsafe { &mut *argument.cast::<Result<Spaces, Errno>>() };
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-    *made = raise_loopback()
-        .and_then(|()| rustix::fs::openat(CWD, c"/proc/self/ns/net", flags, Mode::empty()));
+    let open = |path: &CStr| rustix::fs::openat(CWD, path, flags, Mode::empty());
+    *made = raise_loopback().and_then(|()| {
+        Ok(Spaces {
+            network: open(c"/proc/self/ns/net")?,
+            ipc: Some(open(c"/proc/self/ns/ipc")?),
+        })
+    });
     0
 }
 

@@ -24,6 +24,7 @@ use crate::process::{self, BootId};
 use crate::protocol::{Account, Confinement, End, Failure, Seclusion, Spec, State, Task};
 use crate::rights::Step;
 use crate::spawn::{self, Prepared, SpawnError};
+use crate::stack::Ahead;
 use crate::{complain, limits};
 
 /// How a task is, as far as its keeper needs to know.
@@ -56,6 +57,8 @@ pub(crate) struct Table {
     pub groups: Groups,
     /// For a process without a network.
     pub spare: Spare,
+    /// For a process with a root.
+    pub ahead: Ahead,
     /// There if a client wants to know what tasks have used.
     pub accountant: Option<Accountant>,
     /// User namespaces, by the first of their users. Each agent has one, as a rule.
@@ -103,6 +106,7 @@ impl Table {
             children,
             groups: Groups::default(),
             spare: Spare::default(),
+            ahead: Ahead::default(),
             accountant: None,
             users: BTreeMap::new(),
             compact: 0,
@@ -336,15 +340,15 @@ impl Table {
             true => self.spare.take(),
             false => None,
         };
-        let prepared = prepared.entering(space);
+        let root = seclusion.root.as_ref();
+        let stack = root.and_then(|root| self.ahead.take(&root.folder, root.layers));
+        let prepared = prepared.entering(space, stack);
         let output = open_output(&spec.stdout, spec)?;
         let errors = open_output(&spec.stderr, spec)?;
         let groups = self.groups.make(key, &confinement.groups);
         let groups = groups.map_err(Failure::Setup)?;
-        let before = process::ticks();
-        let pid = spawn::spawn(&prepared, &self.nothing, &output, &errors, &groups)
+        let (pid, started) = spawn::spawn(&prepared, &self.nothing, &output, &errors, &groups)
             .map_err(|error| describe(spec, &error, &errors))?;
-        let started = process::started(number(pid), before);
         process::do_not_spare(number(pid));
         if let Err(why) = groups::settle(&confinement.groups) {
             // The agent has tried that out, so it is the machine that changed.
@@ -596,11 +600,14 @@ fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
     let mode = Mode::from_raw_mode(0o666 & !spec.umask);
     let file = rustix::fs::open(path, flags, mode).map_err(failed)?;
     // Nor one of the other kind: the file would be given to the task, whosever it is.
-    if rustix::fs::fstat(&file).map_err(failed)?.st_nlink > 1 {
+    let found = rustix::fs::fstat(&file).map_err(failed)?;
+    if found.st_nlink > 1 {
         return Err(failed(rustix::io::Errno::MLINK));
     }
     // The keeper's own mask is stricter than the task's.
-    rustix::fs::fchmod(&file, mode).map_err(failed)?;
+    if Mode::from_raw_mode(found.st_mode) != mode {
+        rustix::fs::fchmod(&file, mode).map_err(failed)?;
+    }
     if let Some(identity) = &spec.identity {
         let user = rustix::fs::Uid::from_raw(identity.uid);
         let group = rustix::fs::Gid::from_raw(identity.gid);

@@ -612,6 +612,50 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
 }
 
 #[test]
+fn a_task_without_a_network_shares_memory_with_the_machine_only_if_it_sees_that() {
+    let keeper = Keeper::start();
+    let mut client = keeper.subscribe();
+    let machine = fs::read_link("/proc/self/ns/ipc").unwrap();
+    let mut seen = vec![machine.clone()];
+    for (key, is_apart) in [("a", true), ("b", true), ("c", false), ("d", true)] {
+        let gate = keeper.gate("said");
+        let spec = shell(
+            &keeper,
+            "readlink /proc/self/ns/ipc; echo > said; exec sleep 1000",
+        );
+        let asked = client.ask(&Request::Seclude {
+            key: key.into(),
+            spec: Box::new(spec.clone()),
+            confinement: Confinement {
+                private: is_apart.then(Vec::new),
+                ..Confinement::default()
+            },
+            seclusion: Box::new(Seclusion {
+                no_network: true,
+                ..Seclusion::default()
+            }),
+        });
+        let Body::Task(task) = asked.unwrap() else {
+            panic!("the keeper does not start {key}");
+        };
+        if let State::NotStarted { failure, .. } = task.state {
+            eprintln!("skipped: namespaces need root: {failure:?}");
+            return;
+        }
+        keeper.until("there are some for the next", || {
+            !keeper.networks().is_empty()
+        });
+        gate.wait();
+        let own = std::path::PathBuf::from(fs::read_to_string(&spec.stdout).unwrap().trim());
+        match is_apart {
+            true => assert!(!seen.contains(&own), "{own:?} is in {seen:?}"),
+            false => assert_eq!(own, machine),
+        }
+        seen.push(own);
+    }
+}
+
+#[test]
 fn a_task_is_not_spared_with_its_keeper() {
     let keeper = Keeper::start();
     if !keeper.spare() {

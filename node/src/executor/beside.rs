@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 
-use super::isolation::PARENT;
+use super::controllers::PARENT;
 use super::usage::Stat;
 use crate::cgroups;
 

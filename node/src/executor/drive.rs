@@ -308,8 +308,8 @@ impl Driver {
     /// Removes the files that a task had of an image, away from this loop. What an earlier life left is swept.
     fn leave_image(&self, task: &TaskKey) {
         if let Some(container) = self.agent.find_with_image(task) {
-            let images = Arc::clone(&self.preparer.workshop.around.images);
-            tokio::task::spawn_blocking(move || images.leave(container));
+            let (workshop, task, life) = (self.preparer.workshop.clone(), task.clone(), self.life);
+            tokio::task::spawn_blocking(move || workshop.leave_image(task, container, life));
         }
     }
 

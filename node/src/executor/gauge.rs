@@ -10,7 +10,7 @@ use shoal_api::usage::Used;
 use shoal_keeper::protocol::Account;
 use shoal_mesos::agent::{Grouped, Transfers};
 
-use super::isolation::PARENT;
+use super::controllers::PARENT;
 use crate::cgroups::{self, Hierarchy};
 
 /// The files that [`used`] reads, of both versions.

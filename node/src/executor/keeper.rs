@@ -433,7 +433,9 @@ impl<'a> Link<'a> {
         if order.life != self.life {
             return Ok(());
         }
+        let is_hint = matches!(order.request, Request::Stack { .. });
         let why = match frame(&order.request) {
+            _ if self.is_too_old_for(&order) && is_hint => return Ok(()),
             _ if self.is_too_old_for(&order) => OLD.to_owned(),
             Ok(bytes) => {
                 out.extend(bytes);

@@ -8,6 +8,7 @@ mod apart;
 mod beside;
 pub mod callers;
 mod command;
+pub mod controllers;
 mod docker;
 mod drive;
 mod entry;

@@ -13,7 +13,7 @@ use shoal_api::isolation::{Ceiling, ResourceLimits};
 use shoal_api::{LaunchIndex, NodeId, Resources};
 use shoal_keeper::protocol::Group;
 
-use super::isolation;
+use super::controllers;
 use crate::cgroups::Hierarchy;
 
 /// The controller that keeps a process to processors.
@@ -50,7 +50,7 @@ impl Pins {
     /// # Errors
     /// It has no such control groups.
     pub fn find(mounted: &[Hierarchy]) -> Result<Pins, String> {
-        let (parent, unified) = isolation::parent(CONTROLLER, mounted)?;
+        let (parent, unified) = controllers::parent(CONTROLLER, mounted)?;
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let allowed = |name: &str| {
             let found = status.lines().find_map(|line| line.strip_prefix(name));
@@ -110,7 +110,7 @@ impl Pins {
     }
 
     fn folder(&self, node: NodeId, launch: LaunchIndex) -> PathBuf {
-        self.parent.join(isolation::group_name(node, launch))
+        self.parent.join(controllers::group_name(node, launch))
     }
 
     /// So many that are used least: near each other, if so many are.

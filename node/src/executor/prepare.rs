@@ -9,16 +9,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use shoal_agent::{Input, Spawn, Start};
 use shoal_api::isolation::ResourceLimits;
 use shoal_api::task::Assignment;
-use shoal_api::{HostPort, LaunchIndex, NodeId, Resources, TaskKey};
+use shoal_api::{ContainerId, HostPort, LaunchIndex, NodeId, Resources, TaskKey};
 use shoal_failpoint::{Point, pass};
 use shoal_keeper::protocol::{Confinement, Group, Identity, Request, Seclusion};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::docker::{self, Docker};
 use super::fetch::{self, Cache, Cancel};
 use super::gpus::Gpus;
-use super::isolation::{self, Isolation};
+use super::isolation::Isolation;
 use super::keeper::{self, Life, Order};
 use super::means::Means;
 use super::network::{self, Networks, Place};
@@ -26,7 +27,9 @@ use super::private::View;
 use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
-use super::{ExecutorConfig, ExecutorError, command, entry, folder, image, limits, weigh};
+use super::{
+    ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, limits, weigh,
+};
 use crate::exec::Wanted;
 use crate::exec::enter::Entry;
 use crate::images::{Images, Root};
@@ -72,7 +75,7 @@ impl Limits {
         let newest = wanted.remove(&executor);
         drop(wanted);
         if let Some(groups) = newest {
-            isolation::adjust(&groups);
+            controllers::adjust(&groups);
         }
     }
 }
@@ -158,12 +161,12 @@ impl Surroundings {
 struct Fetch {
     cancel: Cancel,
     work: JoinHandle<()>,
-    /// There while it has begun early, and waits for the word that its task may start.
+    /// There while it waits for the word that its task may start.
     go: Option<oneshot::Sender<(Spawn, Life)>>,
 }
 
-/// What a task is held by, and the files of its image; or why it cannot start.
-type Provided = Result<(Means, Option<Root>), String>;
+/// What the keeper is to be asked for, or why a task cannot start.
+type Prepared = Result<Request, String>;
 
 impl Preparer {
     pub fn new(
@@ -198,10 +201,11 @@ impl Preparer {
         let (slow, quick): (Vec<Spawn>, Vec<Spawn>) = spawns.into_iter().partition(fetches);
         if !quick.is_empty() {
             let workshop = self.workshop.clone();
-            tokio::task::spawn_blocking(move || {
+            spawn_blocking(move || {
+                let (runtime, cancel) = (Handle::current(), Cancel::default());
                 for spawn in quick {
-                    let cancel = Cancel::default();
-                    workshop.start(&spawn, workshop.provide(&spawn, &cancel), life, &cancel);
+                    let prepared = workshop.prepare(&spawn, &cancel);
+                    runtime.block_on(workshop.start(spawn.task, prepared, life, &cancel));
                 }
             });
         }
@@ -211,51 +215,14 @@ impl Preparer {
         }
     }
 
-    /// Has the image and the sandbox of a task ready while its launch is being written. Neither outlasts it if that
-    /// is lost: they are collected as those of an ended task are.
+    /// Has all of a task ready but its process while its launch is being written, unless it takes what others may have.
+    /// Nothing of it outlasts the launch if that is lost: it is collected as what an ended task had.
     pub fn expect(&mut self, spawn: Spawn) {
-        let (go, word) = oneshot::channel();
-        self.begin(spawn.task.clone(), Some(go), move |workshop, cancel| {
-            let provided = workshop.provide(&spawn, cancel);
-            if provided.is_ok() && !cancel.is_cancelled() {
-                // It is tried again, and then told.
-                let _later =
-                    (workshop.sandboxes).make(spawn.assignment.agent, &spawn.task, spawn.container);
-            }
-            match word.blocking_recv() {
-                Ok((spawn, life)) => workshop.start(&spawn, provided, life, cancel),
-                Err(_) => workshop.around.images.leave(spawn.container),
-            }
-        });
-    }
-
-    fn fetch(&mut self, spawn: Spawn, life: Life) {
-        let waiting = self
-            .fetches
-            .get_mut(&spawn.task)
-            .and_then(|fetch| fetch.go.take());
-        let unheard = match waiting {
-            Some(go) => go.send((spawn, life)).err(),
-            None => Some((spawn, life)),
-        };
-        if let Some((spawn, life)) = unheard {
-            self.begin(spawn.task.clone(), None, move |workshop, cancel| {
-                workshop.start(&spawn, workshop.provide(&spawn, cancel), life, cancel);
-            });
-        }
-    }
-
-    /// Does something for a task on a thread of its own, once it is its turn.
-    fn begin(
-        &mut self,
-        task: TaskKey,
-        go: Option<oneshot::Sender<(Spawn, Life)>>,
-        work: impl FnOnce(&Workshop, &Cancel) + Send + 'static,
-    ) {
         let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
-        let cancel = Cancel::default();
+        let (task, cancel) = (spawn.task.clone(), Cancel::default());
         let earlier = self.fetches.remove(&task);
         let earlier = earlier.map(|earlier| (earlier.cancel, earlier.work));
+        let (go, word) = oneshot::channel();
         let wanted = cancel.clone();
         let work = tokio::spawn(async move {
             // One of an earlier life of the keeper would write to the same sandbox.
@@ -263,11 +230,23 @@ impl Preparer {
                 cancel.supersede();
                 let _ended = work.await;
             }
-            let start = move || work(&workshop, &wanted);
-            let work = async { tokio::task::spawn_blocking(start).await };
-            let _ended = turns.take(work).await;
+            workshop.await_start(spawn, word, &turns, &wanted).await;
         });
+        let go = Some(go);
         self.fetches.insert(task, Fetch { cancel, work, go });
+    }
+
+    fn fetch(&mut self, spawn: Spawn, life: Life) {
+        let waiting = self.fetches.get(&spawn.task);
+        let go = waiting.and_then(|fetch| fetch.go.as_ref());
+        if go.is_none_or(oneshot::Sender::is_closed) {
+            self.expect(spawn.clone());
+        }
+        let waiting = self.fetches.get_mut(&spawn.task);
+        if let Some(go) = waiting.and_then(|fetch| fetch.go.take()) {
+            // An error means that the agent stops.
+            let _stops = go.send((spawn, life));
+        }
     }
 
     /// Nobody wants this task any more: what is being fetched for it fails.
@@ -287,7 +266,7 @@ impl Workshop {
         if !groups.is_empty() {
             let (limits, launch) = (Arc::clone(&self.limits), executor.launch);
             limits.want(launch, groups);
-            tokio::task::spawn_blocking(move || limits.write(launch));
+            spawn_blocking(move || limits.write(launch));
         }
     }
 
@@ -308,15 +287,73 @@ impl Workshop {
         Ok(goes.then(|| (Arc::clone(&self.around.program), entry)))
     }
 
-    fn provide(&self, spawn: &Spawn, cancel: &Cancel) -> Provided {
-        let means = self.around.isolation.means(&spawn.assignment.spec)?;
-        let root = image::provide(self, spawn, &means, cancel)?;
-        Ok((means, root))
+    /// Removes the files that a task had of an image, and has ready for the next such task what takes the disk longest.
+    pub fn leave_image(&self, task: TaskKey, container: ContainerId, life: Option<Life>) {
+        let Some((folder, layers)) = self.around.images.leave(container) else {
+            return;
+        };
+        self.sandboxes.make_spare();
+        if let (Some(life), Some(folder)) = (life, folder.to_str()) {
+            let folder = folder.to_owned();
+            let order = Order {
+                life,
+                task,
+                request: Request::Stack { folder, layers },
+            };
+            // An error means that the agent has stopped.
+            let _stopped = self.orders.blocking_send(order);
+        }
     }
 
-    fn start(&self, spawn: &Spawn, provided: Provided, life: Life, cancel: &Cancel) {
-        let task = spawn.task.clone();
-        match self.prepare(spawn, provided, cancel) {
+    /// Prepares a task on a thread of its own, once it is its turn, and orders its process at the word.
+    async fn await_start(
+        &self,
+        expected: Spawn,
+        word: oneshot::Receiver<(Spawn, Life)>,
+        turns: &Turns,
+        cancel: &Cancel,
+    ) {
+        let prepare = |spawn: &Spawn| {
+            let (workshop, spawn, cancel) = (self.clone(), spawn.clone(), cancel.clone());
+            turns.take(async { spawn_blocking(move || workshop.prepare(&spawn, &cancel)).await })
+        };
+        let early = match self.takes_nothing(&expected) {
+            true => Some(prepare(&expected).await),
+            false => None,
+        };
+        let Ok((spawn, life)) = word.await else {
+            if early.is_some() {
+                let workshop = self.clone();
+                let _ended = spawn_blocking(move || workshop.release(&expected)).await;
+            }
+            return;
+        };
+        let prepared = match early.filter(|_| spawn == expected) {
+            Some(prepared) => prepared,
+            None => prepare(&spawn).await,
+        };
+        // An error means that the agent stops.
+        if let Ok(prepared) = prepared {
+            self.start(spawn.task, prepared, life, cancel).await;
+        }
+    }
+
+    /// Whether all that is made for a task is its own. One that is killed before its launch is written is over at once:
+    /// its ports, devices and volumes may be another's while it is still being prepared.
+    fn takes_nothing(&self, spawn: &Spawn) -> bool {
+        let (spec, isolation) = (&spawn.assignment.spec, &self.around.isolation);
+        let has_devices = !isolation.gpus.is_empty() || isolation.pins.is_some();
+        let volumes = [&spec.resources, &spawn.host_volumes].map(|all| self.sandboxes.volumes(all));
+        !has_devices
+            && volumes.iter().all(Vec::is_empty)
+            && spec.networks().is_empty()
+            && spec.uris().is_empty()
+            && docker::of(&self.around, &spawn.assignment).is_none()
+    }
+
+    /// Orders the process of a task, or tells why there will be none.
+    async fn start(&self, task: TaskKey, prepared: Prepared, life: Life, cancel: &Cancel) {
+        match prepared {
             Ok(request) => {
                 pass(Point::AgentOrder);
                 let order = Order {
@@ -325,32 +362,39 @@ impl Workshop {
                     request,
                 };
                 // An error means that the agent has stopped.
-                let _stopped = self.orders.blocking_send(order);
+                let _stopped = self.orders.send(order).await;
             }
+            Err(_) if cancel.is_superseded() => {}
             Err(why) => {
-                self.around.networks.leave(&task);
-                self.around.free(&task);
-                if spawn.assignment.spec.image().is_some() {
-                    self.around.images.leave(spawn.container);
-                }
-                if cancel.is_superseded() {
-                    return;
-                }
                 tracing::warn!(%task, why, "a task cannot be started");
                 let event = keeper::not_started(task, &why);
-                let _stopped = self.events.blocking_send(Input::Keeper(event));
+                let _stopped = self.events.send(Input::Keeper(event)).await;
             }
         }
     }
 
-    /// Makes a task's sandbox; what the keeper is to be asked for, or why the task cannot start.
-    fn prepare(
-        &self,
-        spawn: &Spawn,
-        provided: Provided,
-        cancel: &Cancel,
-    ) -> Result<Request, String> {
-        let (assignment, (means, root)) = (&spawn.assignment, provided?);
+    /// Makes all that a task has for itself. Only its sandbox is left if it cannot start.
+    fn prepare(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
+        let prepared = self.make(spawn, cancel);
+        prepared.inspect_err(|_| self.release(spawn))
+    }
+
+    /// Takes away what was made for a task that does not start, its sandbox apart.
+    fn release(&self, spawn: &Spawn) {
+        self.around.networks.leave(&spawn.task);
+        self.around.free(&spawn.task);
+        if spawn.assignment.spec.image().is_some() {
+            self.around.images.leave(spawn.container);
+        }
+    }
+
+    fn make(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
+        let assignment = &spawn.assignment;
+        let means = self.around.isolation.means(&assignment.spec)?;
+        let root = image::provide(self, spawn, &means, cancel)?;
+        if cancel.is_cancelled() {
+            return Err("nobody wants it any more".to_owned());
+        }
         let own = command::identity(assignment, self.root)?;
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
         let identity = means.owner(own)?;
@@ -362,6 +406,7 @@ impl Workshop {
         // Also a first start may have been prepared before, for a keeper that never heard of it.
         sandbox::take_back(&sandbox).map_err(failed)?;
         let request = self.furnish(spawn, identity.clone(), with)?;
+        sandbox::make_output(&sandbox);
         if let Some(owner) = identity {
             chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
         }

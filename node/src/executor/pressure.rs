@@ -10,7 +10,7 @@ use std::path::Path;
 use rustix::event::{EventfdFlags, eventfd};
 use shoal_api::TaskKey;
 
-use super::isolation::PARENT;
+use super::controllers::PARENT;
 use super::limits;
 use super::storage::Running;
 use crate::cgroups::{self, Hierarchy};

@@ -5,17 +5,18 @@
 //! forgotten it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{
     DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, symlink,
 };
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use rustix::fs::{Access, OFlags};
+use rustix::fs::{Access, CWD, FileType, Mode, OFlags, RenameFlags, mknodat, renameat_with};
 use rustix::io::Errno;
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::{AgentId, ContainerId, TaskKey};
@@ -24,12 +25,19 @@ use super::files::read_at;
 use super::{logs, private};
 use crate::images::remove_tree;
 
+/// The folder of an executor that is yet to come, beside `slaves`.
+const SPARE: &str = "spare";
+/// Its sandbox, within it.
+const NEXT: &str = "runs/next";
+
 /// All sandboxes of an agent.
 #[derive(Clone, Debug)]
 pub struct Sandboxes {
     pub(super) root: PathBuf,
     /// Held while folders are made one in the other, and while empty ones are removed.
     pub(super) folders: Arc<Mutex<()>>,
+    /// Whether [`SPARE`] is there.
+    has_spare: Arc<AtomicBool>,
 }
 
 impl Sandboxes {
@@ -38,6 +46,7 @@ impl Sandboxes {
         Sandboxes {
             root: root.to_owned(),
             folders: Arc::default(),
+            has_spare: Arc::default(),
         }
     }
 
@@ -70,14 +79,33 @@ impl Sandboxes {
         let executor = self.executor(&agent.to_string(), task);
         let sandbox = self.path(agent, task, container);
         let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o755);
-        // From the outside in: as a rule the first is new, and the others could not be made before it.
-        builder.create(&executor)?;
-        builder.create(executor.join("runs"))?;
-        builder.create(&sandbox)?;
+        let has_spare = self.has_spare.swap(false, Ordering::Relaxed);
+        if !has_spare || self.take_spare(&executor, &sandbox).is_err() {
+            make_folders(&executor, &sandbox)?;
+        }
         point(&executor.join("runs/latest"), &container.to_string())?;
         Ok(sandbox)
+    }
+
+    /// Makes the next sandbox, for a task that then only has to give its folders their names.
+    pub fn make_spare(&self) {
+        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.has_spare.load(Ordering::Relaxed) {
+            let spare = self.root.join(SPARE);
+            // Without them that task makes its own, and says why if it cannot.
+            let sandbox = spare.join(NEXT);
+            let made = make_folders(&spare, &sandbox).map(|()| make_output(&sandbox));
+            self.has_spare.store(made.is_ok(), Ordering::Relaxed);
+        }
+    }
+
+    /// Fails for an executor that has a folder, and for the first one of its framework.
+    fn take_spare(&self, executor: &Path, sandbox: &Path) -> io::Result<()> {
+        let spare = self.root.join(SPARE);
+        // Sandboxes are swept by their age.
+        File::open(spare.join(NEXT))?.set_modified(SystemTime::now())?;
+        renameat_with(CWD, &spare, CWD, executor, RenameFlags::NOREPLACE)?;
+        fs::rename(executor.join(NEXT), sandbox)
     }
 
     /// Reads a piece of `stdout` or `stderr`.
@@ -173,6 +201,25 @@ impl Sandboxes {
             }
         }
         removed
+    }
+}
+
+fn make_folders(executor: &Path, sandbox: &Path) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    builder.recursive(true).mode(0o755);
+    // From the outside in: as a rule the first is new, and the others could not be made before it.
+    builder.create(executor)?;
+    builder.create(executor.join("runs"))?;
+    builder.create(sandbox)
+}
+
+/// Makes the files for a task's output, so that the keeper only has to open them: it starts one process after the other,
+/// and all wait for what it does. Where something stands already nothing is done.
+pub(super) fn make_output(sandbox: &Path) {
+    for name in ["stdout", "stderr"] {
+        let (kind, mode) = (FileType::RegularFile, Mode::from_raw_mode(0o644));
+        // The keeper tries again, and says why it cannot.
+        let _later = mknodat(CWD, sandbox.join(name), kind, mode, 0);
     }
 }
 
@@ -379,6 +426,29 @@ mod tests {
                 .unwrap();
             assert_eq!(piece.bytes, id.as_bytes());
         }
+    }
+
+    #[test]
+    fn a_spare_sandbox_is_as_a_new_one_and_replaces_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let (sandboxes, spare) = (Sandboxes::new(dir.path()), dir.path().join(SPARE));
+        let make = |id: &str, launch: u64| {
+            sandboxes.make_spare();
+            let old = File::open(spare.join(NEXT)).unwrap();
+            old.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            let made = sandboxes.make(AGENT, &key(id, launch), container(launch));
+            made.unwrap()
+        };
+        let first = make("a", 1);
+        let again = make("a", 2);
+        assert!(first.is_dir() && again.is_dir() && spare.exists());
+        let other = make("b", 3);
+        assert!(!spare.exists(), "it is taken");
+        let runs = other.parent().unwrap();
+        assert_eq!(folders(runs), std::slice::from_ref(&other));
+        assert!(runs.join("latest").is_dir());
+        let hour = Duration::from_secs(3600);
+        assert_eq!(sandboxes.sweep(&BTreeSet::new(), hour), 0);
     }
 
     #[test]

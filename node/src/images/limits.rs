@@ -24,6 +24,10 @@ pub const TRY_AGAIN: Duration = Duration::from_millis(500);
 pub const LOOK: Duration = Duration::from_millis(200);
 /// The files of a task that is not known are kept for this long: it may have come after the question. Ours.
 pub const ROOT_YOUNG: Duration = Duration::from_secs(60);
+/// Folders of ended tasks that are kept for others, emptied; the oldest goes. Ours: each takes five blocks of the disk.
+pub const SPARE_ROOTS: usize = 16;
+/// For how long one is kept. Ours: a job that runs each minute finds its last one.
+pub const SPARE_ROOT_FOR: Duration = Duration::from_secs(90);
 /// Bytes of a file of users, or of a configuration of Docker. Ours.
 pub const TEXT_BYTES: u64 = 1024 * 1024;
 /// Bytes of what stands before a file in an archive: its name, and all else that is said of it. Ours: a name has 4096
@@ -36,3 +40,6 @@ pub const FOLDERS_BYTES: usize = 64 * 1024 * 1024;
 pub const LINKS: usize = 100_000;
 /// Files that one archive may have of images. Ours.
 pub const ARCHIVE_FILES: usize = 100_000;
+
+// What is older than a pull may be is taken for something that was never ended.
+const _: () = assert!(SPARE_ROOT_FOR.as_secs() < PULL_TIME.as_secs());

@@ -3,7 +3,7 @@
 //! ```text
 //! images/known/…      what is known of an image, by the digest of its name
 //! images/layers/…     layers, by digest, each unpacked once; nobody writes to them
-//! images/new/…        what is being unpacked, or removed
+//! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
 //! images/roots/…      one folder for each task: its layers, and what it changed
 //! images/mounts/…     mount points for the tasks of all images
 //! ```
@@ -24,6 +24,7 @@ mod registry;
 mod remove;
 mod root;
 mod sources;
+mod spare;
 mod sum;
 #[cfg(test)]
 mod tests;
@@ -35,7 +36,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::{Digest, ImageName, Known, Owner, Process, unneeded};
@@ -48,6 +49,7 @@ use self::layers::{Layers, digest_in, names_of};
 pub(crate) use self::remove::remove_tree;
 pub use self::root::Root;
 pub use self::sources::{Place, Sources};
+use self::spare::Spare;
 use self::sum::digest_of;
 use crate::executor::Cancel;
 
@@ -59,6 +61,7 @@ pub struct Images {
     layers: Layers,
     /// Whether the kernel stacks layers on this disk; not known before a task needs it.
     stacks: OnceLock<bool>,
+    spare: Spare,
 }
 
 /// What is known of an image.
@@ -89,6 +92,7 @@ impl Images {
             home,
             sources,
             stacks: OnceLock::new(),
+            spare: Spare::default(),
         }
     }
 
@@ -129,7 +133,6 @@ impl Images {
         };
         let disk = |error: io::Error| failed(error.to_string());
         let name = ImageName::parse(&wanted.name)?;
-        self.layers.make().map_err(disk)?;
         let allowance = Allowance::new(&self.home, cancel.clone());
         let known = self.record(&name).filter(|_| !wanted.fresh);
         let known = known.and_then(|record| {
@@ -140,9 +143,10 @@ impl Images {
         });
         let (record, _pinned) = match known {
             Some(known) => known,
-            None => self
-                .pull(wanted, &name, first, &allowance)
-                .map_err(&failed)?,
+            None => {
+                self.layers.make().map_err(disk)?;
+                (self.pull(wanted, &name, first, &allowance)).map_err(&failed)?
+            }
         };
         self.touch(&name);
         let root = Root {
@@ -150,7 +154,7 @@ impl Images {
             process: record.process,
             stacked: 0,
         };
-        let with = (&self.stacks, &allowance);
+        let with = (&self.stacks, &self.spare, &allowance);
         root::make(&self.home, container, &self.layers, root, first, with).map_err(disk)
     }
 
@@ -181,19 +185,33 @@ impl Images {
         let _older = file.and_then(|file| file.set_modified(SystemTime::now()));
     }
 
-    /// Removes the files of a task that is over.
-    pub fn leave(&self, container: ContainerId) {
+    /// Removes the files of a task that is over. If its folder is kept for the next one, says where, and how many
+    /// layers are stacked in it.
+    pub fn leave(&self, container: ContainerId) -> Option<(PathBuf, u32)> {
         // Out of the way first: it may be started again before all of them are gone.
-        let (own, aside) = (self.folder(container), self.layers.new_path());
-        let folder = fs::rename(&own, &aside).map_or(own, |()| aside);
-        if let Err(error) = remove::remove_tree(&folder) {
+        let own = self.folder(container);
+        let aside = root::set_aside(&own, &self.layers);
+        let renewed = (aside != own).then(|| root::renew(&aside));
+        let (kept, unneeded) = match renewed.flatten() {
+            Some(root) => {
+                let kept = Some((aside.clone(), root.stacked));
+                (kept, self.spare.keep(root, aside, Instant::now()))
+            }
+            None => (None, Some(aside)),
+        };
+        if let Some(Err(error)) = unneeded.as_deref().map(remove_tree) {
             tracing::warn!(%container, %error, "the files of a task cannot be removed, which is tried again");
         }
+        kept
     }
 
     /// Removes the files of tasks that are not `known`.
     pub fn sweep(&self, known: &BTreeSet<ContainerId>) {
-        let gone = root::sweep(&self.home, known);
+        for folder in self.spare.stale(Instant::now()) {
+            // Then it goes as all that was begun and never ended.
+            let _later = remove_tree(&folder);
+        }
+        let gone = root::sweep(&self.home, &self.layers, known);
         if gone > 0 {
             tracing::debug!(gone, "removed the files of tasks that are over");
         }

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read as _};
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown, symlink};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown, symlink,
+};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::time::{Instant, SystemTime};
 
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
@@ -21,6 +24,7 @@ use super::copy::copy;
 use super::layers::Layers;
 use super::limits;
 use super::remove::remove_tree;
+use super::spare::Spare;
 use super::tree::OPAQUE;
 
 /// What is remembered of a task's image, as long as the task's files are there.
@@ -38,6 +42,10 @@ pub struct Root {
 const ABOUT: &str = "image.json";
 /// The folder with what a task changed.
 const CHANGES: &str = "changes";
+/// The one that the kernel needs beside it.
+const WORK: &str = "work";
+/// The folder in which all is seen as one.
+const FILES: &str = "root";
 
 /// Folders that each task has, most of them for what is mounted there; from the outside in.
 const MOUNT_POINTS: [&str; 8] = [
@@ -65,12 +73,15 @@ pub fn changes(home: &Path, container: ContainerId) -> PathBuf {
 
 /// What is known of a task's files; nothing if there are none.
 pub fn known(home: &Path, container: ContainerId) -> Option<Root> {
-    let about = fs::read(folder(home, container).join(ABOUT)).ok()?;
-    serde_json::from_slice(&about).ok()
+    about(&folder(home, container))
+}
+
+fn about(own: &Path) -> Option<Root> {
+    serde_json::from_slice(&fs::read(own.join(ABOUT)).ok()?).ok()
 }
 
 /// Has the files of a task ready, whose image has these layers; `first` owns what the image's root does. Whether the
-/// kernel stacks layers here is found out once.
+/// kernel stacks layers here is found out once; where it does, a folder that another task left will do.
 ///
 /// # Errors
 /// The disk's, or a copy of the layers would be too much.
@@ -80,36 +91,68 @@ pub fn make(
     store: &Layers,
     mut root: Root,
     first: Option<u32>,
-    (stacks, allowance): (&OnceLock<bool>, &Allowance),
+    (stacks, spare, allowance): (&OnceLock<bool>, &Spare, &Allowance),
 ) -> io::Result<Root> {
     let own = folder(home, container);
-    remove_tree(&own)?;
-    let mut private = DirBuilder::new();
-    private.recursive(true).mode(0o700).create(&own)?;
+    remove_tree(&set_aside(&own, store))?;
     let layers: Vec<PathBuf> = root.layers.iter().map(|name| store.path(name)).collect();
     let is_stacked = !layers.is_empty() && *stacks.get_or_init(|| can_stack(home));
     if is_stacked {
         root.stacked = u32::try_from(layers.len() + 1).expect("an image has few layers");
     }
+    let left = spare.take(&root, Instant::now());
+    if left.is_some_and(|left| hand_on(&left, &own).is_ok()) {
+        return Ok(root);
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(&own)?;
     // Before anything uses them: whoever removes layers reads it.
     fs::write(own.join(ABOUT), serde_json::to_vec(&root)?)?;
-    let make = |name: &str| {
-        let path = own.join(name);
-        DirBuilder::new().mode(0o755).create(&path)?;
-        first.map_or(Ok(()), |_| chown(&path, first, first))
-    };
-    make("root")?;
+    let make = |name: &str| make_folder(&own.join(name), first);
+    make(FILES)?;
     if is_stacked {
         let lowest = mount_points(home, store, first)?;
         for (number, layer) in layers.iter().rev().chain([&lowest]).enumerate() {
             symlink(layer, own.join(number.to_string()))?;
         }
         make(CHANGES)?;
-        make("work")?;
+        make(WORK)?;
     } else {
-        copy(&layers, &own.join("root"), allowance)?;
+        copy(&layers, &own.join(FILES), allowance)?;
     }
     Ok(root)
+}
+
+fn make_folder(path: &Path, first: Option<u32>) -> io::Result<()> {
+    DirBuilder::new().mode(0o755).create(path)?;
+    first.map_or(Ok(()), |_| chown(path, first, first))
+}
+
+/// Makes the folder of an ended task as good as new, and says for which image; nothing if it cannot be. Its task could
+/// reach nothing of it but the two folders that are replaced here, and whatever is left of that task has the old ones.
+pub fn renew(own: &Path) -> Option<Root> {
+    let root = about(own).filter(|root| root.stacked > 0)?;
+    // The last that was made of it: one that was never whole has none.
+    fs::metadata(own.join(WORK)).ok()?;
+    let owner = fs::metadata(own.join(FILES)).ok()?.uid();
+    for name in [CHANGES, WORK] {
+        let path = own.join(name);
+        remove_tree(&path).ok()?;
+        make_folder(&path, Some(owner).filter(|owner| *owner != 0)).ok()?;
+    }
+    Some(root)
+}
+
+/// Takes the folder of a task out of the way, so that nobody else removes or renews it meanwhile; says where it is.
+pub fn set_aside(own: &Path, store: &Layers) -> PathBuf {
+    let aside = own.exists().then(|| store.new_path());
+    let aside = aside.filter(|aside| hand_on(own, aside).is_ok());
+    aside.unwrap_or_else(|| own.to_owned())
+}
+
+/// Gives a folder another name. It is young then, so that nobody who tidies up there takes it.
+fn hand_on(old: &Path, new: &Path) -> io::Result<()> {
+    File::open(old)?.set_modified(SystemTime::now())?;
+    fs::rename(old, new)
 }
 
 /// A folder with the mount points that an image may lack, to be seen below its layers; made once for all tasks with this
@@ -143,7 +186,7 @@ fn mount_points(home: &Path, store: &Layers, first: Option<u32>) -> io::Result<P
 }
 
 /// Removes the files of tasks that are not known, and have not just been made; says how many are gone.
-pub fn sweep(home: &Path, known: &BTreeSet<ContainerId>) -> usize {
+pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usize {
     let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
     let roots = home.join("roots");
     let is_young = |path: &Path| {
@@ -157,7 +200,7 @@ pub fn sweep(home: &Path, known: &BTreeSet<ContainerId>) -> usize {
         if known.contains(&name) || is_young(&path) {
             continue;
         }
-        match remove_tree(&path) {
+        match remove_tree(&set_aside(&path, store)) {
             Ok(()) => gone += 1,
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "the files of a task cannot be removed");
@@ -170,10 +213,8 @@ pub fn sweep(home: &Path, known: &BTreeSet<ContainerId>) -> usize {
 /// The names of all layers that tasks use.
 pub fn used(home: &Path) -> BTreeSet<String> {
     let roots = home.join("roots");
-    let abouts = super::layers::names(&roots).into_iter().filter_map(|name| {
-        let about = fs::read(roots.join(name).join(ABOUT)).ok()?;
-        serde_json::from_slice::<Root>(&about).ok()
-    });
+    let names = super::layers::names(&roots).into_iter();
+    let abouts = names.filter_map(|name| about(&roots.join(name)));
     abouts.flat_map(|root| root.layers).collect()
 }
 

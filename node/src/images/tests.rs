@@ -362,6 +362,49 @@ fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
     assert_eq!((left(), agent.root(TASK)), (0, None));
 }
 
+#[test]
+fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
+    if !is_root() {
+        return;
+    }
+    let (home, images) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let image = saved("a:1", &[layer(&[("a", FILE, "1")])], &Value::Null);
+    fs::write(images.path().join("a.tar"), image).unwrap();
+    let agent = agent(home.path(), images.path());
+    let provide = |task, first| {
+        let root = agent.provide(&Image::named("a:1"), task, first, &Cancel::default());
+        let number = fs::metadata(agent.folder(task)).unwrap().ino();
+        (root.unwrap(), number)
+    };
+    let (root, number) = provide(TASK, Some(70_000));
+    if root.stacked == 0 {
+        // Without overlayfs each has a copy, and none is kept.
+        return;
+    }
+    for name in ["changes", "work"] {
+        let folder = agent.folder(TASK).join(name);
+        fs::create_dir_all(folder.join("deep/secret")).unwrap();
+        std::os::unix::fs::chown(folder, Some(70_033), None).unwrap();
+    }
+    let folder = fs::File::open(agent.folder(TASK)).unwrap();
+    agent.leave(TASK);
+    folder.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    assert_ne!(
+        provide(ContainerId(8), None).1,
+        number,
+        "its root is another"
+    );
+    let next = ContainerId(9);
+    assert_eq!(provide(next, Some(70_000)), (root.clone(), number));
+    for name in ["changes", "work"] {
+        let folder = agent.folder(next).join(name);
+        assert!(layers::names(&folder).is_empty());
+        assert_eq!(fs::metadata(folder).unwrap().uid(), 70_000);
+    }
+    agent.sweep(&BTreeSet::new());
+    assert_eq!(agent.root(next), Some(root), "it has just been made");
+}
+
 /// A registry that gives nothing without a token, and sends its parts from elsewhere, where connections break.
 struct Registry {
     /// The document that leads to the others.

@@ -58,10 +58,47 @@ fn save(folder: &Path) {
     fs::write(folder.join("shop.tar"), archive(whole.to_vec())).unwrap();
 }
 
+/// Has an agent find that image.
+fn provide(home: &mut Home) {
+    save(home.dir.path());
+    let sources = Sources {
+        places: vec![Place::Folder(home.dir.path().to_owned())],
+        ..Sources::default()
+    };
+    let isolation = Isolation::clone(&home.isolation).providing(Some(sources));
+    home.isolation = Arc::new(isolation);
+}
+
 fn start(life: &Life, session: &mut Session, task: &TaskKey, image: &str, line: &str) {
     let arguments = vec![Arc::from(line)];
     let demand = Demand::Image(Image::named(image));
     launch(life, session, task, Command::Image { arguments }, &[demand]);
+}
+
+/// Runs tasks one after the other, until one has had layers that were stacked ahead. None finds what the last one wrote.
+fn follow(home: &Home, life: &mut Life, session: &mut Session) {
+    let line = "set -e; test ! -e /tmp/new; echo x > /tmp/new; grep ' / / ' /proc/self/mountinfo";
+    for number in 10..30 {
+        // It is there for a second only, which a slow machine may miss.
+        until("layers are stacked", || {
+            let mut left = fs::read_dir(home.data().join("images/new")).unwrap();
+            // Not those of the last task, which are about to go.
+            left.any(|folder| {
+                let has = |name| folder.as_ref().unwrap().path().join(name).exists();
+                !has("changes/tmp") && !has("work/work") && has("work/ahead")
+            })
+        });
+        let name = format!("next{number}");
+        start(life, session, &key(&name, number), "shop:1", line);
+        let last = life.updates(session, 3).remove(2);
+        assert_eq!(last.state, TaskState::Finished, "{last:?}");
+        let mount = fs::read_to_string(home.runs(&name).join("latest/stdout")).unwrap();
+        assert!(mount.contains("nosuid,nodev"), "{mount}");
+        if mount.contains("workdir=work/ahead") {
+            return;
+        }
+    }
+    panic!("no layers are stacked ahead");
 }
 
 #[test]
@@ -79,13 +116,7 @@ fn a_task_sees_the_files_of_its_image_and_changes_its_own() {
         let Some(mut home) = isolated(isolators) else {
             return;
         };
-        save(home.dir.path());
-        let sources = Sources {
-            places: vec![Place::Folder(home.dir.path().to_owned())],
-            ..Sources::default()
-        };
-        let isolation = Isolation::clone(&home.isolation).providing(Some(sources));
-        home.isolation = Arc::new(isolation);
+        provide(&mut home);
         let mut life = Life::start(&home, 1);
         let mut session = life.session();
         let line = format!(
@@ -123,12 +154,17 @@ fn a_task_sees_the_files_of_its_image_and_changes_its_own() {
             layers.len() == 1 && !layers[0].join("tmp").exists(),
             "{layers:?}"
         );
+        let mut roots = fs::read_dir(images.join("roots")).unwrap();
+        let is_stacked = roots.any(|root| root.unwrap().path().join("work").exists());
         let (fence, grace) = (session.fence, Some(Duration::ZERO));
         life.say(&mut session, MasterMessage::Kill { fence, task, grace });
         assert_eq!(life.updates(&mut session, 1)[0].state, TaskState::Killed);
         until("its files are gone", || {
             fs::read_dir(images.join("roots")).unwrap().next().is_none()
         });
+        if is_stacked {
+            follow(&home, &mut life, &mut session);
+        }
         start(&life, &mut session, &key("none", 2), "shop:2", "");
         let last = life.updates(&mut session, 2).remove(1);
         assert_eq!(last.reason, Some(Reason::ContainerLaunchFailed), "{last:?}");

@@ -12,7 +12,7 @@ use shoal_api::task::Demand;
 use shoal_node::config::isolation::Isolator;
 use shoal_node::exec::frames::{Frame, Frames};
 use shoal_node::exec::{Outcome, Wanted, attend};
-use shoal_node::executor::{self, isolation::PARENT};
+use shoal_node::executor::{self, controllers::PARENT};
 
 use super::*;
 

@@ -12,8 +12,8 @@ use shoal_api::isolation::{CapabilitySet, Ceiling, ResourceLimits, SystemCalls};
 use shoal_api::{Amount, Command, Image, Resources, TaskSpec};
 use shoal_keeper::protocol::{Fixture, Identity, Limit};
 
+use crate::executor::controllers::{MEBIBYTE, PERIOD, thousandths};
 use crate::executor::image::SANDBOX;
-use crate::executor::isolation::{MEBIBYTE, PERIOD, thousandths};
 use crate::executor::limits;
 
 /// What a container of type MESOS can have, and one of Docker's not.

@@ -1,0 +1,190 @@
+//! The layers of a root, seen as one before there is a process for them: the kernel makes and removes several files to
+//! find out what the disk can do, which is a good part of a start.
+//!
+//! What lives here: one such file system, which is mounted nowhere and goes with its descriptor. Its folder may have
+//! any name by the time that a process comes, so it is known by the inodes that it holds. What deliberately does not:
+//! what else is in a root; `root` puts that together.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::time::Instant;
+
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, fstat, mkdirat, openat, openat2};
+use rustix::mount::{
+    FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsconfig_set_flag,
+    fsconfig_set_string, fsmount, fsopen,
+};
+use rustix::process::fchdir;
+
+use crate::limits;
+
+/// The folder of a root with what its process changes.
+const CHANGES: &str = "changes";
+/// The kernel's own beside it. It takes none twice, and `work` is for a process that stacks the layers itself.
+const WORK: &str = "work/ahead";
+const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+/// The names of so many layers in the folder of a root, as the kernel takes them.
+pub(crate) fn lower(layers: u32) -> String {
+    let names: Vec<String> = (0..layers).map(|layer| layer.to_string()).collect();
+    names.join(":")
+}
+
+/// The stack for the next process, as far as there is one.
+#[derive(Debug, Default)]
+pub(crate) struct Ahead {
+    /// For which folder one is to be made, and of how many layers.
+    wanted: Option<(String, u32)>,
+    made: Option<Stack>,
+    /// When one is made; or when the one that is there goes.
+    next: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Stack {
+    /// Device and inode of the changes, and of each layer. No other folder gets one of them while it is there.
+    inodes: Vec<(u64, u64)>,
+    mount: OwnedFd,
+}
+
+impl Ahead {
+    /// Has one made once nobody has asked for one for a moment, in place of any other.
+    pub fn want(&mut self, folder: String, layers: u32) {
+        self.wanted = Some((folder, layers));
+        self.next = Some(Instant::now() + limits::SPARE_AFTER);
+    }
+
+    /// The one of this folder, if that has the same layers still; for one process alone.
+    pub fn take(&mut self, folder: &str, layers: u32) -> Option<OwnedFd> {
+        let made = self.made.as_ref()?;
+        let folder = find(folder).ok()?;
+        let found = inodes(&parts(&folder, layers).ok()?).ok()?;
+        if made.inodes.first() != found.first() {
+            return None;
+        }
+        // It goes in any case: the kernel may refuse a second one with the same changes.
+        let made = self.made.take()?;
+        (made.inodes == found).then_some(made.mount)
+    }
+
+    /// Makes one, or lets the one go that nobody took.
+    pub fn tidy(&mut self) {
+        if self.next.is_none_or(|next| Instant::now() < next) {
+            return;
+        }
+        // Without it the next process makes its own, and says why if it cannot.
+        self.made = None;
+        self.made = (self.wanted.take()).and_then(|(folder, layers)| make(&folder, layers).ok());
+        self.next = (self.made.as_ref()).map(|_| Instant::now() + limits::SPARE_FOR);
+    }
+
+    /// When [`Ahead::tidy`] has something to do.
+    pub fn next(&self) -> Option<Instant> {
+        self.next
+    }
+}
+
+fn find(folder: &str) -> io::Result<OwnedFd> {
+    let no_links = ResolveFlags::NO_SYMLINKS;
+    Ok(openat2(CWD, folder, FOLDER, Mode::empty(), no_links)?)
+}
+
+/// The changes of a root, and each of its layers.
+fn parts(folder: &OwnedFd, layers: u32) -> io::Result<Vec<OwnedFd>> {
+    let names = [CHANGES.to_owned()].into_iter();
+    let names = names.chain((0..layers).map(|layer| layer.to_string()));
+    names
+        .map(|name| Ok(openat(folder, name, FOLDER, Mode::empty())?))
+        .collect()
+}
+
+fn inodes(folders: &[OwnedFd]) -> io::Result<Vec<(u64, u64)>> {
+    let inode = |folder| Ok(fstat(folder).map(|stat| (stat.st_dev, stat.st_ino))?);
+    folders.iter().map(inode).collect()
+}
+
+fn make(folder: &str, layers: u32) -> io::Result<Stack> {
+    let folder = find(folder)?;
+    let before = parts(&folder, layers)?;
+    mkdirat(&folder, WORK, Mode::RWXU)?;
+    // Whole paths are too long for one option. No other thread sees where this one is meanwhile.
+    let home = openat(CWD, ".", FOLDER, Mode::empty())?;
+    fchdir(&folder)?;
+    let mount = stack(layers);
+    fchdir(&home)?;
+    let (mount, now) = (mount?, inodes(&parts(&folder, layers)?)?);
+    // The agent does not wait for this, and may have replaced one of them.
+    match inodes(&before)? == now {
+        true => Ok(Stack { inodes: now, mount }),
+        false => Err(io::ErrorKind::NotFound.into()),
+    }
+}
+
+/// Of the root in whose folder this process is; as `root` does it.
+fn stack(layers: u32) -> io::Result<OwnedFd> {
+    let system = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
+    for (option, value) in [
+        ("source", "overlay"),
+        ("lowerdir", &lower(layers)),
+        ("upperdir", CHANGES),
+        ("workdir", WORK),
+    ] {
+        fsconfig_set_string(&system, option, value)?;
+    }
+    fsconfig_set_flag(&system, "volatile")?;
+    fsconfig_create(&system)?;
+    let plain = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+    Ok(fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, plain)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write as _;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_stack_is_for_its_own_folders_whatever_they_are_called() {
+        let place = tempfile::tempdir().unwrap();
+        let path =
+            |name: &str| format!("{}/{name}", place.path().canonicalize().unwrap().display());
+        let layer = || {
+            fs::create_dir(path("layer")).unwrap();
+            fs::write(path("layer/file"), "").unwrap();
+        };
+        layer();
+        for root in ["a", "b", "c"] {
+            for name in [CHANGES, "work"] {
+                fs::create_dir_all(path(&format!("{root}/{name}"))).unwrap();
+            }
+            symlink(path("layer"), path(&format!("{root}/0"))).unwrap();
+        }
+        let made = |root: &str| Ahead {
+            made: make(&path(root), 1).ok(),
+            ..Ahead::default()
+        };
+        let mut ahead = made("a");
+        if ahead.made.is_none() {
+            let line = b"test stack was skipped: it takes root, and a disk for overlayfs\n";
+            return io::stderr().write_all(line).unwrap();
+        }
+        assert!(ahead.take(&path("b"), 1).is_none());
+        fs::rename(path("a"), path("task")).unwrap();
+        let mount = ahead.take(&path("task"), 1).unwrap();
+        rustix::fs::statat(&mount, "file", rustix::fs::AtFlags::empty()).unwrap();
+        assert!(ahead.take(&path("task"), 1).is_none(), "it is taken");
+        // Its changes were emptied for another task.
+        let mut ahead = made("b");
+        fs::remove_dir(path("b/changes")).unwrap();
+        fs::create_dir(path("b/changes")).unwrap();
+        assert!(ahead.made.is_some() && ahead.take(&path("b"), 1).is_none());
+        // Its image was removed, and pulled again.
+        let mut ahead = made("c");
+        fs::remove_dir_all(path("layer")).unwrap();
+        layer();
+        assert!(ahead.made.is_some() && ahead.take(&path("c"), 1).is_none());
+        assert!(ahead.made.is_none(), "it would be in the way");
+    }
+}
