@@ -563,6 +563,32 @@ fn a_task_runs_as_its_user() {
     );
 }
 
+/// False if this machine does not allow it.
+fn start_without_network(
+    client: &mut shoal_keeper::Blocking,
+    key: &str,
+    spec: &shoal_keeper::protocol::Spec,
+    confinement: Confinement,
+) -> bool {
+    let asked = client.ask(&Request::Seclude {
+        key: key.into(),
+        spec: Box::new(spec.clone()),
+        confinement,
+        seclusion: Box::new(Seclusion {
+            no_network: true,
+            ..Seclusion::default()
+        }),
+    });
+    let Body::Task(task) = asked.unwrap() else {
+        panic!("the keeper does not start {key}");
+    };
+    if let State::NotStarted { failure, .. } = task.state {
+        eprintln!("skipped: a network of its own needs root: {failure:?}");
+        return false;
+    }
+    true
+}
+
 #[test]
 fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
     let keeper = Keeper::start();
@@ -576,20 +602,8 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
         let gate = keeper.gate("said");
         let spec = shell(&keeper, script);
         let made = keeper.networks();
-        let asked = client.ask(&Request::Seclude {
-            key: key.into(),
-            spec: Box::new(spec.clone()),
-            confinement: Confinement::default(),
-            seclusion: Box::new(Seclusion {
-                no_network: true,
-                ..Seclusion::default()
-            }),
-        });
-        let Body::Task(task) = asked.unwrap() else {
-            panic!("the keeper does not start {key}");
-        };
-        if let State::NotStarted { failure, .. } = task.state {
-            eprintln!("skipped: a network of its own needs root: {failure:?}");
+        let held = Confinement::default();
+        if !start_without_network(&mut client, key, &spec, held) {
             return;
         }
         // On a slow machine the one that was made for it may have gone.
@@ -623,23 +637,11 @@ fn a_task_without_a_network_shares_memory_with_the_machine_only_if_it_sees_that(
             &keeper,
             "readlink /proc/self/ns/ipc; echo > said; exec sleep 1000",
         );
-        let asked = client.ask(&Request::Seclude {
-            key: key.into(),
-            spec: Box::new(spec.clone()),
-            confinement: Confinement {
-                private: is_apart.then(Vec::new),
-                ..Confinement::default()
-            },
-            seclusion: Box::new(Seclusion {
-                no_network: true,
-                ..Seclusion::default()
-            }),
-        });
-        let Body::Task(task) = asked.unwrap() else {
-            panic!("the keeper does not start {key}");
+        let held = Confinement {
+            private: is_apart.then(Vec::new),
+            ..Confinement::default()
         };
-        if let State::NotStarted { failure, .. } = task.state {
-            eprintln!("skipped: namespaces need root: {failure:?}");
+        if !start_without_network(&mut client, key, &spec, held) {
             return;
         }
         keeper.until("there are some for the next", || {
