@@ -576,3 +576,76 @@ impl Workshop {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::TaskSpec;
+    use shoal_api::network::Network;
+    use shoal_api::task::{Command, Demand, Uri};
+
+    use super::super::{sample, volumes};
+    use super::*;
+
+    fn workshop(data: &Path) -> Workshop {
+        let (isolation, node) = (Arc::<Isolation>::default(), NodeId(1));
+        let around = Surroundings {
+            http: HostPort::new("127.0.0.1", 5051),
+            node,
+            tokens: Arc::new(Tokens::of(data, false).unwrap()),
+            program: Arc::from(data),
+            enforces_quota: false,
+            cache: Arc::new(Cache::new(data.join("fetched"), 0)),
+            images: Arc::new(Images::new(data, crate::images::Sources::default())),
+            networks: Arc::new(Networks::of(data, node, isolation.networks.clone()).unwrap()),
+            gpus: Arc::new(Gpus::of(data, isolation.gpus.clone())),
+            docker: None,
+            isolation,
+        };
+        Preparer::new(data, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop
+    }
+
+    fn spawn(change: impl FnOnce(&mut TaskSpec)) -> Spawn {
+        let mut assignment = sample::assignment(Some(Command::Shell(Arc::from("true"))), &[]);
+        assignment.framework_user = Arc::from("");
+        change(Arc::make_mut(&mut assignment.spec));
+        Spawn {
+            task: assignment.key.clone(),
+            container: ContainerId(1),
+            assignment: Arc::new(assignment),
+            holds: None,
+            limits: ResourceLimits::default(),
+            host_volumes: Resources::new(),
+            start: Start::First,
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_made_ahead_for_a_task_that_takes_what_others_may_have() {
+        let uri = Uri {
+            value: Arc::from("/dev/null"),
+            file: Arc::from("null"),
+            executable: false,
+            extract: false,
+        };
+        let demanding = |demand| spawn(|spec| spec.demands.push(demand));
+        let volume = || volumes::tests::volume("data", 1);
+        let mut hosted = spawn(|_| {});
+        hosted.host_volumes = volume();
+        for (spawn, is_early) in [
+            (spawn(|_| {}), true),
+            (demanding(Demand::Uris(vec![uri])), false),
+            (demanding(Demand::Networks(vec![Network::default()])), false),
+            (spawn(|spec| spec.resources = volume()), false),
+            (hosted, false),
+        ] {
+            let data = tempfile::tempdir().unwrap();
+            let workshop = workshop(data.path());
+            assert_eq!(workshop.takes_nothing(&spawn), is_early, "{spawn:?}");
+            // It is killed before its launch is written.
+            let (_, word) = oneshot::channel();
+            let (turns, cancel) = (Turns::new(1, 1), Cancel::default());
+            workshop.await_start(spawn, word, &turns, &cancel).await;
+            assert_eq!(data.path().join("slaves").exists(), is_early);
+        }
+    }
+}

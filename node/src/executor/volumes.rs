@@ -311,7 +311,7 @@ pub(super) fn inside(path: &str) -> io::Result<PathBuf> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::Arc;
 
     use shoal_api::executor::Host;
@@ -323,7 +323,7 @@ mod tests {
     use super::super::sample;
     use super::*;
 
-    fn volume(path: &str, created: u64) -> Resources {
+    pub fn volume(path: &str, created: u64) -> Resources {
         let terms = Terms {
             reservations: vec![Reservation::fixed(Role::new("a/b").unwrap())],
             disk: Some(Disk {

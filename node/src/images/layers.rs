@@ -33,6 +33,8 @@ struct State {
     pins: BTreeMap<String, usize>,
     /// Those that somebody looks for, or unpacks, each with where it comes from.
     busy: BTreeSet<(String, String)>,
+    /// What an earlier life of the agent had begun, by its names in `new`.
+    left: BTreeSet<String>,
 }
 
 /// Layers that stay as long as this does.
@@ -97,12 +99,23 @@ pub fn digest_in(name: &str) -> &str {
 impl Layers {
     /// Those below this folder.
     pub fn new(home: &Path) -> Layers {
+        let new = home.join("new");
+        let left = names(&new);
+        // No name of theirs is given again: they are removed by it.
+        let last = left
+            .iter()
+            .filter_map(|name| name.parse::<u32>().ok())
+            .max();
+        let state = State {
+            left,
+            ..State::default()
+        };
         Layers {
             folder: home.join("layers"),
-            new: home.join("new"),
-            state: Mutex::default(),
+            new,
+            state: Mutex::new(state),
             freed: Condvar::new(),
-            number: AtomicU64::new(0),
+            number: AtomicU64::new(last.map_or(0, |last| u64::from(last) + 1)),
         }
     }
 
@@ -234,13 +247,15 @@ impl Layers {
         Ok(gone.len())
     }
 
-    /// Removes what was begun long ago and never ended.
+    /// Removes what was begun and never ended: long ago, or by an earlier life of the agent.
     pub fn tidy(&self) {
+        let left = std::mem::take(&mut self.state().left);
         for name in names(&self.new) {
-            let path = self.new.join(name);
+            let path = self.new.join(&name);
             let modified = fs::symlink_metadata(&path).and_then(|about| about.modified());
             let age = modified.ok().and_then(|modified| modified.elapsed().ok());
-            if age.is_some_and(|age: Duration| age > limits::PULL_TIME * 2) {
+            if left.contains(&name) || age.is_some_and(|age: Duration| age > limits::PULL_TIME * 2)
+            {
                 let _left = remove(&path);
             }
         }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use super::limits;
 use super::root::Root;
 
-/// All of them. Nothing is written down: those of an earlier life go as all that was begun and never ended.
+/// All of them. Nothing is written down: those of an earlier life go with all else that it had begun.
 #[derive(Debug, Default)]
 pub struct Spare(Mutex<Vec<Kept>>);
 

@@ -367,10 +367,7 @@ fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
     if !is_root() {
         return;
     }
-    let (home, images) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let image = saved("a:1", &[layer(&[("a", FILE, "1")])], &Value::Null);
-    fs::write(images.path().join("a.tar"), image).unwrap();
-    let agent = agent(home.path(), images.path());
+    let (agent, _folders) = with_image();
     let provide = |task, first| {
         let root = agent.provide(&Image::named("a:1"), task, first, &Cancel::default());
         let number = fs::metadata(agent.folder(task)).unwrap().ino();
@@ -403,6 +400,65 @@ fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
     }
     agent.sweep(&BTreeSet::new());
     assert_eq!(agent.root(next), Some(root), "it has just been made");
+}
+
+/// An agent with the image `a:1`, and the folders that they are in.
+fn with_image() -> (Images, [tempfile::TempDir; 2]) {
+    let (home, images) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let image = saved("a:1", &[layer(&[("a", FILE, "1")])], &Value::Null);
+    fs::write(images.path().join("a.tar"), image).unwrap();
+    (agent(home.path(), images.path()), [home, images])
+}
+
+#[test]
+fn a_folder_that_is_left_while_its_task_starts_again_is_kept_whole_or_not_at_all() {
+    if !is_root() {
+        return;
+    }
+    let (agent, _folders) = with_image();
+    let provide = || agent.provide(&Image::named("a:1"), TASK, None, &Cancel::default());
+    if provide().unwrap().stacked == 0 {
+        // Without overlayfs each has a copy, and none is kept.
+        return;
+    }
+    let mut seen = 0;
+    let whole = layers::names(&agent.folder(TASK));
+    let together = std::sync::Barrier::new(2);
+    for round in 0..300 {
+        provide().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                together.wait();
+                (0..round * 20).for_each(|_| std::hint::spin_loop());
+                agent.leave(TASK);
+            });
+            together.wait();
+            // It fails if its new folder is the one that is left.
+            drop(provide());
+        });
+        for kept in agent.spare.stale(Instant::now() + limits::SPARE_ROOT_FOR) {
+            assert_eq!(layers::names(&kept), whole, "in round {round}");
+            remove_tree(&kept).unwrap();
+            seen += 1;
+        }
+    }
+    assert!(seen > 0, "none was ever kept");
+}
+
+#[test]
+fn what_an_earlier_life_had_begun_goes_at_once() {
+    let (earlier, [home, images]) = with_image();
+    earlier.layers.make().unwrap();
+    let begin = |agent: &Images| {
+        let path = agent.layers.new_path();
+        fs::create_dir_all(path.join("half")).unwrap();
+        path
+    };
+    let old = begin(&earlier);
+    let later = agent(home.path(), images.path());
+    let own = begin(&later);
+    later.prune(Duration::MAX, &BTreeSet::new()).unwrap();
+    assert!(!old.exists() && own.exists());
 }
 
 /// A registry that gives nothing without a token, and sends its parts from elsewhere, where connections break.
