@@ -217,6 +217,7 @@ impl DataDirectory {
         fill: impl FnOnce(&DataDirectory) -> Result<(), E>,
     ) -> Result<(), E> {
         let io_error = |what| io_error(folder, what);
+        let is_new = !folder.exists();
         std::fs::create_dir_all(folder).map_err(io_error("create folders"))?;
         let mut entries = std::fs::read_dir(folder).map_err(io_error("look for files"))?;
         if entries.next().is_some() {
@@ -231,6 +232,9 @@ impl DataDirectory {
             // It was empty before. What cannot be removed keeps it from being taken for good.
             let _ = std::fs::remove_dir_all(directory.master());
             let _ = std::fs::remove_file(folder.join(LOCK));
+            if is_new {
+                let _ = std::fs::remove_dir(folder);
+            }
             return Err(error);
         }
         directory.write()?;
@@ -576,6 +580,17 @@ mod tests {
             matches!(error, DirectoryError::Newer { format: 2, .. }),
             "{error}"
         );
+    }
+
+    #[test]
+    fn a_folder_that_cannot_be_filled_is_left_as_it_was() {
+        let there = tempfile::tempdir().unwrap();
+        let new = there.path().join("new");
+        for folder in [&*new, there.path()] {
+            let fill = |_: &DataDirectory| Err(DirectoryError::NotEmpty(PathBuf::new()));
+            DataDirectory::found(folder, mint().unwrap(), ClusterId(1), fill).unwrap_err();
+            assert_eq!(std::fs::read_dir(there.path()).unwrap().count(), 0);
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod backup;
 pub(crate) mod client;
 mod config;
 mod dashboards;
+mod dependencies;
 mod deployments;
 mod diff;
 mod direct;

@@ -10,6 +10,7 @@ use shoal_api::ServiceId;
 use shoal_marathon::{App, Problem, read_group, stored};
 
 use super::client::{Client, encode, of_marathon};
+use super::dependencies::Outlook;
 use super::deployments::{self, DeploymentsFlags, SteerFlags};
 use super::diff::{self, DiffFlags};
 use super::exit::{Exit, Failure};
@@ -178,7 +179,8 @@ pub fn read(file: &Path) -> Result<Value, Failure> {
     }
 }
 
-fn is_group(value: &Value) -> bool {
+/// Whether a document is a group, and no single app or pod.
+pub fn is_group(value: &Value) -> bool {
     let mut members = ["apps", "groups", "pods"].iter();
     members.any(|key| value.get(key).is_some())
 }
@@ -434,9 +436,13 @@ fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Fail
     let documents = flags.files.iter().map(|file| read(file));
     let documents: Vec<Value> = documents.collect::<Result<_, _>>()?;
     parents_first(documents.clone())?;
+    let mut outlook = match documents.iter().any(|one| one.get("id").is_some()) {
+        true => Outlook::of(&client.get("/v2/apps")?),
+        false => Outlook::of(&Value::Null),
+    };
     for document in &documents {
         match document.get("id") {
-            Some(_) => gather(client, "", document, &mut rows)?,
+            Some(_) => outlook.take(document, gather(client, document, &mut rows)?)?,
             None => jobs.push(planned_job(client, document, &documents)?),
         }
     }
@@ -464,18 +470,16 @@ fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Fail
     print_list(form, &document, "plan", &columns)
 }
 
-fn gather(
-    client: &Client,
-    group: &str,
-    document: &Value,
-    rows: &mut Vec<Value>,
-) -> Result<(), Failure> {
-    for (app, now) in apps_in(client, group, document)? {
+/// Adds the rows of a document; gives back its apps.
+fn gather(client: &Client, document: &Value, rows: &mut Vec<Value>) -> Result<Vec<App>, Failure> {
+    let mut apps = Vec::new();
+    for (app, now) in apps_of(client, document)? {
         let kept = match now {
             Some(_) => Kept::of(client, app.id.as_str())?,
             None => Kept::default(),
         };
         rows.push(planned(&app, now.as_ref(), kept));
+        apps.push(app);
     }
     for app in removed_by(client, document)? {
         let kept = Kept::of(client, &text_at(&app, "/id"))?;
@@ -483,7 +487,7 @@ fn gather(
         let row = json!({ "service": app["id"], "changes": "removed", "instances": instances });
         rows.push(row);
     }
-    Ok(())
+    Ok(apps)
 }
 
 /// The services that a document removes, as they are: a group has no others than those in it.

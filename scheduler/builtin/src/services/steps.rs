@@ -149,6 +149,17 @@ impl Services {
         self.services.get(id).map(|row| &*row.spec)
     }
 
+    /// Whether these services and groups, and no others, can be deployed one after the other.
+    ///
+    /// # Errors
+    /// [`ServiceRefusal::Cycle`] and [`ServiceRefusal::Clash`].
+    pub fn check_order(
+        changes: &[ServiceChange],
+        groups: &[GroupChange],
+    ) -> Result<(), ServiceRefusal> {
+        Services::default().layers(changes, groups).map(drop)
+    }
+
     /// How many others must come before each service that is changed.
     pub(super) fn layers(
         &self,
