@@ -116,7 +116,11 @@ fn a_cluster_is_measured_and_nothing_is_left() {
     let names: Vec<&str> = names.filter_map(|figure| figure["name"].as_str()).collect();
     assert!(names.contains(&"ledger.throughput") && names.contains(&"ledger.one_median"));
     let report = document(&bench(
-        &[&["tasks", "--tasks", "20", "--floor", "0.1"], &own[..]].concat(),
+        &[
+            &["tasks", "--tasks", "20", "--rounds", "2", "--floor", "0.1"],
+            &own[..],
+        ]
+        .concat(),
     ));
     assert!(report["figures"][0]["value"].as_f64().unwrap() > 0.0);
     let mine = |entry: std::fs::DirEntry| {

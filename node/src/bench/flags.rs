@@ -127,8 +127,11 @@ pub struct TasksFlags {
     /// How many of them may run at once.
     #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(1..=2000))]
     pub at_once: u32,
-    /// For how long the bare rate is measured, before and after.
-    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+    /// How often they are run, as an array and by a framework.
+    #[arg(long, default_value = "5", value_parser = clap::value_parser!(u32).range(1..=50))]
+    pub rounds: u32,
+    /// For how long the bare rate is measured, before and after each run.
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     pub floor: Duration,
     /// Its cluster.
     #[command(flatten)]
@@ -141,6 +144,9 @@ pub struct StartsFlags {
     /// How often each is started, in turn.
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
+    /// The pause before each start, in which whoever ran last tidies up. After more than a second the keeper has nothing ready.
+    #[arg(long, value_name = "SECONDS", default_value = "0.05", value_parser = seconds)]
+    pub pause: Duration,
 }
 
 /// `shoal bench agent`.

@@ -37,8 +37,6 @@ const HELD: [Isolator; 8] = [
     Isolator::Seccomp,
     Isolator::Images,
 ];
-/// The pause before each start, whosever: who ran before is still tidying up when it has ended.
-const PAUSE: Duration = Duration::from_millis(50);
 /// System calls that runc has the kernel refuse, so that it has a filter, too.
 const REFUSED: [&str; 6] = ["bpf", "kexec_load", "mount", "ptrace", "setns", "unshare"];
 
@@ -60,12 +58,14 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     let mut life = home.live().await?;
     let (mut running, mut ended) = (Vec::new(), Vec::new());
     // The first one unpacks the image.
-    start(&mut life, 0).await?;
+    start(&mut life, 0, flags.pause).await?;
     for round in 1..=u64::from(flags.rounds) {
-        let (begun, over) = start(&mut life, round).await?;
+        let (begun, over) = start(&mut life, round, flags.pause).await?;
         running.push(begun);
         ended.push(over);
-        peers.iter_mut().for_each(|peer| peer.run(round));
+        peers
+            .iter_mut()
+            .for_each(|peer| peer.run(round, flags.pause));
     }
     life.end().await?;
     home.end()?;
@@ -78,8 +78,8 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
         "one agent without a cluster, its checkpoint with fsync; {} tasks of {PROGRAM} one after the other, from the \
          agent's order until it tells that they run, and have ended; each in the files of an image, with namespaces for \
          processes, mounts, network, messages and names, the control groups cpu, memory and pids, and a filter for system \
-         calls; {PAUSE:?} before each start, also those of others",
-        flags.rounds
+         calls; {:?} before each start, also those of others",
+        flags.rounds, flags.pause
     )];
     for peer in peers {
         match &peer.missing {
@@ -96,9 +96,9 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
 }
 
 /// Runs the program as a task; how long it took until that was told to run, and to have ended.
-async fn start(life: &mut Life, number: u64) -> Result<(f64, f64), Failure> {
+async fn start(life: &mut Life, number: u64, pause: Duration) -> Result<(f64, f64), Failure> {
     let image = Demand::Image(Image::named("bench:1"));
-    tokio::time::sleep(PAUSE).await;
+    tokio::time::sleep(pause).await;
     let started = Instant::now();
     life.launch(number, PROGRAM, vec![image]).await?;
     let mut running = None;
@@ -135,12 +135,12 @@ struct Peer {
 }
 
 impl Peer {
-    fn run(&mut self, round: u64) {
+    fn run(&mut self, round: u64, pause: Duration) {
         if self.missing.is_some() {
             return;
         }
         let name = format!("shoal-bench-{}-{round}", std::process::id());
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(pause);
         let started = Instant::now();
         match finish(&mut (self.once)(&name)) {
             Ok(()) => self.times.push(milliseconds(started.elapsed())),
