@@ -8,6 +8,7 @@ mod credentials;
 mod discovery;
 mod doctor;
 mod full_disk;
+mod gpus;
 mod keys;
 mod members;
 mod process;

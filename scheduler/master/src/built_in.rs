@@ -181,6 +181,8 @@ impl Join<'_> {
             capabilities: BTreeSet::from([
                 shoal_api::Capability::PartitionAware,
                 shoal_api::Capability::MultiRole,
+                // Without it an agent that has GPUs would be offered to none of them.
+                shoal_api::Capability::GpuResources,
             ]),
             failover_timeout: Duration::from_secs(u64::from(u32::MAX)),
             raw: Bytes::new(),

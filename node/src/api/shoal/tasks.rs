@@ -312,7 +312,7 @@ fn file_error(error: &FileError) -> Reply {
     let (status, hint) = match error {
         FileError::NoSuchTask(_) => (
             StatusCode::NOT_FOUND,
-            "agents remove the files of tasks that ended long ago",
+            "agents remove the files of tasks that ended long ago, and make none for one whose image cannot be had",
         ),
         FileError::NoSuchFile(_) => (StatusCode::NOT_FOUND, ""),
         FileError::Unreadable(_) => (StatusCode::INTERNAL_SERVER_ERROR, ""),
