@@ -15,8 +15,9 @@ use shoal_api::task::Assignment;
 use shoal_api::{FrameworkInfo, Principal, Resources, Role, ServiceSpec};
 
 use crate::acls::Acls;
+use crate::purpose::Purpose;
+
 pub use crate::acls::{List, Object};
-use crate::peer::Purpose;
 
 /// Who asks.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -58,7 +58,7 @@ pub const CONFIGURATIONS: &[&str] = &[
 
 /// The body of a request for a run: what is created can be kept in the ledger.
 pub fn run(body: &[u8]) -> bool {
-    let Some(spec) = crate::api::read_run(body) else {
+    let Some(spec) = crate::api::shoal::read_run(body) else {
         return false;
     };
     let kept = postcard::to_allocvec(&spec).expect("memory takes every run");

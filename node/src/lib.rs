@@ -8,28 +8,35 @@
 #![warn(clippy::print_stderr)]
 
 pub mod acls;
+pub mod address;
+pub mod agent_settings;
 pub mod api;
 pub mod authorize;
 pub mod backlog;
 pub mod bench;
+pub mod cancel;
 pub mod cgroups;
 pub mod cli;
 pub mod clock;
+pub mod commands;
 pub mod config;
 pub mod credentials;
 pub mod descriptors;
 pub mod dev;
+pub mod dispatch;
 pub mod dns;
 pub mod doctor;
 pub mod drive;
 pub mod entropy;
 pub mod exec;
 pub mod executor;
+pub mod facts;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod gossip;
 pub mod handlers;
 pub mod images;
+pub mod io_runtime;
 pub mod keyring;
 pub mod limits;
 pub mod log;
@@ -40,7 +47,9 @@ pub mod node;
 pub mod notify;
 mod outputs;
 pub mod peer;
+pub mod process_stat;
 mod program;
+pub mod purpose;
 pub mod rate_limits;
 mod reserve;
 pub mod roles;

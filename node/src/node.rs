@@ -8,24 +8,24 @@ use std::sync::{Arc, OnceLock};
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
-use shoal_api::{AgentInfo, Attribute, ClusterId, Dice, RaftId, Timestamp};
-use shoal_disk::{DataDirectory, Minted};
+use shoal_api::{AgentInfo, Attribute, ClusterId, Dice, Timestamp};
+use shoal_disk::DataDirectory;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use crate::api::agent::relayed;
 use crate::api::board::Board;
-use crate::api::facts::Facts;
 use crate::api::route::Door;
-use crate::api::{Api, serve_tunnels, server};
+use crate::api::server;
+use crate::api::state::Api;
 use crate::authorize::{Policy, Reach};
 use crate::cli::{Exit, Failure};
-use crate::config::NodeConfig;
+use crate::config::node::NodeConfig;
 use crate::credentials::Realm;
-use crate::descriptors;
-use crate::dns;
 use crate::drive::{self, MasterParts, Search};
+use crate::entropy::{self, mint};
 use crate::executor::{Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram};
 use crate::gossip::memory::{self, Memory};
 use crate::gossip::{self, End, Given, Gossip, Standing};
@@ -37,20 +37,9 @@ use crate::peer::{self, Identity};
 use crate::rate_limits::Limiter;
 use crate::stop::{self, Stop, Stopper};
 use crate::tunnels::Tunnels;
-use crate::{clock, entropy, limits, masters, outputs, program, scaler, tags};
-
-/// The runtime of a node: its threads do IO only, the machines have threads of their own.
-///
-/// # Errors
-/// [`Exit::Failed`] if the kernel has no thread left.
-pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .thread_name("shoal-io")
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::new(Exit::Failed, format!("cannot start threads: {error}"), ""))
-}
+use crate::{
+    clock, descriptors, dispatch, dns, facts, limits, masters, outputs, program, scaler, tags,
+};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -113,7 +102,7 @@ fn new_api(
 ) -> Arc<Api> {
     let board = Arc::new(Board::new(config.http.advertise.clone(), started));
     let tunnels = Tunnels::new(config.peer.advertise.clone());
-    let api = Api::new(board, policy(config), Facts::of(config, isolation), tunnels);
+    let api = Api::new(board, policy(config), facts::of(config, isolation), tunnels);
     let credentials = config.credentials.as_ref();
     let limiter = Limiter::new(config.rate_limits.as_ref());
     let first = credentials.is_none_or(|known| api.credentials.set(Arc::clone(known)).is_ok())
@@ -328,7 +317,7 @@ impl Node {
         let policy = self.api.policy.clone();
         tokio::spawn(peer::serve(peer, self.me.clone(), policy, accepted, listen));
         let search = Search {
-            config: &self.config,
+            bootstrap_expect: self.config.bootstrap_expect,
             me: &self.me,
             data: &self.data,
             gossip: &self.gossip,
@@ -342,7 +331,7 @@ impl Node {
         // Set once; a second value would be another cluster's, which the data refuses.
         let _known = self.me.cluster.set(cluster);
         let parts = MasterParts {
-            config: &self.config,
+            settings: self.config.master_settings(),
             me: &self.me,
             seed: self.dice.child("master").next_u64(),
             found,
@@ -375,7 +364,12 @@ impl Node {
             stop.clone(),
         ));
         let started = self.api.board.started();
-        let tags = tags::of(&self.config, self.me.raft, Some(cluster), started);
+        let tags = tags::of(
+            &self.config.advertised(),
+            self.me.raft,
+            Some(cluster),
+            started,
+        );
         let tags = tags.map_err(|error| refused(&error))?;
         self.gossip
             .set_tags(tags)
@@ -431,7 +425,7 @@ impl Node {
                 http: self.config.agent_http.advertise.clone(),
                 resources: self.config.resources.clone(),
                 attributes,
-                version: Arc::from(crate::api::MESOS_VERSION),
+                version: Arc::from(shoal_mesos::master::MESOS_VERSION),
             },
             lends: self.config.oversubscribe,
             generation: self.me.generation,
@@ -453,7 +447,7 @@ impl Node {
         agent.compare_clocks(self.gossip.times());
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
-            tokio::spawn(serve_tunnels(api, window, program, tunnels));
+            tokio::spawn(relayed::serve(api, window, program, tunnels));
         }
         tokio::spawn(show_agent(agent.status.clone()));
         if self.api.agent.set(agent.window.clone()).is_err() {
@@ -490,11 +484,11 @@ impl Node {
 /// Answers on the node's address and, on an agent, on the agent's, until what it gives says stop.
 fn serve(http: TcpListener, agent_http: Option<TcpListener>, api: &Arc<Api>) -> Stopper {
     let (listeners, stopped) = stop::pair();
-    let node = server::serve(http, Door::Node, Arc::clone(api), stopped.clone());
-    tokio::spawn(node);
-    if let Some(listener) = agent_http {
-        let agent = server::serve(listener, Door::Agent, Arc::clone(api), stopped);
-        tokio::spawn(agent);
+    let agent = agent_http.map(|listener| (listener, Door::Agent));
+    for (listener, door) in std::iter::once((http, Door::Node)).chain(agent) {
+        let api = Arc::clone(api);
+        let handler = move |from, request| dispatch::handle(Arc::clone(&api), door, from, request);
+        tokio::spawn(server::serve(listener, handler, stopped.clone()));
     }
     listeners
 }
@@ -521,17 +515,6 @@ async fn ended(
 /// What to do with an agent that is gone.
 pub const GONE: &str = "to use the machine again as a new agent, move the folder `agent` in its data \
                     directory away and start the node again";
-
-/// Fresh ids for a data directory.
-///
-/// # Errors
-/// The kernel gives no random bits.
-pub fn mint() -> io::Result<Minted> {
-    let node = shoal_api::NodeId(entropy::draw()?);
-    // Zero is no id, and one in so many starts would draw it.
-    let raft = RaftId((entropy::draw()? as u64).max(1));
-    Ok(Minted { node, raft })
-}
 
 fn introduce_metrics(config: &NodeConfig) {
     crate::metrics::introduce(crate::metrics::About {
@@ -598,7 +581,12 @@ fn gossip_config(
         config.gossip_advertise,
         seed,
     );
-    let tags = tags::of(config, me.raft, data.identity().cluster, started);
+    let tags = tags::of(
+        &config.advertised(),
+        me.raft,
+        data.identity().cluster,
+        started,
+    );
     // Not of the dice: nonces must differ even where seeds would not.
     gossip.entropy = entropy::draw().map_err(|error| refused(&error))? as u64;
     let usual = match config.gossip.ip().is_loopback() {

@@ -8,14 +8,15 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
-use crate::config::settings::KEYS;
+/// Environment variables that hold secrets of the node. A test of the configuration keeps the list complete.
+pub const SECRET_VARIABLES: &[&str] = &["SHOAL_GOSSIP_KEY"];
 
 /// A line for the shell, in a process group of its own, with the node's environment less the secrets that may stand
 /// there: a script is an operator's, and what it starts need not be.
 pub fn shell(line: &str) -> Command {
     let mut command = Command::new("/bin/sh");
-    for key in KEYS.iter().filter(|key| key.secret) {
-        command.env_remove(key.variable());
+    for variable in SECRET_VARIABLES {
+        command.env_remove(variable);
     }
     command.args(["-c", line]);
     command.stdin(Stdio::piped()).process_group(0);

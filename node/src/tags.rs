@@ -7,8 +7,8 @@ use shoal_api::member::{Member, Tags};
 use shoal_api::{ClusterId, FaultDomain, RaftId, Timestamp};
 use shoal_membership::{NodeTags, TagsError};
 
-use crate::cli::flags::parse_host_port;
-use crate::config::{NodeConfig, domain};
+use crate::address::parse_host_port;
+use crate::config::domain;
 use crate::roles::NodeRoles;
 
 const ROLES: &str = "roles";
@@ -27,12 +27,29 @@ pub const OWN: &[&str] = &[
     ROLES, HTTP, AGENT_HTTP, PEER, RAFT_ID, CLUSTER, BOOTSTRAP, VERSION, STARTED, DOMAIN,
 ];
 
+/// The part of a node's configuration that it publishes in its tags.
+#[derive(Clone, Debug)]
+pub struct Advertised {
+    /// The node's roles.
+    pub roles: NodeRoles,
+    /// The address of the node's HTTP API.
+    pub http: HostPort,
+    /// The address of the agent's HTTP API.
+    pub agent_http: HostPort,
+    /// The address of the peer port.
+    pub peer: HostPort,
+    /// The node's region and zone, if configured.
+    pub domain: Option<FaultDomain>,
+    /// The number of masters to wait for before bootstrapping a cluster.
+    pub bootstrap_expect: Option<u8>,
+}
+
 /// What this node, which started then, tells about itself, beside the tags that it was given.
 ///
 /// # Errors
 /// [`TagsError`] if a name or an address is too long for the gossip.
 pub fn of(
-    config: &NodeConfig,
+    config: &Advertised,
     raft: Option<RaftId>,
     cluster: Option<ClusterId>,
     started: Timestamp,
@@ -41,15 +58,15 @@ pub fn of(
     let mut put = |key: &str, value: String| tags.insert(Arc::from(key), Arc::from(value));
     put(ROLES, config.roles.to_string());
     put(VERSION, env!("CARGO_PKG_VERSION").to_owned());
-    put(HTTP, config.http.advertise.to_string());
+    put(HTTP, config.http.to_string());
     if config.roles.agent {
-        put(AGENT_HTTP, config.agent_http.advertise.to_string());
+        put(AGENT_HTTP, config.agent_http.to_string());
     }
     if let Some(domain) = &config.domain {
         put(DOMAIN, domain.to_string());
     }
     if let Some(raft) = raft {
-        put(PEER, config.peer.advertise.to_string());
+        put(PEER, config.peer.to_string());
         put(RAFT_ID, raft.to_string());
         put(STARTED, started.as_nanos().to_string());
         put(

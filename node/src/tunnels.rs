@@ -5,7 +5,6 @@
 //! and then answers HTTP. What deliberately does not live here: what is asked, and who may ask it.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -145,17 +144,4 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         self.0.lock().remove(&self.1);
     }
-}
-
-/// The agent's side: opens what a master wants to be opened.
-///
-/// # Errors
-/// The master cannot be reached, or does not want it any more.
-pub async fn dial(me: &crate::peer::Identity, tunnel: &Tunnel) -> io::Result<Stream> {
-    let purpose = crate::peer::Purpose::Tunnel;
-    let dialled = crate::peer::dial(me, &tunnel.to, purpose).await;
-    let mut connection = dialled.map_err(io::Error::other)?;
-    let number = Bytes::copy_from_slice(&tunnel.number.to_be_bytes());
-    connection.writer.write(&mut vec![number]).await?;
-    connection.into_stream()
 }

@@ -9,17 +9,15 @@ use http::header::{
 };
 use http::{HeaderMap, StatusCode};
 use shoal_master::{Answer, View};
-
 use shoal_mesos::listing::Build;
 
+use super::listing;
 use super::reply::{self, Reply};
 use super::route::{Door, Page};
-use super::{Api, listing};
+use super::state::Api;
 use crate::executor::{self, Seen};
 use crate::limits;
 use crate::metrics::{Cluster, Form, of_tasks, registry, render};
-
-pub use shoal_mesos::master::MESOS_VERSION;
 
 /// What a browser may do for our pages: load what this node serves, ask this node, nothing else.
 const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \

@@ -5,7 +5,7 @@
 
 use shoal_mesos::operator::form::Form;
 
-use super::members::Members;
+use super::orders::Members;
 use super::route::{AgentVerb, Deployments, Endpoint, Files, KeyringRoute, MachineVerb, Ours, Own};
 use crate::authorize::{Action, List, Object};
 
@@ -164,8 +164,9 @@ mod tests {
     use crate::acls::Acls;
     use crate::api::board::Board;
     use crate::api::facts::Facts;
+    use crate::api::identity;
     use crate::api::route::{Door, paths, route};
-    use crate::api::{Api, identity};
+    use crate::api::state::Api;
     use crate::authorize::{Caller, Policy, Reach};
     use crate::credentials::{Credentials, Realm};
     use crate::tunnels::Tunnels;

@@ -6,9 +6,7 @@ use shoal_mesos::operator::form::Form;
 
 use super::chronos::route::Chronos;
 use super::marathon::route::Marathon;
-use super::members::Members;
-use super::orders::{AgentVerb, Deployments, MachineVerb};
-use super::shoal::JobVerb;
+use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members};
 
 /// Which listener a request came in by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,9 +6,9 @@ use http::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, Request, StatusCode};
 use shoal_api::Principal;
 
-use super::Api;
 use super::reply::{self, Reply};
 use super::route::{Door, Endpoint, Ours, Own};
+use super::state::Api;
 use crate::credentials::{Realm, Unproven};
 use crate::executor::tokens::Token;
 

@@ -8,10 +8,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_membership::KeyId;
 
-use super::page;
 use super::reply::{self, Reply};
 use super::route::{KeyringRoute, query};
-use super::{Api, body};
+use super::state::Api;
+use super::{body, page};
 use crate::keyring::cluster::{Answers, AskError, ask};
 use crate::keyring::{Change, ChangeError, Keys, text};
 

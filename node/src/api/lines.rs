@@ -14,7 +14,6 @@ use shoal_api::Index;
 use shoal_master::View;
 use tokio::sync::{Mutex, mpsc, watch};
 
-use super::listing::Written;
 use super::reply::{self, Held, Reply};
 use super::route::Listing;
 
@@ -207,6 +206,14 @@ impl Writing {
             }
         }
     }
+}
+
+/// What was written, and the right to be held in memory until it is sent.
+pub struct Written {
+    /// In order.
+    pub pieces: Vec<Bytes>,
+    /// Given back once they are sent.
+    pub held: Held,
 }
 
 #[cfg(test)]

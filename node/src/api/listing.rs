@@ -1,43 +1,24 @@
-//! Mesos' read endpoints of version 0 on a master, and what they share with the operator API: how a
-//! moment of the ledger is read, how a long answer is written aside, and who leads.
+//! What the read endpoints of all dialects share: reading the ledger, finding the leader, and writing
+//! long responses off the IO threads.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::StatusCode;
-use http::header::{HeaderValue, LOCATION};
-use shoal_api::Timestamp;
+use http::header::HeaderValue;
+use shoal_api::call::InverseAnswer;
 use shoal_api::member::Member;
-use shoal_master::{Answer, MasterInfo, View};
-use shoal_mesos::listing::{self, Build, Identity, Outside, TaskQuery};
+use shoal_api::{FrameworkId, Machine, Timestamp};
+use shoal_master::{Answer, MasterInfo, State, View};
+use shoal_mesos::listing::{Build, Identity};
 use shoal_mesos::master::Master;
-use shoal_offers::Presence;
 
-use super::Api;
-use super::lines::Shared;
-use super::moment::Moment;
+use super::lines::Written;
 use super::reply::{self, Held, Reply};
-use super::route::{Listing, query};
-use crate::authorize::{Caller, List, Sight};
+use super::route::query;
+use super::state::Api;
 use crate::drive::mailbox::Mailbox;
 use crate::{limits, tags};
-
-/// `/redirect`: the leader, without a path.
-pub fn redirect(api: &Api) -> Reply {
-    let location = leader(api).map(|info| HeaderValue::from_str(&format!("//{}", info.http)));
-    match location {
-        Some(Ok(location)) => {
-            let mut reply = reply::empty(StatusCode::TEMPORARY_REDIRECT);
-            reply.headers_mut().insert(LOCATION, location);
-            reply
-        }
-        Some(Err(_)) => {
-            let why = "The leader's address cannot be written in a header";
-            reply::text(StatusCode::SERVICE_UNAVAILABLE, why)
-        }
-        None => reply::text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected"),
-    }
-}
 
 /// When the process of the leader started, as it tells in the gossip.
 fn leader_started(api: &Api) -> Option<Timestamp> {
@@ -60,140 +41,6 @@ pub fn leader(api: &Api) -> Option<MasterInfo> {
     let leader = api.board.leadership()?.leader?;
     let masters = api.board.masters();
     masters.iter().find(|info| info.raft == leader).cloned()
-}
-
-/// Answers one of the listings.
-pub async fn answer(
-    api: &Arc<Api>,
-    caller: &Caller,
-    master: &Mailbox,
-    listing: Listing,
-    asked: Option<&str>,
-) -> Reply {
-    let callback = match callback(asked) {
-        Ok(callback) => callback,
-        Err(refusal) => return *refusal,
-    };
-    let view = match view(master).await {
-        Ok(view) => view,
-        Err(refusal) => return *refusal,
-    };
-    let value = |key: &str| query(asked, key);
-    let (of_agent, of_framework) = (value("slave_id"), value("framework_id"));
-    let tasks = TaskQuery::parse(value);
-    let sight = api.policy.sight(caller);
-    let common = !sight.is_limited() && callback.is_none();
-    let line = api.lines.of(listing).filter(|_| common);
-    let index = view.index;
-    let asked = Asked {
-        listing,
-        sight,
-        of_agent,
-        of_framework,
-        tasks,
-    };
-    let writer = Arc::clone(api);
-    if let Some(line) = line {
-        let moment = async {
-            // Whoever had to wait takes the newest for all who wait behind.
-            let view = self::view(master).await?;
-            Ok::<_, Box<Reply>>((view, room(api).await?))
-        };
-        let write = move |view: &View, sink: &mut dyn FnMut(Bytes)| {
-            write(&writer, view, &asked, sink);
-        };
-        return match line.share(index, moment, write).await {
-            Ok(Shared::Whole(Written { pieces, held })) => finished(None, pieces, Some(held)),
-            Ok(Shared::Growing(pieces, held)) => reply::growing("application/json", pieces, held),
-            Err(refusal) => *refusal,
-        };
-    }
-    let written = aside(api, move || {
-        let mut pieces = Vec::new();
-        write(&writer, &view, &asked, &mut |piece| pieces.push(piece));
-        pieces
-    });
-    match written.await {
-        Ok(Written { pieces, held }) => finished(callback, pieces, Some(held)),
-        Err(refusal) => *refusal,
-    }
-}
-
-/// What is to be listed, of what, for whom.
-struct Asked {
-    listing: Listing,
-    sight: Sight,
-    of_agent: Option<String>,
-    of_framework: Option<String>,
-    tasks: TaskQuery,
-}
-
-/// Writes a listing of one moment.
-fn write(api: &Api, view: &View, asked: &Asked, sink: &mut dyn FnMut(Bytes)) {
-    let Asked { listing, sight, .. } = asked;
-    let source = match listing {
-        Listing::Roles => Moment::of_roles(&view.state, sight),
-        Listing::State
-        | Listing::Summary
-        | Listing::Slaves
-        | Listing::Frameworks
-        | Listing::Tasks
-        | Listing::Registry => Moment::new(&view.state, sight),
-    };
-    let of = asked.of_framework.as_deref();
-    match listing {
-        Listing::State => {
-            with_identity(api, view, |identity| {
-                // The cluster's name is a flag, too.
-                let (cluster, flags) = match sight.sees_all(List::ViewFlags) {
-                    true => (identity.cluster, identity.flags),
-                    false => ("", &[][..]),
-                };
-                let identity = &Identity {
-                    cluster,
-                    flags,
-                    ..identity.clone()
-                };
-                listing::state(identity, &source, sink);
-            });
-        }
-        Listing::Summary => {
-            with_identity(api, view, |identity| {
-                listing::state_summary(identity, &source, sink);
-            });
-        }
-        Listing::Slaves => listing::slaves(&source, asked.of_agent.as_deref(), sink),
-        Listing::Frameworks => listing::frameworks(&source, of, sink),
-        Listing::Tasks => listing::tasks(&asked.tasks, &source, sink),
-        Listing::Roles => listing::roles(&source, sink),
-        Listing::Registry => with_identity(api, view, |identity| {
-            listing::registry(identity, &source, &outside(view), sink);
-        }),
-    }
-}
-
-/// The agents that are not listed.
-fn outside(view: &View) -> Outside {
-    let offers = &view.state.offers;
-    let unreachable = offers.agents().filter_map(|(id, row)| match row.presence {
-        Presence::Unreachable { since } => Some((id, since)),
-        Presence::Connected { .. }
-        | Presence::Full { .. }
-        | Presence::ReadOnly { .. }
-        | Presence::Disconnected { .. } => None,
-    });
-    Outside {
-        unreachable: unreachable.collect(),
-        gone: offers
-            .gone_agents()
-            .map(|(id, row)| (id, row.since))
-            .collect(),
-    }
-}
-
-/// `/flags` of a master.
-pub fn flags(api: &Api, asked: Option<&str>) -> Reply {
-    document(asked, listing::flags(&api.facts.master_flags))
 }
 
 /// A short document of version 0, as JSON or as a call of what `jsonp` names.
@@ -251,19 +98,11 @@ pub async fn view(master: &Mailbox) -> Result<View, Box<Reply>> {
     Ok(view)
 }
 
-/// What was written, and the right to be held in memory until it is sent.
-pub struct Written {
-    /// In order.
-    pub pieces: Vec<Bytes>,
-    /// Given back once they are sent.
-    pub held: Held,
-}
-
 /// The right to hold a long answer in memory.
 ///
 /// # Errors
 /// 503: too many are being written or sent.
-async fn room(api: &Api) -> Result<Held, Box<Reply>> {
+pub async fn room(api: &Api) -> Result<Held, Box<Reply>> {
     let room = Arc::clone(&api.listings).acquire_owned();
     match tokio::time::timeout(limits::LISTING_WAIT, room).await {
         Ok(held) => Ok(Arc::new(held.expect("the semaphore is never closed"))),
@@ -328,4 +167,14 @@ pub fn with_identity<T>(api: &Api, view: &View, then: impl FnOnce(&Identity<'_>)
         flags: &api.facts.master_flags,
         build: Build::default(),
     })
+}
+
+/// What frameworks said to the maintenance of a machine, and when.
+pub fn answers<'a>(
+    state: &'a State,
+    machine: &Machine,
+) -> Vec<(&'a FrameworkId, InverseAnswer, Timestamp)> {
+    let agents = state.offers.agents_at(machine);
+    let rows = agents.flat_map(|agent| state.offers.answers_on(agent));
+    rows.collect()
 }

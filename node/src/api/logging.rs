@@ -7,9 +7,9 @@ use std::time::Duration;
 use http::StatusCode;
 use shoal_mesos::proto::v1::DurationInfo;
 
-use super::Api;
 use super::reply::{self, Reply};
 use super::route::query;
+use super::state::Api;
 use crate::authorize::{Action, Caller, List, Object};
 use crate::log::Log;
 

@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
-use shoal_api::call::InverseAnswer;
-use shoal_api::{FrameworkId, Machine, Timestamp};
 use shoal_master::{Request as Asked, State};
 use shoal_mesos::codec::Codec;
 use shoal_mesos::maintenance::{self, MachineEntry};
@@ -14,10 +12,12 @@ use shoal_mesos::proto::v1::master::Call;
 use shoal_mesos::proto::v1::master::call::Type;
 use shoal_offers::{MachineMode, MaintenanceOrder};
 
+use super::listing::{self, answers};
 use super::reply::{self, Reply};
-use super::roles::{self, not_allowed};
+use super::responses::{self, not_allowed};
+use super::roles;
 use super::route::{Endpoint, Maintenance};
-use super::{Api, listing};
+use super::state::Api;
 use crate::authorize::{Caller, List, Sight};
 use crate::drive::mailbox::Mailbox;
 
@@ -93,7 +93,7 @@ pub async fn call(master: &Mailbox, call: Call) -> Reply {
 
 async fn ask(master: &Mailbox, order: Result<MaintenanceOrder, String>) -> Reply {
     match order {
-        Ok(order) => reply::changed(master.ask(Asked::Maintain(order)).await, StatusCode::OK),
+        Ok(order) => responses::changed(master.ask(Asked::Maintain(order)).await, StatusCode::OK),
         Err(why) => reply::text(StatusCode::BAD_REQUEST, why),
     }
 }
@@ -116,14 +116,4 @@ pub fn status(state: &State, sight: &Sight) -> ClusterStatus {
         is_down: row.mode == MachineMode::Down,
         answers: answers(state, &row.machine),
     }))
-}
-
-/// What frameworks said to the maintenance of a machine, and when.
-pub fn answers<'a>(
-    state: &'a State,
-    machine: &Machine,
-) -> Vec<(&'a FrameworkId, InverseAnswer, Timestamp)> {
-    let agents = state.offers.agents_at(machine);
-    let rows = agents.flat_map(|agent| state.offers.answers_on(agent));
-    rows.collect()
 }

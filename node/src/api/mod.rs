@@ -1,331 +1,45 @@
 //! HTTP: one server, one route table, one file per dialect or kind of endpoint.
 
-mod agent;
-mod basics;
+pub mod agent;
+pub mod basics;
 pub mod board;
 pub mod body;
-mod chronos;
-mod counters;
-mod door;
-mod endpoint;
+pub mod chronos;
+pub mod counters;
+pub mod door;
+pub mod endpoint;
 pub mod facts;
-mod followers;
-mod gzip;
-mod identity;
-mod keyring;
-mod lines;
-mod listing;
-mod logging;
-mod maintenance;
-mod marathon;
+pub mod followers;
+pub mod forward;
+pub mod gzip;
+pub mod identity;
+pub mod keyring;
+pub mod lines;
+pub mod listing;
+pub mod logging;
+pub mod maintenance;
+pub mod marathon;
 pub mod members;
-mod moment;
-mod operator;
-mod orders;
-mod page;
-mod permits;
+pub mod moment;
+pub mod operator;
+pub mod orders;
+pub mod page;
+pub mod permits;
 pub mod query;
-mod reader;
+pub mod reader;
 pub mod reply;
-mod reservations;
-mod roles;
+pub mod reservations;
+pub mod responses;
+pub mod roles;
 pub mod route;
-mod sandboxes;
-mod scheduler;
-mod seen;
+pub mod sandboxes;
+pub mod scheduler;
+pub mod seen;
 pub mod server;
-mod shoal;
-mod snapshot;
-mod teardown;
-mod v1;
-
-use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
-use std::time::Instant;
-
-use http::{Method, Request, StatusCode};
-use hyper::body::Incoming;
-use serde_json::json;
-use tokio::sync::Semaphore;
-
-use crate::authorize::{Caller, Policy};
-use crate::credentials::Credentials;
-use crate::drive::mailbox::Mailbox;
-use crate::executor::Window;
-use crate::gossip::Gossip;
-use crate::keyring::Keys;
-use crate::limits;
-use crate::metrics::Cluster;
-use crate::rate_limits::Limiter;
-use crate::stop::Stopper;
-use crate::tunnels::Tunnels;
-pub use agent::relayed::serve as serve_tunnels;
-pub use basics::MESOS_VERSION;
-use board::Board;
-use facts::Facts;
-pub use moment::Moment;
-use reply::Reply;
-use route::{Door, Endpoint};
-#[cfg(feature = "fuzzing")]
-pub use shoal::read_run;
-pub use shoal::used_on;
-
-/// What all handlers share.
-#[derive(Debug)]
-pub struct Api {
-    /// What the machines last said.
-    pub board: Arc<Board>,
-    /// Who may do what.
-    pub policy: Policy,
-    /// The master of this node, from its start on.
-    pub master: OnceLock<Mailbox>,
-    /// The gossip of this node, from its start on.
-    pub gossip: OnceLock<Gossip>,
-    /// Says that this node shall leave the cluster, and end.
-    pub leave: OnceLock<Stopper>,
-    /// The agent of this node, from its start on.
-    pub agent: OnceLock<Window>,
-    /// The gossip's keys, from the start on.
-    pub keys: OnceLock<Arc<Keys>>,
-    /// How the node was started.
-    pub facts: Facts,
-    /// Room for listings that are being written or sent.
-    listings: Arc<Semaphore>,
-    /// Where those wait who want the same long listing.
-    lines: lines::Lines,
-    /// Seats for clients that follow the events.
-    event_clients: Arc<Semaphore>,
-    /// Who follows the events by Mesos' operator API.
-    operator_streams: operator::stream::Seats,
-    /// Counts who follows events.
-    followers: followers::Followers,
-    /// Room for metrics that are being counted.
-    scrapes: Arc<Semaphore>,
-    /// Room for files that are being sent.
-    downloads: Arc<Semaphore>,
-    counters: counters::Counters,
-    /// Knows callers, where they must prove who they are; set before anything is served.
-    pub credentials: OnceLock<Arc<Credentials>>,
-    /// Holds frameworks to their rates.
-    pub limiter: OnceLock<Limiter>,
-    /// Streams of frameworks that this node writes, by what ends each.
-    ends: scheduler::Ends,
-    cluster: OnceLock<Cluster>,
-    /// The ways to agents.
-    pub tunnels: Tunnels,
-}
-
-impl Api {
-    /// For one node, whose master, if it is one, has not started.
-    pub fn new(board: Arc<Board>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
-        Api {
-            board,
-            policy,
-            master: OnceLock::new(),
-            gossip: OnceLock::new(),
-            leave: OnceLock::new(),
-            agent: OnceLock::new(),
-            keys: OnceLock::new(),
-            facts,
-            listings: Arc::new(Semaphore::new(limits::LISTINGS)),
-            lines: lines::Lines::default(),
-            event_clients: Arc::new(Semaphore::new(limits::EVENT_CLIENTS)),
-            operator_streams: operator::stream::Seats::default(),
-            followers: followers::Followers::new(),
-            scrapes: Arc::new(Semaphore::new(limits::SCRAPES)),
-            downloads: Arc::new(Semaphore::new(limits::DOWNLOADS)),
-            counters: counters::Counters::new(),
-            credentials: OnceLock::new(),
-            limiter: OnceLock::new(),
-            ends: scheduler::Ends::default(),
-            cluster: OnceLock::new(),
-            tunnels,
-        }
-    }
-}
-
-/// Answers one request.
-pub async fn handle(
-    api: Arc<Api>,
-    door: Door,
-    from: SocketAddr,
-    request: Request<Incoming>,
-) -> Reply {
-    let started = Instant::now();
-    let endpoint = route::route(door, request.uri().path());
-    let label = endpoint.as_ref().map_or("none", Endpoint::label);
-    let gzip = gzip::is_accepted(request.headers());
-    let principal = identity::of(&api, door, endpoint.as_ref(), from, &request);
-    let reply = match (endpoint, principal) {
-        (None, _) => not_found(request.uri().path()),
-        (Some(_), Err(refusal)) => *refusal,
-        (Some(_), Ok(_)) if !route::is_readable(request.uri().query()) => {
-            unreadable(request.uri().path())
-        }
-        (Some(endpoint), Ok(principal)) => {
-            answer(&api, &Caller { principal, from }, endpoint, request).await
-        }
-    };
-    let reply = match gzip {
-        true => Box::pin(gzip::packed(reply)).await,
-        false => reply,
-    };
-    let (status, took) = (reply.status(), started.elapsed());
-    api.counters.count(label, status, took);
-    tracing::debug!(%from, endpoint = label, status = status.as_u16(), ?took, "answered a request");
-    reply
-}
-
-async fn answer(
-    api: &Arc<Api>,
-    caller: &Caller,
-    endpoint: Endpoint,
-    request: Request<Incoming>,
-) -> Reply {
-    let (action, object) = door::wanted(&endpoint);
-    if let Err(denied) = api.policy.authorize(caller, action, object) {
-        return reply::forbidden(&denied);
-    }
-    if let Err(refusal) = page::refuse_foreign(api.policy.reach, request.headers()) {
-        return *refusal;
-    }
-    match (&endpoint, api.master.get()) {
-        (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,
-        // This future is as large as the largest answer's, and would be moved about with each call of a framework.
-        _ => Box::pin(dispatch(api, caller, endpoint, request)).await,
-    }
-}
-
-/// Answers what may be asked.
-async fn dispatch(
-    api: &Arc<Api>,
-    caller: &Caller,
-    endpoint: Endpoint,
-    request: Request<Incoming>,
-) -> Reply {
-    let read = request.method() == Method::GET || request.method() == Method::HEAD;
-    let master = api.master.get();
-    match endpoint {
-        Endpoint::Health => basics::health(),
-        Endpoint::Version => basics::version(request.uri().query()),
-        Endpoint::Driver(door) => basics::driver(door, caller.from),
-        Endpoint::Page(_) | Endpoint::Metrics | Endpoint::Leader if !read => {
-            reply::method_not_allowed("GET")
-        }
-        Endpoint::Page(page) => basics::page(page),
-        Endpoint::Metrics => basics::metrics(api, request.headers()).await,
-        Endpoint::Members(which) => members::answer(api, caller, which, request).await,
-        Endpoint::Scheduler
-        | Endpoint::Operator
-        | Endpoint::Listing(_)
-        | Endpoint::Weights
-        | Endpoint::Quota
-        | Endpoint::Reservations(_)
-        | Endpoint::Maintenance(_)
-        | Endpoint::Teardown
-        | Endpoint::Snapshot
-        | Endpoint::Files(_)
-        | Endpoint::Marathon(_)
-        | Endpoint::Chronos(_)
-        | Endpoint::Redirect => match master {
-            Some(master) => of_master(api, caller, master, endpoint, request).await,
-            None => no_foreign_master(&endpoint),
-        },
-        Endpoint::Own(own) => agent::answer(api, caller, own, request).await,
-        Endpoint::Flags => listing::flags(api, request.uri().query()),
-        Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
-        Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
-        Endpoint::Keyring(route) => keyring::answer(api, route, request).await,
-        Endpoint::Leader if master.is_some() => shoal::leader(api),
-        Endpoint::Leader => no_master(),
-        Endpoint::Ours(ours) => match master {
-            Some(master) => shoal::answer(api, caller, master, ours, request).await,
-            None => no_master(),
-        },
-    }
-}
-
-/// Answers what a master of Mesos does.
-async fn of_master(
-    api: &Arc<Api>,
-    caller: &Caller,
-    master: &Mailbox,
-    endpoint: Endpoint,
-    request: Request<Incoming>,
-) -> Reply {
-    let asked = request.uri().query();
-    match endpoint {
-        Endpoint::Scheduler => scheduler::call(api, caller, master, request).await,
-        Endpoint::Operator => operator::call(api, caller, master, request).await,
-        Endpoint::Listing(which) => listing::answer(api, caller, master, which, asked).await,
-        Endpoint::Weights => roles::weights(api, caller, master, request).await,
-        Endpoint::Quota => roles::quota(api, caller, master, request).await,
-        Endpoint::Reservations(form) => {
-            reservations::answer(api, caller, master, form, request).await
-        }
-        Endpoint::Maintenance(which) => {
-            maintenance::answer(api, caller, master, which, request).await
-        }
-        Endpoint::Teardown => teardown::answer(api, caller, master, request).await,
-        Endpoint::Snapshot => snapshot::answer(api, master, asked).await,
-        Endpoint::Files(which) => {
-            let reader = sandboxes::Reader::new(api, caller, master);
-            reader.answer(which, asked).await
-        }
-        Endpoint::Redirect => listing::redirect(api),
-        Endpoint::Chronos(which) => chronos::answer(api, caller, master, which, request).await,
-        Endpoint::Marathon(which) => marathon::answer(api, caller, master, which, request).await,
-        Endpoint::Page(_)
-        | Endpoint::Health
-        | Endpoint::Metrics
-        | Endpoint::Version
-        | Endpoint::Driver(_)
-        | Endpoint::Flags
-        | Endpoint::System
-        | Endpoint::Logging
-        | Endpoint::Own(_)
-        | Endpoint::Members(_)
-        | Endpoint::Keyring(_)
-        | Endpoint::Leader
-        | Endpoint::Ours(_) => unreachable!("every node answers it, or our own API does"),
-    }
-}
-
-/// In the form of the API that was called. Our command line writes by the last two, and needs to know that it may
-/// ask another master.
-fn no_foreign_master(endpoint: &Endpoint) -> Reply {
-    let (status, why) = (
-        StatusCode::SERVICE_UNAVAILABLE,
-        "This node is no master of a running cluster",
-    );
-    if matches!(endpoint, Endpoint::Marathon(_) | Endpoint::Chronos(_)) {
-        return reply::json(status, &json!({ "message": why, "unchanged": true }));
-    }
-    reply::text(status, why)
-}
-
-fn no_master() -> Reply {
-    reply::unchanged(
-        "this node is no master of a running cluster",
-        "ask a master: /shoal/v1/members lists them with their roles and addresses",
-    )
-}
-
-/// A filter that cannot be read must not be taken for none.
-fn unreadable(path: &str) -> Reply {
-    let why = "The query is malformed: a percent sign needs two hexadecimal digits, and all must be UTF-8";
-    match path.starts_with("/shoal") {
-        true => reply::problem(StatusCode::BAD_REQUEST, why, "", ""),
-        false => reply::text(StatusCode::BAD_REQUEST, why),
-    }
-}
-
-fn not_found(path: &str) -> Reply {
-    let (path, status): (String, _) = (path.chars().take(200).collect(), StatusCode::NOT_FOUND);
-    match path.split('/').nth(1) {
-        Some("shoal") => reply::problem(status, format!("nothing is at {path}"), "", ""),
-        // Source: Marathon, whose clients read each answer as JSON.
-        Some("v2") => reply::json(status, &json!({ "message": "URI not found" })),
-        Some(_) | None => reply::text(status, "404 Not Found."),
-    }
-}
+pub mod shoal;
+pub mod snapshot;
+pub mod state;
+pub mod streams;
+pub mod teardown;
+pub mod v0;
+pub mod v1;

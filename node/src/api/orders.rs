@@ -40,3 +40,61 @@ pub enum Deployments {
     /// Have one stand still, or go on.
     Steer(Steer, String),
 }
+
+/// What answers a request about members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Members {
+    /// All of them.
+    List,
+    /// This node.
+    Own,
+    /// What happens among them, as a stream.
+    Stream,
+    /// How far apart two members are.
+    Distance,
+    /// Join through others.
+    Join,
+    /// This node leaves, and ends.
+    Leave,
+    /// Take a member that failed off the list.
+    Remove,
+    /// Change this node's tags.
+    Tags,
+    /// Tell everyone an event.
+    Event,
+    /// Ask, and gather the answers.
+    Query,
+    /// Ask everyone for a sign of life.
+    Reachability,
+}
+
+impl Members {
+    /// Whether it changes something or costs all members work: such a request is a POST.
+    pub fn changes(self) -> bool {
+        match self {
+            Members::List | Members::Own | Members::Stream | Members::Distance => false,
+            Members::Join
+            | Members::Leave
+            | Members::Remove
+            | Members::Tags
+            | Members::Event
+            | Members::Query
+            | Members::Reachability => true,
+        }
+    }
+}
+
+/// What is ordered of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobVerb {
+    /// It runs now, whatever its schedule says.
+    Run,
+    /// Times that are over are made up for.
+    Backfill,
+    /// A run begins again.
+    Rerun,
+    /// It runs at its times.
+    Enable,
+    /// It is kept, and does not.
+    Disable,
+}

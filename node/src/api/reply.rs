@@ -11,8 +11,6 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use hyper::body::{Body, Frame, SizeHint};
 use serde_json::Value;
-use shoal_master::{Answer, Refused};
-use shoal_offers::Refusal;
 use tokio::sync::mpsc;
 
 use crate::authorize::Denied;
@@ -174,25 +172,6 @@ pub fn method_not_allowed(allow: &'static str) -> Reply {
         .headers_mut()
         .insert(ALLOW, HeaderValue::from_static(allow));
     reply
-}
-
-/// What became of a change of which Mesos says no more than that it is done, with this status.
-pub fn changed(answer: Answer, done: StatusCode) -> Reply {
-    match answer {
-        Answer::Done => empty(done),
-        Answer::Refused(Refused::Offers(Refusal::Conflict(why))) => {
-            text(StatusCode::CONFLICT, why.to_string())
-        }
-        Answer::Refused(Refused::Offers(refusal)) => {
-            text(StatusCode::BAD_REQUEST, refusal.to_string())
-        }
-        Answer::Refused(refused) => text(StatusCode::SERVICE_UNAVAILABLE, refused.to_string()),
-        Answer::State(_)
-        | Answer::RunCreated(_)
-        | Answer::Deployed(_)
-        | Answer::File(_)
-        | Answer::Explained(_) => unreachable!("a change has no such answer"),
-    }
 }
 
 /// The caller may not, as our own API says it.

@@ -8,8 +8,9 @@ use hyper::body::Incoming;
 use shoal_mesos::operator::form::{Form, call};
 
 use super::reply::{self, Reply};
-use super::roles::not_allowed;
-use super::{Api, body, operator};
+use super::responses::not_allowed;
+use super::state::Api;
+use super::{body, operator};
 use crate::authorize::Caller;
 use crate::drive::mailbox::Mailbox;
 

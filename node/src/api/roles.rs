@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use http::header::{ALLOW, HeaderValue};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_api::{Amounts, Role, Weight};
@@ -14,7 +13,9 @@ use shoal_offers::QuotaChange;
 
 use super::moment::Moment;
 use super::reply::{self, Reply};
-use super::{Api, body, listing, permits};
+use super::responses::{self, not_allowed};
+use super::state::Api;
+use super::{body, listing, permits};
 use crate::authorize::{Action, Caller, List, Object};
 use crate::drive::mailbox::Mailbox;
 
@@ -65,20 +66,6 @@ pub async fn change(
     allowed.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
     let body = body::read(headers, incoming).await;
     body.map_err(|error| Box::new(reply::text(error.status(), error.to_string())))
-}
-
-/// A method that a path does not take.
-pub fn not_allowed(methods: &[&str], method: &Method) -> Reply {
-    let quoted: Vec<String> = methods.iter().map(|name| format!("'{name}'")).collect();
-    let why = format!(
-        "405 Method Not Allowed. Expecting one of {{ {} }}, but received '{method}'.",
-        quoted.join(", ")
-    );
-    let mut reply = reply::text(StatusCode::METHOD_NOT_ALLOWED, why);
-    if let Ok(allow) = HeaderValue::from_str(&methods.join(", ")) {
-        reply.headers_mut().insert(ALLOW, allow);
-    }
-    reply
 }
 
 /// `GET /quota`, `POST /quota` and `DELETE /quota/ROLE`.
@@ -211,7 +198,7 @@ async fn ask(
     if let Err(denied) = allowed {
         return reply::forbidden(&denied);
     }
-    reply::changed(master.ask(asked).await, StatusCode::OK)
+    responses::changed(master.ask(asked).await, StatusCode::OK)
 }
 
 #[cfg(test)]

@@ -8,14 +8,14 @@ use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
 
 use super::chronos::route::{self as chronos, Chronos};
+use super::marathon::route::{Marathon, PATTERNS};
+use super::orders::{JobVerb, Members};
+
 pub use super::endpoint::{
     Door, Endpoint, Files, KeyringRoute, Listing, Maintenance, Ours, Own, Page,
 };
-use super::marathon::route::{Marathon, PATTERNS};
-use super::members::Members;
 pub use super::orders::{AgentVerb, Deployments, MachineVerb};
 pub use super::query::{decode, is_readable, queries, query};
-use super::shoal::JobVerb;
 
 /// Mesos' routes of a master, without the process' name.
 const MASTER_ROUTES: &[(&str, Endpoint)] = &[

@@ -21,12 +21,14 @@ use shoal_mesos::proto::v1::master::call::{ListFiles, ReadFile};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::agent::files::{attachment, path_of, position, text};
-use super::listing::{self, Written, aside, finished};
+use super::lines::Written;
+use super::listing::{self, aside, finished};
 use super::operator::message;
+use super::permits;
 use super::reply::{self, Reply, ReplyBody};
 use super::route::Files;
 use super::seen::Seen;
-use super::{Api, permits};
+use super::state::Api;
 use crate::authorize::{Caller, Sight};
 use crate::drive::mailbox::Mailbox;
 use crate::executor::files::FileFault;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -23,12 +23,14 @@ use shoal_mesos::codec::Codec;
 use shoal_mesos::event::{Audience, Surroundings, record, refusal};
 use shoal_mesos::master::Master;
 use shoal_mesos::refusal::Refusal;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use super::reply::{self, Reply, ReplyBody};
 use super::shoal::Deed;
+use super::state::Api;
+use super::streams::Ending;
 use super::v1::{Heading, STREAM_ID, refused};
-use super::{Api, body, permits};
+use super::{body, permits};
 use crate::authorize::Caller;
 use crate::drive::mailbox::{Inbound, Mail, Mailbox, Opened, connection};
 use crate::limits;
@@ -65,32 +67,6 @@ pub async fn call(
 
 fn unavailable(why: &str) -> Reply {
     refused(&Refusal::Unavailable(why.to_owned()))
-}
-
-/// Streams by what ends each with an ERROR.
-#[derive(Debug, Default)]
-pub struct Ends(Mutex<BTreeMap<StreamId, Arc<Ending>>>);
-
-/// The end of one stream, and why.
-#[derive(Debug, Default)]
-struct Ending {
-    why: OnceLock<String>,
-    told: Notify,
-}
-
-impl Ends {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, Arc<Ending>>> {
-        // Nothing can panic while it is held.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn end(&self, stream: StreamId, why: String) {
-        if let Some(ending) = self.lock().get(&stream)
-            && ending.why.set(why).is_ok()
-        {
-            ending.told.notify_one();
-        }
-    }
 }
 
 /// Anything but a subscription, at the rate of its framework's principal. Beyond that nothing is done,

@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 use shoal_api::task::Assignment;
 use shoal_api::{FrameworkId, RunId, ServiceId, TaskId};
+use shoal_builtin::jobs::JobRow;
 use shoal_builtin::services::Story;
 use shoal_master::{OfServices, State, What};
 
@@ -126,4 +127,9 @@ impl<'a> Seen<'a> {
         });
         ended.get(&(framework, task)).copied()
     }
+}
+
+/// Whether a caller sees a job.
+pub fn sees(sight: &Sight, row: &JobRow) -> bool {
+    sight.built_in(row.spec.task.user.as_deref())
 }

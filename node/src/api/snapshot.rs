@@ -13,10 +13,11 @@ use shoal_master::{State, View};
 use shoal_mesos::listing::{RoleEntry, Sum, role_entries};
 use shoal_offers::{FrameworkRow, Presence};
 
+use super::listing;
 use super::moment::Moment;
 use super::reply::{self, Reply};
 use super::route::query;
-use super::{Api, listing};
+use super::state::Api;
 use crate::clock;
 use crate::drive::mailbox::Mailbox;
 use crate::metrics::{Spread, catalogue, total};

@@ -9,8 +9,9 @@ use shoal_master::Request as Order;
 use shoal_mesos::operator::form;
 
 use super::reply::{self, Reply};
-use super::roles::not_allowed;
-use super::{Api, body, listing, permits};
+use super::responses::{self, not_allowed};
+use super::state::Api;
+use super::{body, listing, permits};
 use crate::authorize::Caller;
 use crate::drive::mailbox::Mailbox;
 
@@ -51,5 +52,5 @@ pub async fn remove(api: &Api, caller: &Caller, master: &Mailbox, framework: &st
         return reply::forbidden(&denied);
     }
     let removed = master.ask(Order::RemoveFramework(framework)).await;
-    reply::changed(removed, StatusCode::OK)
+    responses::changed(removed, StatusCode::OK)
 }

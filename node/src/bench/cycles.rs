@@ -14,8 +14,8 @@ use super::figure::Figure;
 use super::flags::CyclesFlags;
 use super::guest::failed;
 use super::processes::memory;
+use crate::agent_settings::isolation::Isolator;
 use crate::cli::Failure;
-use crate::config::isolation::Isolator;
 use crate::executor::Isolation;
 
 /// Tasks that run at most before anything is counted: what is made once is there then.

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 
 use super::cluster::no_cluster;
 use crate::cli::{Exit, Failure};
-use crate::peer::{Connection, Identity, Purpose, dial};
+use crate::peer::{Connection, Identity, dial};
+use crate::purpose::Purpose;
 use crate::roles::NodeRoles;
 
 pub(super) fn failed(what: impl std::fmt::Display) -> Failure {

@@ -26,7 +26,7 @@ use super::figure::{Figure, median};
 use super::flags::ListingsFlags;
 use super::guest::failed;
 use super::wire;
-use crate::api::Moment;
+use crate::api::moment::Moment;
 use crate::authorize::Sight;
 use crate::cli::Failure;
 use crate::metrics::Cluster;

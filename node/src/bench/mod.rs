@@ -36,9 +36,9 @@ mod wire;
 
 use std::process::ExitCode;
 
-use clap::CommandFactory;
+use clap::Args;
 
-use crate::cli::flags::{Flags, OutputForm};
+use crate::cli::flags::OutputForm;
 use crate::cli::{Exit, Failure, during, print_json, print_text};
 use cluster::unless_ended;
 use conditions::Conditions;
@@ -74,7 +74,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
     let conditions = Conditions::before();
     let runtime = match matches!(command, BenchCommand::Ledger(_) | BenchCommand::Tasks(_)) {
         true => ledger::runtime()?,
-        false => crate::node::runtime()?,
+        false => crate::io_runtime::runtime()?,
     };
     let (name, measured) = during("measures", || match command {
         BenchCommand::Ledger(flags) => ("ledger", runtime.block_on(ledger::run(flags))),
@@ -114,10 +114,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
 
 /// The measurements with their own one-line help.
 fn list(form: OutputForm) -> Result<(), Failure> {
-    let flags = Flags::command();
-    let bench = flags
-        .find_subcommand("bench")
-        .expect("this is a command of the program");
+    let bench = BenchFlags::augment_args(clap::Command::new("bench"));
     let all: Vec<(String, String)> = bench
         .get_subcommands()
         .filter(|command| command.get_name() != "help")
@@ -138,27 +135,6 @@ fn list(form: OutputForm) -> Result<(), Failure> {
                 .iter()
                 .map(|(name, about)| format!("{name:<10} {about}\n"));
             print_text(&lines.collect::<String>())
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::Parser;
-
-    #[test]
-    fn what_is_measured_has_a_name_and_bounds() {
-        let parsed = Flags::try_parse_from(["shoal", "bench", "ledger", "--in-flight", "1"]);
-        assert!(parsed.is_ok());
-        for bad in [
-            ["bench", "ledger", "--in-flight", "0"],
-            ["bench", "tasks", "--tasks", "0"],
-            ["bench", "elections", "--masters", "2"],
-            ["bench", "idle", "--duration", "-1"],
-        ] {
-            let words = ["shoal"].into_iter().chain(bad);
-            assert!(Flags::try_parse_from(words).is_err(), "{bad:?}");
         }
     }
 }

@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
 use super::ask;
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::OutputForm;
 use super::list::confirm;
 use super::output::{Column, print_list, printable, sums, text_at};
+use crate::api::query::encode;
 use crate::limits;
 
 /// `shoal agents`.

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use shoal_api::agent::HostPort;
 
 use super::exit::{Exit, Failure};
-use super::flags::parse_host_port;
 use super::progress::Sign;
 use super::stream::{Chunks, Stream, TcpEvents};
+use crate::address::parse_host_port;
 use crate::credentials::Credential;
 use crate::limits;
 
@@ -462,20 +462,6 @@ fn unreachable_masters(silent: &[String]) -> Failure {
 /// Whether an answer says that it changed nothing.
 fn unchanged(answer: &Answer) -> bool {
     serde_json::from_slice::<Unavailable>(&answer.body).is_ok_and(|answer| answer.unchanged)
-}
-
-/// A text as one segment of a path, or one value of a query.
-pub fn encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                out.push(char::from(byte));
-            }
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }
 
 /// Turns a status of failure into the exit code that belongs to it.

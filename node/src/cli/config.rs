@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::exit::{Exit, Failure};
-use super::flags::{ConfigCommand, OutputForm};
+use super::flags::OutputForm;
 use super::output::{Column, print_json, print_list, print_text, say, text_at};
+use crate::config::flags::NodeFlags;
 use crate::config::key::{Key, Reload, Standard};
 use crate::config::layers::DEFAULT_FILE;
 use crate::config::problem::{Origin, Problem, Problems};
@@ -142,4 +144,41 @@ fn row(loaded: &Loaded, key: &Key, texts: &[String]) -> Value {
         row["unset"] = Value::from(meaning.replace('`', ""));
     }
     row
+}
+
+/// `shoal config`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum ConfigCommand {
+    /// Say everything that is wrong with a file.
+    Check {
+        /// The file; that of `shoal node` by default.
+        file: Option<PathBuf>,
+        /// The same, named as for `shoal node`.
+        #[arg(long, value_name = "FILE", conflicts_with = "file")]
+        config: Option<PathBuf>,
+    },
+    /// Print every value and where it comes from; takes the flags of `shoal node`.
+    Show(ShowFlags),
+    /// Print the page of all keys.
+    Reference,
+}
+
+/// `shoal config show`.
+#[derive(Args, Clone, Debug)]
+pub struct ShowFlags {
+    /// The file to read, as by --config.
+    #[arg(conflicts_with = "config")]
+    file: Option<PathBuf>,
+    /// Those of the node.
+    #[command(flatten)]
+    node: Box<NodeFlags>,
+}
+
+impl ShowFlags {
+    /// The flags of a node that is told the same.
+    pub fn node(&self) -> NodeFlags {
+        let mut node = NodeFlags::clone(&self.node);
+        node.config = self.file.clone().or(node.config);
+        node
+    }
 }

@@ -8,19 +8,20 @@ use std::process::ExitCode;
 use clap::{Args, Command};
 
 use super::exit::Failure;
-use super::flags::{DevFlags, KeeperFlags};
 use super::inside_flags::EnterFlags;
+use crate::commands::tree::KeeperFlags;
 use crate::config::flags::NodeFlags;
+use crate::dev::flags::DevFlags;
 
 /// Runs the command of this process if it is one of these.
-pub(super) fn run() -> Option<Result<ExitCode, Failure>> {
+pub fn run() -> Option<Result<ExitCode, Failure>> {
     let mut words = std::env::args_os().skip(1);
     let name = words.next()?;
     match name.to_str()? {
-        "keeper" => read::<KeeperFlags>(words).map(|flags| super::keeper(&flags)),
-        "enter" => read::<EnterFlags>(words).map(|flags| Ok(super::enter(&flags))),
+        "keeper" => read::<KeeperFlags>(words).map(|flags| crate::commands::keeper(&flags)),
+        "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
         "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
-        "dev" if !speaks() => read::<DevFlags>(words).map(|flags| super::dev(&flags)),
+        "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
         _ => None,
     }
 }
@@ -42,7 +43,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::flags::{Command as All, Flags};
+    use crate::commands::tree::{Command as All, Flags};
 
     fn own<T: Args>(words: &[&str]) -> Option<T> {
         read(words.iter().map(OsString::from))

@@ -4,11 +4,12 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::{EventsFlags, OutputForm};
 use super::output::{calendar, print_line, printable};
 use super::stream::Sent;
+use crate::api::query::encode;
 use crate::limits;
 
 /// What comes first in a line for people; the rest follows by name.

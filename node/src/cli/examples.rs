@@ -2,7 +2,7 @@
 
 use clap::{Command, CommandFactory};
 
-use super::flags::Flags;
+use crate::commands::tree::Flags;
 
 /// A command, and what its help shows. `MASTER`, `TASK` and the like are for the reader to replace.
 const EXAMPLES: &[(&[&str], &[&str])] = &[

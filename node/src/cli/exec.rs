@@ -15,8 +15,7 @@ use super::exit::{Exit, Failure};
 use super::inside_flags::ExecFlags;
 use super::run::as_run;
 use super::tasks::task_path;
-use crate::exec::frames::{self, Frame, Frames};
-use crate::exec::{Outcome, PROTOCOL, Size};
+use crate::exec::frames::{self, Frame, Frames, Outcome, PROTOCOL, Size};
 use crate::limits;
 
 /// What Ctrl-C sends.

@@ -1,9 +1,8 @@
 //! How a command fails: an exit code, what went wrong, and what to do about it.
 
 use std::fmt;
-use std::process::ExitCode;
 
-use super::output::say;
+use shoal_disk::DirectoryError;
 
 /// The exit codes of every command but `run`, which gives the task's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,12 +55,6 @@ impl Failure {
             hint: hint.into(),
         }
     }
-
-    /// Writes it to standard error and gives the code to exit with.
-    pub fn report(&self) -> ExitCode {
-        say(format_args!("shoal: {self}"));
-        ExitCode::from(self.exit.code())
-    }
 }
 
 impl fmt::Display for Failure {
@@ -75,3 +68,15 @@ impl fmt::Display for Failure {
 }
 
 impl std::error::Error for Failure {}
+
+impl From<DirectoryError> for Failure {
+    fn from(error: DirectoryError) -> Failure {
+        if let DirectoryError::Io { error: cause, .. } = &error
+            && shoal_disk::is_full(cause)
+        {
+            let hint = "make room on that disk and start again; nothing is lost";
+            return Failure::new(Exit::Failed, error.to_string(), hint);
+        }
+        Failure::new(Exit::Failed, error.to_string(), "")
+    }
+}

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::OutputForm;
 use super::inside_flags::FsCommand;
 use super::output::{Column, calendar, print_list, print_text, text_at};
 use super::tasks::task_path;
+use crate::api::query::encode;
 
 /// Folders in folders that are copied. More: refused, as a task may nest them without end.
 const DEPTH: usize = 64;

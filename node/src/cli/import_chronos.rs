@@ -4,11 +4,12 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 use shoal_chronos::Dialect;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::OutputForm;
 use super::import::{report, source};
 use super::output::{Column, text_at};
+use crate::api::query::encode;
 
 /// `shoal import chronos`.
 #[derive(Args, Clone, Debug)]

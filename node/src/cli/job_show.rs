@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::Failure;
 use super::flags::OutputForm;
 use super::output::{calendar, print_json, print_text, printable, text_at};
+use crate::api::query::encode;
 
 /// `shoal job show`.
 ///

@@ -9,12 +9,13 @@ use shoal_api::job::{JobName, Schedule, Trigger};
 use shoal_builtin::jobs::calendar as zones;
 use shoal_chronos::Dialect;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::OutputForm;
 use super::job_show;
 use super::list::confirm;
 use super::output::{Column, calendar, print_json, print_list, print_text, say, text_at};
+use crate::api::query::encode;
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]

@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::Failure;
 use super::flags::{OffersFlags, OutputForm, TasksFlags};
 use super::output::{Column, print_json, print_list, print_text, sums, text_at};
+use crate::api::query::encode;
 
 /// A column whose cell is the text at a pointer; a list's items are joined by commas.
 macro_rules! column {

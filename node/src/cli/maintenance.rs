@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::Failure;
 use super::flags::{OutputForm, seconds};
 use super::list::confirm;
 use super::output::{Column, calendar, print_list, text_at};
+use crate::api::query::encode;
 use crate::clock;
 
 /// `shoal maintenance`.

@@ -1,216 +1,57 @@
-//! The `shoal` command line: reads flags, hands each command to its own file, maps the outcome to
-//! an exit code.
+//! The commands that call the HTTP API or read the files of a stopped node.
 
-mod agents;
-mod agents_flags;
-mod ask;
-mod backup;
-pub(crate) mod client;
-mod config;
-mod dashboards;
-mod dependencies;
-mod deployments;
-mod diff;
-mod direct;
-mod doctor;
-mod events;
-mod examples;
-mod exec;
-mod exit;
-mod explain;
+pub mod agents;
+pub mod agents_flags;
+pub mod ask;
+pub mod backup;
+pub mod client;
+pub mod config;
+pub mod dashboards;
+pub mod dependencies;
+pub mod deployments;
+pub mod diff;
+pub mod direct;
+pub mod doctor;
+pub mod events;
+pub mod examples;
+pub mod exec;
+pub mod exit;
+pub mod explain;
 pub mod flags;
-mod fs;
-mod import;
-mod import_chronos;
-mod import_marathon;
-mod inside_flags;
-mod inspect;
-mod job_show;
-mod jobs;
-mod keyring;
-mod list;
-mod maintenance;
-mod members;
-mod members_flags;
-mod node;
-mod offline;
-mod output;
-mod pages;
-mod pods;
-mod progress;
-mod quorum;
-mod recover;
-mod resource_flags;
-mod resources;
-mod restore;
-mod roles;
-mod run;
-mod scaling;
-mod services;
-mod stream;
-mod tasks;
-mod teardown;
-mod top;
+pub mod fs;
+pub mod import;
+pub mod import_chronos;
+pub mod import_marathon;
+pub mod inside_flags;
+pub mod inspect;
+pub mod job_show;
+pub mod jobs;
+pub mod keyring;
+pub mod list;
+pub mod maintenance;
+pub mod members;
+pub mod members_flags;
+pub mod node;
+pub mod offline;
+pub mod output;
+pub mod pages;
+pub mod pods;
+pub mod progress;
+pub mod quorum;
+pub mod recover;
+pub mod resource_flags;
+pub mod resources;
+pub mod restore;
+pub mod roles;
+pub mod run;
+pub mod scaling;
+pub mod services;
+pub mod stream;
+pub mod tasks;
+pub mod teardown;
+pub mod top;
 
-use std::path::Path;
-use std::process::ExitCode;
-
-use clap::{ArgMatches, FromArgMatches};
-
-pub use client::{Client, encode};
+pub use client::Client;
 pub use exit::{Exit, Failure};
-use flags::{Command, DevFlags, Flags, KeeperFlags};
-use inside_flags::EnterFlags;
 pub use output::{print_json, print_text, say};
 pub use progress::during;
-
-use crate::credentials::Credential;
-use crate::log::{self, LogFilter, LogFormat};
-use crate::program;
-
-/// The program. Flags come from the process; the result is its exit code.
-pub fn main() -> ExitCode {
-    let outcome = direct::run().unwrap_or_else(|| {
-        let flags = Flags::from_arg_matches(&matches());
-        execute(flags.unwrap_or_else(|error| error.exit()))
-    });
-    match outcome {
-        Ok(code) => code,
-        Err(failure) => failure.report(),
-    }
-}
-
-/// What was typed. An error quotes it, so it is made again of the same words with what steers a terminal escaped.
-fn matches() -> ArgMatches {
-    examples::command()
-        .try_get_matches()
-        .unwrap_or_else(|error| {
-            let words = std::env::args_os().map(|word| output::escaped(&word.to_string_lossy()));
-            let again = examples::command().try_get_matches_from(words);
-            again.err().unwrap_or(error).exit()
-        })
-}
-
-/// Whether a flag stands on the command line, and not in the environment.
-fn is_named(flag: &str) -> bool {
-    let mut words = std::env::args().skip(1);
-    words.any(|word| word.split('=').next() == Some(flag))
-}
-
-/// Takes the credential that all calls of this command are made with.
-fn speak(flags: &Flags) -> Result<(), Failure> {
-    // A variable that is set to nothing says nothing.
-    if let Some(file) = flags.credential.as_ref().filter(|file| !file.is_empty()) {
-        if matches!(flags.command, Command::Node(_)) && is_named("--credential") {
-            let why = "--credential says as whom a command calls, which a node does not";
-            let hint = "--credentials names the file of those that it lets in";
-            return Err(Failure::new(Exit::Usage, why, hint));
-        }
-        let credential = Credential::read(Path::new(file))
-            .map_err(|why| Failure::new(Exit::Usage, format!("--credential: {why}"), ""))?;
-        client::speak_as(credential);
-    }
-    Ok(())
-}
-
-fn execute(flags: Flags) -> Result<ExitCode, Failure> {
-    let form = flags.output;
-    speak(&flags)?;
-    let client = || Client::new(&flags.addr);
-    match &flags.command {
-        Command::Node(flags) => {
-            return node::run(flags);
-        }
-        Command::Dev(flags) => return dev(flags),
-        Command::Bench(flags) => {
-            log_of_environment()?;
-            return crate::bench::run(flags, form);
-        }
-        Command::Keeper(flags) => return keeper(flags),
-        Command::Enter(flags) => return Ok(enter(flags)),
-        Command::Exec(flags) => return exec::exec(&client()?, flags).map(ExitCode::from),
-        Command::Fs { command } => fs::run(&client()?, form, command),
-        Command::Stats(flags) => top::stats(&client()?, form, flags),
-        Command::Top(flags) => top::top(&client()?, form, flags),
-        Command::Doctor(flags) => return doctor::run(&client()?, form, flags),
-        Command::Config { command } => return config::run(form, command),
-        Command::Dashboards(flags) => dashboards::write(flags),
-        Command::Members(command) => members::run(&client()?, form, command),
-        Command::Leader => list::leader(&client()?, form),
-        Command::Tasks(flags) => list::tasks(&client()?, form, flags),
-        Command::Offers(flags) => list::offers(&client()?, form, flags),
-        Command::Agents(flags) => agents::agents(&client()?, form, flags),
-        Command::Drain(flags) => agents::drain(&client()?, form, flags),
-        Command::Undrain(flags) => agents::undrain(&client()?, form, flags),
-        Command::Gone(flags) => agents::gone(&client()?, form, flags),
-        Command::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
-        Command::Services(command) => services::run(&client()?, form, command),
-        Command::Jobs => jobs::jobs(&client()?, form),
-        Command::Import { command } => import::run(&client()?, form, command),
-        Command::Job { command } => jobs::run(&client()?, form, command),
-        Command::Frameworks => list::frameworks(&client()?, form),
-        Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
-        Command::Logs(flags) => tasks::logs(&client()?, flags),
-        Command::Kill(flags) => tasks::kill(&client()?, form, flags),
-        Command::Backup(flags) => backup::run(&client()?, form, flags),
-        Command::Restore(flags) => restore::run(form, flags),
-        Command::Inspect(flags) => inspect::run(form, flags),
-        Command::Quorum { command } => quorum::run(&flags.addr, form, command),
-        Command::Keyring { command } => return keyring::run(&flags.addr, form, command),
-        Command::Explain(flags) => explain::explain(&client()?, form, flags),
-        Command::Roles => roles::roles(&client()?, form),
-        Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
-        Command::Quota { command } => roles::quota(&client()?, form, command.as_ref()),
-        Command::Why(flags) => roles::why(&client()?, form, flags),
-        Command::Teardown(flags) => teardown::teardown(&client()?, form, flags),
-        Command::Reserve(flags) => resources::reserve(&client()?, form, flags),
-        Command::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
-        Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
-        Command::Completions(flags) => pages::completions(flags),
-        Command::Man(flags) => pages::man(flags),
-        Command::Events(flags) => events::events(&client()?, form, flags),
-    }?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Logs what is unexpected, unless the variables of a node say otherwise.
-fn log_of_environment() -> Result<(), Failure> {
-    let said = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
-    let wrong = |name: &str, why| Failure::new(Exit::Usage, format!("{name}: {why}"), "");
-    let filter = said("SHOAL_LOG_LEVEL").unwrap_or_else(|| "warn".to_owned());
-    let filter = LogFilter::parse(&filter).map_err(|why| wrong("SHOAL_LOG_LEVEL", why))?;
-    let format = match said("SHOAL_LOG_FORMAT") {
-        Some(text) => LogFormat::parse(&text).map_err(|why| wrong("SHOAL_LOG_FORMAT", why))?,
-        None => LogFormat::default(),
-    };
-    log::start(&filter, format);
-    Ok(())
-}
-
-fn dev(flags: &DevFlags) -> Result<ExitCode, Failure> {
-    log_of_environment()?;
-    crate::dev::run(flags)
-}
-
-fn enter(flags: &EnterFlags) -> ExitCode {
-    program::take_name();
-    match &flags.entry {
-        Some(entry) => ExitCode::from(crate::exec::enter::become_command(entry)),
-        None => {
-            crate::exec::enter::supervise();
-            ExitCode::SUCCESS
-        }
-    }
-}
-
-fn keeper(flags: &KeeperFlags) -> Result<ExitCode, Failure> {
-    program::take_name();
-    let options = shoal_keeper::Options {
-        dir: flags.dir.clone(),
-        lifeline: flags.lifeline,
-    };
-    match shoal_keeper::run(&options) {
-        Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(error) => Err(Failure::new(Exit::Failed, error.to_string(), "")),
-    }
-}

@@ -8,10 +8,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::exit::{Exit, Failure};
 use crate::config::flags::NodeFlags;
+use crate::config::node::NodeConfig;
 use crate::config::reload::Reloader;
-use crate::config::{self, Loaded, NodeConfig, layers};
+use crate::config::{self, Loaded, layers};
 use crate::log::{self, Log, LogFormat};
-use crate::{node, stop};
+use crate::{io_runtime, node, stop};
 
 /// Runs the node.
 ///
@@ -43,7 +44,7 @@ fn live(flags: &NodeFlags, loaded: Loaded, log: Log) -> Result<ExitCode, Failure
     } else {
         None
     };
-    let runtime = node::runtime()?;
+    let runtime = io_runtime::runtime()?;
     let outcome = runtime.block_on(async {
         let (stop, stopped) = stop::pair();
         let failed = |error| {

@@ -1,12 +1,12 @@
 //! What is made of the command line's definition: completions for shells, manual pages.
 
-use std::fs;
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use clap::Args;
 
 use super::examples;
 use super::exit::{Exit, Failure};
-use super::flags::{CompletionsFlags, ManFlags};
 use super::output::print_text;
 
 /// `shoal completions`.
@@ -46,4 +46,20 @@ fn write(dir: &Path) -> io::Result<usize> {
     let pages = fs::read_dir(dir)?.filter_map(Result::ok);
     let pages = pages.filter(|entry| entry.file_name().to_string_lossy().starts_with("shoal"));
     Ok(pages.count())
+}
+
+/// `shoal completions`.
+#[derive(Args, Clone, Debug)]
+pub struct CompletionsFlags {
+    /// Which shell.
+    #[arg(value_enum)]
+    pub shell: clap_complete::Shell,
+}
+
+/// `shoal man`.
+#[derive(Args, Clone, Debug)]
+pub struct ManFlags {
+    /// The folder to write into; it is made, and pages of an earlier version are replaced.
+    #[arg(long, value_name = "DIR")]
+    pub dir: PathBuf,
 }

@@ -5,15 +5,14 @@ use std::path::Path;
 use serde_json::Value;
 use shoal_disk::DataDirectory;
 
-use super::ask;
 use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::{OutputForm, QuorumCommand};
 use super::list::confirm;
 use super::output::{Column, print_list, printable, text_at};
 use super::progress::during;
-use super::recover;
-use crate::node::mint;
+use super::{ask, recover};
+use crate::entropy::mint;
 
 /// A column whose cell is the text at a pointer.
 macro_rules! column {

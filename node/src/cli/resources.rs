@@ -6,12 +6,13 @@ use serde_json::{Value, json};
 use shoal_api::Resources;
 use shoal_mesos::resources::to_json;
 
-use super::client::{Client, encode, speaker};
+use super::client::{Client, speaker};
 use super::exit::{Exit, Failure};
 use super::flags::OutputForm;
 use super::list::confirm;
 use super::output::{Column, print_list, printable, text_at};
 use super::resource_flags::{CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand};
+use crate::api::query::encode;
 
 /// `shoal reserve`.
 ///

@@ -7,9 +7,7 @@ use std::path::Path;
 
 use serde_json::json;
 use shoal_api::Index;
-use shoal_disk::{
-    Backup, BackupHeader, DataDirectory, DirectoryError, SnapshotFile, System, append, recover,
-};
+use shoal_disk::{Backup, BackupHeader, DataDirectory, SnapshotFile, System, append, recover};
 use shoal_master::life::{self, Replayed};
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 
@@ -20,19 +18,7 @@ use super::offline::{Life, ago, contents, failed, refuse_living, settle};
 use super::output::say;
 use super::progress::{Progress, Sign};
 use crate::clock;
-use crate::node::mint;
-
-impl From<DirectoryError> for Failure {
-    fn from(error: DirectoryError) -> Failure {
-        if let DirectoryError::Io { error: cause, .. } = &error
-            && shoal_disk::is_full(cause)
-        {
-            let hint = "make room on that disk and start again; nothing is lost";
-            return Failure::new(Exit::Failed, error.to_string(), hint);
-        }
-        failed(&error)
-    }
-}
+use crate::entropy::mint;
 
 /// Restores.
 ///

@@ -3,12 +3,13 @@
 use serde_json::{Map, Value, json};
 use shoal_api::{Amount, Weight};
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::deployments;
 use super::exit::{Exit, Failure};
 use super::flags::{OutputForm, QuotaCommand, QuotaSetFlags, WeightsCommand, WhyFlags};
 use super::list::confirm;
 use super::output::{Column, print_json, print_list, print_text, printable, text_at};
+use crate::api::query::encode;
 
 /// A column whose cell is the text at a pointer.
 macro_rules! column {

@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::{OutputForm, RunFlags};
 use super::output::{print_json, print_text, say, text_at};
 use super::tasks::{Log, Piece};
+use crate::api::query::encode;
 use crate::limits;
 
 /// What a shell gives for a program that is ended by the signal of a pipe without a reader.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use shoal_api::ServiceId;
 use shoal_marathon::{App, Problem, read_group, stored};
 
-use super::client::{Client, encode, of_marathon};
+use super::client::{Client, of_marathon};
 use super::dependencies::Outlook;
 use super::deployments::{self, DeploymentsFlags, SteerFlags};
 use super::diff::{self, DiffFlags};
@@ -20,6 +20,7 @@ use super::list::confirm;
 use super::output::{Column, print_json, print_list, print_text, say, text_at};
 use super::pods::{self, is_pod, or_pod};
 use super::scaling;
+use crate::api::query::encode;
 
 /// What is done with services.
 #[derive(Clone, Debug, Subcommand)]

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::{KillFlags, LogsFlags, OutputForm};
 use super::list::confirm;
+use crate::api::query::encode;
 use crate::limits;
 
 /// Where a task lives in the API: `TASK`, or `FRAMEWORK/TASK` where one id is not enough.

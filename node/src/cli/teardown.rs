@@ -3,11 +3,12 @@
 use serde_json::{Value, json};
 
 use super::ask;
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::Failure;
 use super::flags::{OutputForm, TeardownFlags};
 use super::list::confirm;
 use super::output::{printable, text_at};
+use crate::api::query::encode;
 
 /// `shoal teardown`.
 ///

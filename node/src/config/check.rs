@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use shoal_membership::{Policy, Profile};
 
-use super::isolation::Isolator;
 use super::layers::Layers;
 use super::problem::Problem;
 use super::settings::Settings;
+use crate::agent_settings::isolation::Isolator;
 use crate::roles::NodeRoles;
 
 /// A key, what is wrong with its value, and what to do.
@@ -34,7 +34,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
         false => Profile::Lan,
     };
     let profile = settings.gossip_profile.map_or(usual, |profile| profile.0);
-    if let Err(error) = super::tuning(settings).fits(profile) {
+    if let Err(error) = super::node::tuning(settings).fits(profile) {
         found.push((
             "gossip_probe_interval",
             format!("the gossip's times make no sense together: {error}"),

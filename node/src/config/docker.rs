@@ -1,23 +1,7 @@
 //! The Docker daemon by which an agent runs containers of tasks, in the words of Mesos.
 
-use std::path::PathBuf;
-
 use super::key::{Setting, Shape};
-
-/// What an agent is told of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Daemon {
-    /// By which it is spoken to.
-    pub client: DockerClient,
-    /// Where it listens.
-    pub socket: DockerSocket,
-    /// The configuration of Docker with the agent's logins.
-    pub logins: Option<PathBuf>,
-}
-
-/// The command `docker`, which has no folder of its own: the keeper starts it elsewhere than the agent.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DockerClient(pub String);
+use crate::agent_settings::docker::{DockerClient, DockerSocket};
 
 impl Setting for DockerClient {
     const SHAPE: Shape = Shape::Text;
@@ -35,10 +19,6 @@ impl Setting for DockerClient {
         vec![self.0.clone()]
     }
 }
-
-/// The socket of a daemon on this machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DockerSocket(pub String);
 
 impl Setting for DockerSocket {
     const SHAPE: Shape = Shape::Text;

@@ -3,24 +3,8 @@
 use shoal_api::{Amount, Resources};
 
 use super::key::{Setting, Shape};
+use crate::agent_settings::gpus::Gpu;
 use crate::cli::{Exit, Failure};
-
-/// One GPU.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gpu {
-    /// Absolute paths, at least one. Who has one of several GPUs with the same device has that.
-    pub devices: Vec<String>,
-}
-
-impl Gpu {
-    fn parse(text: &str) -> Result<Gpu, String> {
-        let devices: Vec<String> = text.split('+').map(str::to_owned).collect();
-        match devices.iter().find(|device| !device.starts_with("/dev/")) {
-            Some(device) => Err(format!("'{device}' is no path in /dev")),
-            None => Ok(Gpu { devices }),
-        }
-    }
-}
 
 impl Setting for Vec<Gpu> {
     const SHAPE: Shape = Shape::List;

@@ -16,7 +16,7 @@ use super::attributes::Attributes;
 use super::gossip::{Few, GossipProfile, Millis};
 use super::{document, domain};
 use crate::acls::Acls;
-use crate::cli::flags::parse_host_port;
+use crate::address::parse_host_port;
 use crate::credentials::Realm;
 use crate::keyring::text;
 use crate::limits;

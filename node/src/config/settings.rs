@@ -10,24 +10,24 @@ use shoal_api::{FaultDomain, Name, Resources};
 use shoal_membership::Label;
 
 use super::attributes::Attributes;
-use super::docker::{DockerClient, DockerSocket};
 use super::given_tags::GivenTags;
 use super::gossip::{Few, GossipProfile, Millis};
-use super::gpus::Gpu;
 use super::images::{PlainRegistries, Providers};
-use super::isolation::{HostPath, Isolator};
 use super::key::{
     AclsSource, CredentialsFile, Encryption, GossipKey, Interfaces, JoinFile, Key, KeyFile,
     LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds, ServerUrl,
     Setting, Standard,
 };
 use super::layers::Layers;
-use super::network::{Folders, NetworkName, Subnet};
 use super::problem::Problem;
 use super::resource_names::ResourceNames;
-use super::storage::{Fraction, LogSize, MachineLog, Size, Span};
-use super::zone::Zone;
+use crate::agent_settings::docker::{DockerClient, DockerSocket};
+use crate::agent_settings::gpus::Gpu;
+use crate::agent_settings::isolation::{HostPath, Isolator};
+use crate::agent_settings::network::{Folders, NetworkName, Subnet};
+use crate::agent_settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
 use crate::credentials::Realm;
+use crate::dns::zone::Zone;
 use crate::handlers::HandlerSpec;
 use crate::images::Place;
 use crate::keyring;
@@ -284,5 +284,12 @@ mod tests {
             assert_eq!(key.flag().replace('-', "_"), key.name);
         }
         assert!(arguments(&settings).is_empty());
+    }
+
+    #[test]
+    fn scripts_inherit_no_secret_variable() {
+        let secret = KEYS.iter().filter(|key| key.secret);
+        let variables: Vec<String> = secret.map(Key::variable).collect();
+        assert_eq!(variables, crate::scripts::SECRET_VARIABLES);
     }
 }

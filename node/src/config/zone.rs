@@ -1,20 +1,7 @@
 //! The domain that a node answers for by DNS.
 
 use super::key::{Setting, Shape};
-
-/// A domain, the innermost label first.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Zone(Vec<String>);
-
-impl Zone {
-    /// Bytes in it at most, so that the shortest datagram of DNS has room for what is said of the longest name.
-    const BYTES: usize = 59;
-
-    /// Its labels, in lower case.
-    pub fn labels(&self) -> &[String] {
-        &self.0
-    }
-}
+use crate::dns::zone::Zone;
 
 impl Setting for Zone {
     const SHAPE: Shape = Shape::Text;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use shoal_api::agent::HostPort;
 use shoal_api::{Name, Resources};
 
+use super::flags::DevFlags;
 use super::folder;
-use crate::cli::flags::DevFlags;
 use crate::cli::{Exit, Failure};
 use crate::config::key::{KeyFile, NotifyFile, QuorumSize};
 use crate::config::settings::{self, Settings};
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    use crate::cli::flags::{Command, Flags};
+    use crate::commands::tree::{Command, Flags};
 
     fn dev(arguments: &[&str]) -> DevFlags {
         let all = ["shoal", "dev"].iter().chain(arguments);

@@ -4,6 +4,7 @@
 //! does not live here: anything that only development clusters can do. The nodes are ordinary ones.
 
 mod child;
+pub mod flags;
 mod folder;
 mod layout;
 mod orphans;
@@ -18,15 +19,15 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::cli::flags::DevFlags;
 use crate::cli::{Client, Exit, Failure, print_text, say};
+use crate::config::node::NodeConfig;
 use crate::config::settings::Settings;
-use crate::config::{self, NodeConfig};
 use crate::executor::network;
 use crate::roles::NodeRoles;
 use crate::stop::{self, Stop};
-use crate::{limits, node};
+use crate::{io_runtime, limits, node};
 use child::{Lifeline, Node};
+use flags::DevFlags;
 use folder::Clean;
 
 /// Runs until Ctrl-C or TERM.
@@ -35,7 +36,7 @@ use folder::Clean;
 /// What keeps the cluster from starting, or from ending cleanly.
 pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     let data = layout::data_folder(flags)?;
-    let nodes = layout::nodes(flags, &data, config::detect(&data)?)?;
+    let nodes = layout::nodes(flags, &data, crate::config::node::detect(&data)?)?;
     for node in &nodes {
         refuse_taken_ports(node)?;
     }
@@ -47,7 +48,7 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     folder::refuse_other_size(&data, &masters(&nodes))?;
     folder::keys(&data)?;
     orphans::adopt().map_err(|error| system("adopt orphans", &error))?;
-    let runtime = node::runtime()?;
+    let runtime = io_runtime::runtime()?;
     let outcome = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let outcome = match <[Settings; 1]>::try_from(nodes) {

@@ -7,6 +7,7 @@
 pub(crate) mod fuzzing;
 pub mod message;
 mod names;
+pub mod zone;
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,11 +21,11 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 use tracing::debug;
 
-use crate::api::Api;
-use crate::config::zone::Zone;
+use crate::api::state::Api;
 use crate::limits;
 use message::{Code, Question};
 use names::{Source, Tasks};
+use zone::Zone;
 
 /// The sockets of a name server.
 #[derive(Debug)]

@@ -11,9 +11,9 @@ use shoal_disk::DataDirectory;
 
 use super::data::Running;
 use super::{Finding, note, ok, some, wrong};
+use crate::address::parse_host_port;
 use crate::cli::client::Client;
-use crate::cli::flags::parse_host_port;
-use crate::config::NodeConfig;
+use crate::config::node::NodeConfig;
 use crate::limits::{DOCTOR_ANSWER, DOCTOR_CLOCK_SECONDS, DOCTOR_CLOCKS};
 
 /// Asks the node itself if it runs, and otherwise the first of the others that answers.

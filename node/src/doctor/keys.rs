@@ -3,7 +3,7 @@
 use shoal_membership::Policy;
 
 use super::{Finding, note, ok, wrong};
-use crate::config::NodeConfig;
+use crate::config::node::NodeConfig;
 use crate::keyring::{self, FILE, file};
 
 /// Looks at where the node's keys come from.

@@ -16,8 +16,9 @@ mod process;
 use shoal_api::agent::HostPort;
 
 use crate::config::flags::NodeFlags;
+use crate::config::node::NodeConfig;
 use crate::config::problem::Problems;
-use crate::config::{self, NodeConfig, check, layers};
+use crate::config::{self, check, layers};
 
 /// How one thing is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

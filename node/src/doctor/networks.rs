@@ -1,7 +1,7 @@
 //! What an agent needs to make networks for its tasks.
 
 use super::{Finding, note, ok};
-use crate::config::NodeConfig;
+use crate::config::node::NodeConfig;
 use crate::executor::network;
 
 /// Looks for the programs that make them, and for the folders that an agent is told of.

@@ -1,15 +1,14 @@
 //! Ports: free for a node that is to start, held and reachable for one that runs.
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::{fs, io};
 
 use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use shoal_api::agent::HostPort;
 
 use super::data::{Running, program};
 use super::{Finding, Listener, ok, wrong};
-use crate::config::{NodeConfig, resolve};
+use crate::config::node::{NodeConfig, resolve};
 use crate::limits::DOCTOR_ANSWER;
 
 /// How a listener is spoken to.

@@ -11,10 +11,10 @@ use shoal_master::{LedgerMessage, MasterInfo, PeerMessage};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use crate::limits;
 use crate::metrics::{catalogue, counter};
-use crate::peer::{Identity, Link, LinkEvent, Purpose};
-use crate::tags;
+use crate::peer::{Identity, Link, LinkEvent};
+use crate::purpose::Purpose;
+use crate::{limits, tags};
 
 /// All masters but this one.
 pub struct Addresses {

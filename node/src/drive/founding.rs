@@ -17,9 +17,9 @@ use shoal_quorum::bootstrap::{
 use tokio::sync::mpsc;
 
 use crate::cli::{Exit, Failure};
-use crate::config::NodeConfig;
 use crate::gossip::Gossip;
-use crate::peer::{Connection, Identity, Link, Purpose};
+use crate::peer::{Connection, Identity, Link};
+use crate::purpose::Purpose;
 use crate::{clock, limits, tags};
 
 /// A cluster to be a master of.
@@ -34,8 +34,8 @@ pub struct Found {
 /// What a search for a cluster needs of its node.
 #[derive(Debug)]
 pub struct Search<'a> {
-    /// Its flags.
-    pub config: &'a NodeConfig,
+    /// The number of masters to wait for before bootstrapping a cluster.
+    pub bootstrap_expect: Option<u8>,
     /// Its node.
     pub me: &'a Identity,
     /// Its folder.
@@ -57,7 +57,7 @@ pub async fn found(search: Search<'_>) -> Result<Found, Failure> {
             founding: None,
         });
     }
-    match search.config.bootstrap_expect {
+    match search.bootstrap_expect {
         Some(expects) => Founder::new(search, expects)?.run().await,
         None => {
             tracing::info!("waiting to see a cluster to join as a master");

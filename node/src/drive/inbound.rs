@@ -14,7 +14,8 @@ use tokio::sync::mpsc;
 use super::mailbox::{Inbound, Mail, Mailbox, connection};
 use crate::limits;
 use crate::metrics::{catalogue, counter, gauge};
-use crate::peer::{Connection, FrameReader, FrameWriter, LinkEvent, Purpose};
+use crate::peer::{Connection, FrameReader, FrameWriter, LinkEvent};
+use crate::purpose::Purpose;
 use crate::tunnels::Tunnels;
 
 /// Takes connections until nobody hands any over. Those of other masters are served by the runtime `masters`.

@@ -13,6 +13,7 @@ mod inbound;
 mod letters;
 mod machine;
 pub mod mailbox;
+pub mod settings;
 mod start;
 
 pub use founding::{Found, Search, found};

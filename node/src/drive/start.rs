@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use shoal_api::Plants;
 use shoal_disk::DataDirectory;
-use shoal_master::{Config, Master, Tuning};
+use shoal_master::{Config, Master};
 use tokio::sync::{mpsc, oneshot};
 
 use super::addresses::Addresses;
@@ -14,10 +14,10 @@ use super::disk::Disk;
 use super::founding::{Found, belong};
 use super::machine::{self, End, Parts};
 use super::mailbox::{Mail, Mailbox, mailbox};
+use super::settings::MasterSettings;
 use super::{feed, inbound};
 use crate::api::board::Board;
 use crate::cli::{Exit, Failure};
-use crate::config::NodeConfig;
 use crate::gossip::{Change, Gossip};
 use crate::peer::{Connection, Identity};
 use crate::stop::Stop;
@@ -27,8 +27,8 @@ use crate::{clock, limits};
 /// What a master is made of.
 #[derive(Debug)]
 pub struct MasterParts<'a> {
-    /// Its flags.
-    pub config: &'a NodeConfig,
+    /// Its settings.
+    pub settings: MasterSettings,
     /// Its node.
     pub me: &'a Identity,
     /// Of all chance in the machine.
@@ -62,7 +62,7 @@ pub struct Running {
 /// # Errors
 /// Its log cannot be relied on, or the kernel has no thread left.
 pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
-    let MasterParts { config, me, .. } = parts;
+    let MasterParts { settings, me, .. } = parts;
     let (mailbox, replies, waiting) = mailbox();
     let log = parts.data.master();
     let (disk, recovered) = Disk::open(&log, parts.found.founding, replies.clone())?;
@@ -73,18 +73,12 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         raft: me.raft.expect("a master has a voter id"),
         name: me.name.clone(),
         cluster: parts.found.cluster,
-        http: config.http.advertise.clone(),
-        peer: config.peer.advertise.clone(),
+        http: settings.http,
+        peer: settings.peer,
         pid: std::process::id(),
-        domain: config.domain.clone(),
+        domain: settings.domain,
         seed: parts.seed,
-        tuning: Tuning {
-            replace_dead: config.replace_dead,
-            offer_timeout: config.offer_timeout,
-            removal_rate: config.removal_rate,
-            unshared: config.unshared.clone(),
-            ..Tuning::default()
-        },
+        tuning: settings.tuning,
         plants: Plants::NONE,
     };
     let master = Master::new(config, clock::now(), recovered).map_err(|error| {

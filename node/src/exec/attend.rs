@@ -19,9 +19,8 @@ use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
 
 use super::enter::{Entry, LET_GO};
-use super::frames::{self, Frame, Frames};
+use super::frames::{self, Frame, Frames, Outcome, Size};
 use super::terminal::{self, Ends, Given};
-use super::{Outcome, Size};
 use crate::limits;
 use crate::program::NAME;
 

@@ -24,10 +24,10 @@ use rustix::thread::LinkNameSpaceType;
 use serde::{Deserialize, Serialize};
 use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
-use super::Outcome;
+use super::frames::Outcome;
 use super::rest::{self, OwnGroup};
-use crate::executor::Stat;
 use crate::limits;
+use crate::process_stat::Stat;
 
 /// What is to run, and where. From the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]

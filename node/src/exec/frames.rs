@@ -4,9 +4,9 @@
 use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::{Outcome, Size};
 use crate::limits::EXEC_FRAME_BYTES;
 
 /// One message.
@@ -156,6 +156,52 @@ pub async fn write(stream: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io:
     stream.write_all(&buffer).await?;
     stream.flush().await
 }
+
+/// What a client asks for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Wanted {
+    /// The program, which is looked up in the task's PATH, and its arguments.
+    pub command: Vec<String>,
+    /// A terminal for it; pipes without.
+    #[serde(default)]
+    pub terminal: Option<Terminal>,
+}
+
+/// A terminal as the client has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Terminal {
+    /// Its kind, as TERM names it; may be empty.
+    #[serde(default)]
+    pub kind: String,
+    /// Its size.
+    #[serde(flatten)]
+    pub size: Size,
+}
+
+/// The size of a terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Size {
+    /// Characters in a line.
+    pub columns: u16,
+    /// Lines.
+    pub rows: u16,
+}
+
+/// What became of a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// It ended by itself, with this code.
+    Code(u8),
+    /// A signal ended it.
+    Signal(u8),
+    /// It never ran; why, for people.
+    Failed(String),
+}
+
+/// The name of the protocol in the header `Upgrade`.
+pub const PROTOCOL: &str = "shoal-exec";
 
 #[cfg(test)]
 mod tests {

@@ -14,8 +14,8 @@ use rustix::event::{Timespec, poll};
 use rustix::process::{Signal, WaitId, WaitIdOptions};
 
 use super::enter::pid;
-use crate::executor::Stat;
 use crate::limits;
+use crate::process_stat::Stat;
 
 /// This process, which has one thread, enters a control group.
 ///

@@ -14,8 +14,7 @@ use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 use tokio::sync::mpsc;
 
-use super::Size;
-use super::frames::Frame;
+use super::frames::{Frame, Size};
 use crate::limits;
 
 /// What the agent holds.

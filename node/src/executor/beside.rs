@@ -4,10 +4,9 @@
 //! What holds it is read from its first process, as it may have been started by an agent that was told
 //! something else.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::{fs, io};
 
 use shoal_keeper::protocol::Identity;
 use tokio::io::AsyncWriteExt as _;
@@ -15,8 +14,8 @@ use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 
 use super::controllers::PARENT;
-use super::usage::Stat;
 use crate::cgroups;
+use crate::process_stat::Stat;
 
 /// Becomes another program as soon as it is told to.
 const WAITING: &str = "read -r word && exec \"$0\" \"$@\" < /dev/null";

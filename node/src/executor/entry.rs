@@ -11,8 +11,8 @@ use super::prepare::Surroundings;
 use super::private::View;
 use super::sandbox::Sandboxes;
 use super::{command, docker, image, seclusion};
-use crate::exec::Wanted;
 use crate::exec::enter::Entry;
+use crate::exec::frames::Wanted;
 
 /// How to enter a task with this first process.
 ///

@@ -16,7 +16,7 @@ use shoal_api::ContainerId;
 use super::sandbox::Sandboxes;
 use super::storage::Running;
 use super::{limits, logs};
-use crate::config::storage::{LogKind, MachineLog};
+use crate::agent_settings::storage::{LogKind, MachineLog};
 
 /// The files, what they are called in the log, and how grave their lines are there. Source: syslog(3).
 const STREAMS: [(&str, &str, u8); 2] = [("stdout", "STDOUT", 6), ("stderr", "STDERR", 3)];

@@ -14,7 +14,7 @@ use shoal_keeper::protocol::{Fixture, Place};
 use super::isolation::Isolation;
 use super::means::has_right;
 use super::mounts::Mounts;
-use crate::config::gpus::Gpu;
+use crate::agent_settings::gpus::Gpu;
 
 /// The folder in the agent's own with a file for each GPU that a task has: which task.
 const NOTES: &str = "gpus";

@@ -14,13 +14,13 @@ use shoal_api::image::DaemonOptions;
 use shoal_api::task::{Assignment, Command};
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
 
-use super::fetch::Cancel;
 use super::means::Means;
 use super::prepare::{Surroundings, Workshop};
 use super::private::{self, View};
 use super::volumes::inside;
 use super::{docker, mounts};
-use crate::config::isolation::Isolator;
+use crate::agent_settings::isolation::Isolator;
+use crate::cancel::Cancel;
 use crate::exec::enter::Entry;
 use crate::images;
 

@@ -19,12 +19,11 @@ use super::controllers::{By, Held, Whose, find, group_name, omit_no_quota};
 use super::means::{Means, has_right, possible};
 use super::pins::Pins;
 use super::private::View;
-
+use crate::agent_settings::docker::Daemon;
+use crate::agent_settings::gpus::Gpu;
+use crate::agent_settings::isolation::{HostPath, Isolator};
+use crate::agent_settings::network::Networking;
 use crate::cgroups::{self, Hierarchy, Sharing};
-use crate::config::docker::Daemon;
-use crate::config::gpus::Gpu;
-use crate::config::isolation::{HostPath, Isolator};
-use crate::config::network::Networking;
 use crate::images::Sources;
 
 /// What holds the tasks of an agent.

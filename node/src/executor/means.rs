@@ -11,7 +11,7 @@ use shoal_keeper::protocol::Identity;
 
 use super::isolation::Isolation;
 use super::ports;
-use crate::config::isolation::Isolator;
+use crate::agent_settings::isolation::Isolator;
 
 /// By this variable of its environment a task asks to be held by more than its agent's others.
 const VARIABLE: &str = "CONTAINER_ISOLATION";

@@ -68,17 +68,16 @@ use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
 
-pub(crate) use fetch::Cancel;
+use crate::clock;
+use crate::peer::{Identity, Stream};
+use crate::stop::Stop;
+
 pub use isolation::Isolation;
 pub use keeper::{Ends, KeeperProgram};
 pub use log::LogError;
 pub use storage::Storage;
-pub use usage::{Stat, measure};
+pub use usage::measure;
 pub use window::{Seen, Window};
-
-use crate::clock;
-use crate::peer::{Identity, Stream};
-use crate::stop::Stop;
 
 /// What an executor is given.
 #[derive(Debug)]

@@ -4,10 +4,9 @@
 //! What lives here: what may be had, and places in the sandbox for it. The keeper mounts it, in the task's own
 //! namespace, so that it is gone with the task.
 
-use std::fs;
-use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use rustix::fs::{CWD, FileType, Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
@@ -20,7 +19,7 @@ use super::means::has_right;
 use super::private::{self, View};
 use super::volumes::inside;
 use super::weigh::bytes_of;
-use crate::config::isolation::HostPath;
+use crate::agent_settings::isolation::HostPath;
 
 /// What a task has mounted, and which of it may be written to.
 #[derive(Debug, Default)]

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::docker::{self, Docker};
-use super::fetch::{self, Cache, Cancel};
+use super::fetch::{self, Cache};
 use super::gpus::Gpus;
 use super::isolation::Isolation;
 use super::keeper::{self, Life, Order};
@@ -30,8 +30,9 @@ use super::turns::Turns;
 use super::{
     ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, limits, weigh,
 };
-use crate::exec::Wanted;
+use crate::cancel::Cancel;
 use crate::exec::enter::Entry;
+use crate::exec::frames::Wanted;
 use crate::images::{Images, Root};
 
 /// Prepares tasks and orders their processes.

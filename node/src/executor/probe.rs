@@ -32,8 +32,9 @@ use tokio_rustls::TlsConnector;
 
 use super::beside::Hold;
 use super::{command, limits};
+use crate::exec::attend;
 use crate::exec::enter::Entry;
-use crate::exec::{Outcome, attend};
+use crate::exec::frames::Outcome;
 use crate::scripts::Group;
 use crate::tls;
 

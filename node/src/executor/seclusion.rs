@@ -12,7 +12,7 @@ use super::means::{Means, has_right, possible, set_of};
 use super::mounts::Mounts;
 use super::private::View;
 use super::system_calls;
-use crate::config::isolation::Isolator;
+use crate::agent_settings::isolation::Isolator;
 
 /// Where every program may write that may write at all.
 const FOLDERS: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/dev/pts"];

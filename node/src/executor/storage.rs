@@ -24,9 +24,9 @@ use super::prepare::Workshop;
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::{limits, weigh};
+use crate::agent_settings::isolation::Isolator;
+use crate::agent_settings::storage::MachineLog;
 use crate::clock;
-use crate::config::isolation::Isolator;
-use crate::config::storage::MachineLog;
 use crate::images::Images;
 
 /// The rules.

@@ -21,8 +21,8 @@ use super::sandbox::Sandboxes;
 use super::storage::Caretaker;
 use super::tokens::Token;
 use super::{Status, entry, limits, usage};
-use crate::exec::Wanted;
 use crate::exec::enter::Entry;
+use crate::exec::frames::Wanted;
 
 /// A handle to look at an agent. Cheap to clone.
 #[derive(Clone, Debug)]

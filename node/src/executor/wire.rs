@@ -14,9 +14,9 @@ use tokio::task::JoinSet;
 use super::limits;
 use crate::backlog::Backlog;
 use crate::peer::{
-    self, Connection, DialError, FrameReader, FrameWriter, Identity, Purpose, Stream,
+    self, Connection, DialError, FrameReader, FrameWriter, Identity, Stream, tunnel,
 };
-use crate::tunnels;
+use crate::purpose::Purpose;
 
 /// All connections of an agent.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl Wires {
         let me = self.me.clone();
         // It does not keep the agent from ending.
         tokio::spawn(async move {
-            match tunnels::dial(&me, &tunnel).await {
+            match tunnel::dial(&me, &tunnel).await {
                 Ok(stream) => drop(place.send(stream)),
                 Err(error) => tracing::debug!(%error, "a tunnel to a master cannot be opened"),
             }

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{Gossip, limits};
-use crate::cli::flags::parse_host_port;
+use crate::address::parse_host_port;
 
 /// Watches a file until the gossip ends.
 pub async fn watch(gossip: Gossip, file: PathBuf) {

@@ -9,7 +9,7 @@
 mod coalesce;
 mod job;
 mod run;
-mod spec;
+pub mod spec;
 
 use std::sync::Arc;
 

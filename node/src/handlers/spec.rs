@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use super::job::Occasion;
-use crate::config::key::{Setting, Shape};
-use crate::limits;
 
 /// Serf's words for what a script can be run on.
 const WORDS: &[&str] = &[
@@ -22,7 +20,7 @@ const WORDS: &[&str] = &[
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerSpec {
     /// Type and name, as `user:deploy`; everything if there is none.
-    on: Vec<Arc<str>>,
+    pub on: Vec<Arc<str>>,
     /// Given to `/bin/sh -c`.
     pub script: Arc<str>,
 }
@@ -78,94 +76,11 @@ fn looks_like_type(text: &str) -> bool {
     is_type(text) || (!kind.is_empty() && kind.bytes().all(|b| b.is_ascii_lowercase() || b == b'-'))
 }
 
-fn is_type(text: &str) -> bool {
+pub fn is_type(text: &str) -> bool {
     match text.split_once(':') {
         Some((kind, name)) => {
             matches!(kind, "user" | "query") && !name.is_empty() && !name.contains('=')
         }
         None => WORDS.contains(&text),
-    }
-}
-
-impl Setting for Vec<HandlerSpec> {
-    const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str =
-        "at most 32 times `[TYPE[:NAME]=]SCRIPT`, as Serf reads it; a script has no comma";
-    const PLACEHOLDER: &'static str = "SPEC";
-
-    fn read(texts: &[String]) -> Result<Self, String> {
-        let mut specs = Vec::new();
-        let mut types = String::new();
-        for text in texts {
-            // `a,b=script` is one specification, though lists are split at commas.
-            if is_type(text) {
-                types += text;
-                types.push(',');
-                continue;
-            }
-            specs.push(HandlerSpec::parse(&format!("{types}{text}"))?);
-            types.clear();
-        }
-        if !types.is_empty() {
-            return Err(format!("'{}' has no script", types.trim_end_matches(',')));
-        }
-        if specs.len() > limits::HANDLERS {
-            let most = limits::HANDLERS;
-            return Err(format!("{} handlers, at most {most} are run", specs.len()));
-        }
-        Ok(specs)
-    }
-
-    fn texts(&self) -> Vec<String> {
-        let text = |spec: &HandlerSpec| match spec.on.is_empty() {
-            true => spec.script.to_string(),
-            false => format!("{}={}", spec.on.join(","), spec.script),
-        };
-        self.iter().map(text).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(texts: &[&str]) -> Result<Vec<HandlerSpec>, String> {
-        let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
-        Vec::<HandlerSpec>::read(&texts)
-    }
-
-    #[test]
-    fn serfs_specifications_are_read() {
-        let specs = read(&[
-            "handle.sh",
-            "member-join",
-            "member-leave=members.sh",
-            "user:deploy=deploy.sh --to=x",
-            "*=all.sh",
-            "FOO=1 ./run",
-        ])
-        .expect("they are good");
-        let texts = specs.texts();
-        assert_eq!(
-            texts,
-            [
-                "handle.sh",
-                "member-join,member-leave=members.sh",
-                "user:deploy=deploy.sh --to=x",
-                "*=all.sh",
-                "FOO=1 ./run",
-            ]
-        );
-        for bad in [
-            "membr-join=x",
-            "user:=x",
-            "member-join:a=x",
-            "user=",
-            "",
-            "query",
-        ] {
-            assert!(read(&[bad]).is_err(), "{bad}");
-        }
-        assert!(read(&vec!["x"; limits::HANDLERS + 1]).is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use super::limits;
-use crate::executor::Cancel;
+use crate::cancel::Cancel;
 use crate::limits::RESERVE_FILE_BYTES;
 use crate::reserve::Reserve;
 

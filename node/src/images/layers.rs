@@ -279,7 +279,7 @@ mod tests {
     use std::sync::Barrier;
 
     use super::*;
-    use crate::executor::Cancel;
+    use crate::cancel::Cancel;
 
     fn store() -> (tempfile::TempDir, Layers) {
         let home = tempfile::tempdir().unwrap();

@@ -44,14 +44,15 @@ use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{ContainerId, Image};
 
 use self::allowance::Allowance;
-pub(crate) use self::gate::Gate;
 use self::layers::{Layers, digest_in, names_of};
+use self::spare::Spare;
+use self::sum::digest_of;
+use crate::cancel::Cancel;
+
+pub(crate) use self::gate::Gate;
 pub(crate) use self::remove::remove_tree;
 pub use self::root::Root;
 pub use self::sources::{Place, Sources};
-use self::spare::Spare;
-use self::sum::digest_of;
-use crate::executor::Cancel;
 
 /// The images of an agent.
 #[derive(Debug)]

@@ -19,7 +19,8 @@ use super::allowance::Allowance;
 use super::layout::{Draft, check, parse};
 use super::limits;
 use super::sources::Sources;
-use crate::{cli, web};
+use crate::api::query;
+use crate::web;
 
 /// All kinds of manifests that are understood.
 const MANIFESTS: &str = "application/vnd.oci.image.index.v1+json, \
@@ -300,7 +301,7 @@ impl<'a> Registry<'a> {
         let mut text = realm.to_owned();
         let mut sign = if realm.contains('?') { '&' } else { '?' };
         for (name, value) in parameters {
-            text.push_str(&format!("{sign}{name}={}", cli::encode(value)));
+            text.push_str(&format!("{sign}{name}={}", query::encode(value)));
             sign = '&';
         }
         let uri = address(&text)?;

@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use metrics::Counter;
@@ -13,9 +14,10 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::frame::Frame;
-use super::identity::{PeerIdentity, Purpose};
+use super::identity::PeerIdentity;
 use crate::limits;
 use crate::metrics::{catalogue, counter};
+use crate::purpose::Purpose;
 
 /// Why nothing more comes from a connection.
 #[derive(Debug, thiserror::Error)]
@@ -253,6 +255,17 @@ pub(super) fn put(buffer: &mut BytesMut, message: &impl Message) {
     message
         .encode(buffer)
         .expect("the buffer has room for its own frame");
+}
+
+/// Small frames go out at once, and a peer that is gone without a word is noticed.
+pub fn prepare(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let unread = u32::try_from(limits::PEER_UNREAD.as_millis()).unwrap_or(u32::MAX);
+    rustix::net::sockopt::set_tcp_user_timeout(stream, unread)?;
+    rustix::net::sockopt::set_socket_keepalive(stream, true)?;
+    rustix::net::sockopt::set_tcp_keepidle(stream, Duration::from_secs(10))?;
+    rustix::net::sockopt::set_tcp_keepintvl(stream, Duration::from_secs(5))?;
+    Ok(())
 }
 
 #[cfg(test)]

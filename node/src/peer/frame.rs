@@ -42,7 +42,7 @@ pub struct Handshake {
     /// For authentication; empty.
     #[prost(bytes = "bytes", tag = "9")]
     pub auth: Bytes,
-    /// What the dialer wants; see [`super::Purpose`].
+    /// What the dialer wants; see [`crate::purpose::Purpose`].
     #[prost(uint32, tag = "10")]
     pub purpose: u32,
     /// The node's label, for people.

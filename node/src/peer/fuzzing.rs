@@ -10,8 +10,9 @@ use shoal_api::{ClusterId, Generation, Name, NodeId, RaftId};
 
 use super::connection::{next_frame, put};
 use super::frame::{Answer, AnswerBody, Frame, Handshake};
-use super::identity::{self, Identity, Purpose};
+use super::identity::{self, Identity};
 use crate::limits;
+use crate::purpose::Purpose;
 use crate::roles::NodeRoles;
 
 fn me(node: u128) -> Identity {

@@ -13,11 +13,12 @@ use tokio::sync::Semaphore;
 
 use super::connection::{Connection, ReadError, next_frame, put};
 use super::frame::{Answer, AnswerBody, Handshake};
-use super::identity::{self, HandshakeError, Identity, PeerIdentity, Purpose};
+use super::identity::{self, HandshakeError, Identity, PeerIdentity};
 use super::methods;
 use crate::authorize::{Action, Caller, Object, Policy};
 use crate::limits;
 use crate::metrics::{catalogue, counter};
+use crate::purpose::Purpose;
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +77,7 @@ async fn open(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Connecti
     };
     let stream = TcpStream::connect((&*to.host, to.port)).await;
     let mut stream = stream.map_err(unreachable)?;
-    super::prepare(&stream).map_err(unreachable)?;
+    super::connection::prepare(&stream).map_err(unreachable)?;
     let mut out = BytesMut::new();
     put(&mut out, &me.handshake(purpose));
     stream.write_all(&out).await.map_err(unreachable)?;
@@ -156,7 +157,7 @@ pub async fn accept(
     mut stream: TcpStream,
 ) -> Option<Connection> {
     let from = stream.peer_addr().ok()?;
-    super::prepare(&stream).ok()?;
+    super::connection::prepare(&stream).ok()?;
     let handshake =
         match tokio::time::timeout(limits::PEER_HANDSHAKE, first_frame(&mut stream)).await {
             Ok(Ok(frame)) => Handshake::decode(frame).map_err(|_| HandshakeError::Malformed),

@@ -1,74 +1,13 @@
 //! Who is at the ends of a peer connection, and what a connection is for.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use shoal_api::{ClusterId, Generation, Name, NodeId, RaftId};
 
 use super::frame::{Handshake, MAGIC, PROTOCOL_MAX, PROTOCOL_MIN};
+use crate::purpose::Purpose;
 use crate::roles::NodeRoles;
-
-/// What a connection carries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Purpose {
-    /// Raft between masters.
-    Raft,
-    /// What masters forward to and ask of each other.
-    Forward,
-    /// An agent's session with a master.
-    Session,
-    /// The founding of a quorum.
-    Bootstrap,
-    /// What a master asks an agent, which opened it for that.
-    Tunnel,
-}
-
-impl Purpose {
-    /// All of them.
-    pub const ALL: [Purpose; 5] = [
-        Purpose::Raft,
-        Purpose::Forward,
-        Purpose::Session,
-        Purpose::Bootstrap,
-        Purpose::Tunnel,
-    ];
-
-    /// The number in a handshake.
-    pub fn number(self) -> u32 {
-        match self {
-            Purpose::Raft => 1,
-            Purpose::Forward => 2,
-            Purpose::Session => 3,
-            Purpose::Bootstrap => 4,
-            Purpose::Tunnel => 5,
-        }
-    }
-
-    /// The label in the metrics.
-    pub fn label(self) -> &'static str {
-        match self {
-            Purpose::Raft => "raft",
-            Purpose::Forward => "forward",
-            Purpose::Session => "session",
-            Purpose::Bootstrap => "bootstrap",
-            Purpose::Tunnel => "tunnel",
-        }
-    }
-
-    /// From the number; `None` for one of a newer version.
-    pub fn from_number(number: u32) -> Option<Purpose> {
-        Purpose::ALL
-            .into_iter()
-            .find(|purpose| purpose.number() == number)
-    }
-}
-
-impl fmt::Display for Purpose {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.label())
-    }
-}
 
 /// This node, as it introduces itself. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -15,10 +15,11 @@ use tokio::sync::{Notify, mpsc};
 
 use super::connection::Connection;
 use super::handshake::dial;
-use super::identity::{Identity, Purpose};
+use super::identity::Identity;
 use crate::backlog::Backlog;
 use crate::limits;
 use crate::metrics::{catalogue, counter, gauge};
+use crate::purpose::Purpose;
 
 /// What a link tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

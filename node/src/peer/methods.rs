@@ -1,6 +1,6 @@
 //! Which role may open which kind of connection to which role: one table, asked at each handshake.
 
-use super::identity::Purpose;
+use crate::purpose::Purpose;
 use crate::roles::NodeRoles;
 
 /// A line of the table.

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use super::identity::tests::identity;
 use super::*;
+use crate::purpose::Purpose;
 use crate::authorize::Reach;
 use crate::roles::NodeRoles;
 use crate::stop::{self, Stopper};

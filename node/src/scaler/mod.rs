@@ -19,7 +19,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::api::{Api, used_on};
+use crate::api::shoal::used_on;
+use crate::api::state::Api;
 use crate::drive::mailbox::Mailbox;
 use crate::limits::{
     SCALE_ANSWER, SCALE_LOOK, SCALE_LOOK_MOST, SCALE_MEASURED_AT_ONCE, SCALE_QUERIES,

@@ -5,7 +5,7 @@ use http::{Request, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::Value;
 
-use crate::cli::encode;
+use crate::api::query::encode;
 use crate::{limits, web};
 
 /// Asks a server for the one number that an expression gives.

@@ -6,7 +6,7 @@ use std::process::Command as Program;
 use shoal_api::isolation::ResourceLimits;
 use shoal_api::task::{Demand, Limited, ProcessLimit};
 use shoal_api::{Amount, Disk, Reservation, Resource, Terms, Value, Volume};
-use shoal_node::config::isolation::Isolator;
+use shoal_node::agent_settings::isolation::Isolator;
 
 use super::isolation::{groups, isolated, until};
 use super::*;

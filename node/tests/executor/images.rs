@@ -4,8 +4,8 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use shoal_api::Image;
 use shoal_api::task::Demand;
-use shoal_node::config::isolation::Isolator;
-use shoal_node::exec::Outcome;
+use shoal_node::agent_settings::isolation::Isolator;
+use shoal_node::exec::frames::Outcome;
 use shoal_node::images::{Place, Sources};
 
 use super::isolation::{isolated, launch, run_in, until};

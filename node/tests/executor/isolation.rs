@@ -9,10 +9,11 @@ use shoal_api::Amount;
 use shoal_api::check::{Check, Pace, Probe};
 use shoal_api::isolation::{Ceiling, ResourceLimits};
 use shoal_api::task::Demand;
-use shoal_node::config::isolation::Isolator;
-use shoal_node::exec::frames::{Frame, Frames};
-use shoal_node::exec::{Outcome, Wanted, attend};
-use shoal_node::executor::{self, controllers::PARENT};
+use shoal_node::agent_settings::isolation::Isolator;
+use shoal_node::exec::attend;
+use shoal_node::exec::frames::{Frame, Frames, Outcome, Wanted};
+use shoal_node::executor;
+use shoal_node::executor::controllers::PARENT;
 
 use super::*;
 

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::task::Demand;
-use shoal_node::config::isolation::{HostPath, Isolator};
+use shoal_node::agent_settings::isolation::{HostPath, Isolator};
 
 use super::isolation::isolated;
 use super::*;

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use shoal_api::ContainerId;
 use shoal_api::network::{Joined, Network, PortMapping, Transport};
 use shoal_api::task::Demand;
-use shoal_node::config::isolation::Isolator;
-use shoal_node::config::network::{Folders, Networking};
+use shoal_node::agent_settings::isolation::Isolator;
+use shoal_node::agent_settings::network::{Folders, Networking};
 use shoal_node::executor::network;
 
 use super::groups::launch_group;

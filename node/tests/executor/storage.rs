@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt as _;
 
 use shoal_api::task::{Demand, Uri};
-use shoal_node::config::isolation::Isolator;
-use shoal_node::config::storage::{LogKind, MachineLog};
+use shoal_node::agent_settings::isolation::Isolator;
+use shoal_node::agent_settings::storage::{LogKind, MachineLog};
 
 use super::isolation::until;
 use super::*;

@@ -20,7 +20,7 @@ use crate::api::body::BodyError;
 use crate::api::reply::{self, Reply, ReplyBody};
 use crate::api::{server, v1};
 use crate::authorize::List;
-use crate::exec::Size;
+use crate::exec::frames::Size;
 use crate::executor::nested::{Container, Speaker};
 use crate::limits;
 

@@ -22,11 +22,13 @@ use super::attached::{self, MESSAGE_ACCEPT};
 use super::containers::By;
 use super::{Shown, WORK, files, metrics, stopping, with_state};
 use crate::api::door::Wanted;
-use crate::api::listing::{Written, aside};
+use crate::api::lines::Written;
+use crate::api::listing::aside;
 use crate::api::operator::message;
 use crate::api::reply::{self, Reply};
+use crate::api::state::Api;
 use crate::api::v1::{Heading, refused, text};
-use crate::api::{Api, body, identity, logging};
+use crate::api::{body, identity, logging};
 use crate::authorize::{Action, Caller, List, Object, Sight};
 use crate::executor::Window;
 

@@ -17,12 +17,13 @@ use shoal_mesos::proto::v1::agent::call::Type;
 use shoal_mesos::refusal::Refusal;
 
 use super::{attached, stopping};
+use crate::api::identity;
 use crate::api::operator::message;
 use crate::api::reply::{self, Reply};
+use crate::api::state::Api;
 use crate::api::v1::refused;
-use crate::api::{Api, identity};
 use crate::authorize::{Action, Caller, List, Object, user_of};
-use crate::exec::Outcome;
+use crate::exec::frames::Outcome;
 use crate::executor::Window;
 use crate::executor::nested::{Container, LaunchFault, Meant, Talk};
 use crate::executor::tokens::Token;

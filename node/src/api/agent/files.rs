@@ -14,10 +14,11 @@ use serde_json::{Map, Value, json};
 use shoal_mesos::proto::v1;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use super::{Api, stopping};
+use super::stopping;
 use crate::api::listing;
 use crate::api::reply::{self, Reply, ReplyBody};
 use crate::api::route::{Files, query};
+use crate::api::state::Api;
 use crate::authorize::{Action, Caller, Denied, List, Object, user_of};
 use crate::executor::Window;
 use crate::executor::files::{FileFault, Piece};

@@ -23,11 +23,12 @@ use shoal_mesos::agent::{
 };
 use shoal_mesos::listing::{Build, StatusEntry, TaskEntry};
 
-use super::Api;
-use super::listing::{self, Written, aside, finished};
+use super::lines::Written;
+use super::listing::{self, aside, finished};
 use super::reply::{self, Reply};
 use super::route::Own;
 use super::snapshot::{self, Part, Snapshot};
+use super::state::Api;
 use crate::authorize::{Caller, List, Sight, user_of};
 use crate::executor::Window;
 use crate::metrics::{catalogue, total};

@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 
-use http::header::{CONNECTION, HeaderValue, UPGRADE};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -17,10 +16,13 @@ use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestam
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode, on_disk};
-use crate::api::reply::{self, Reply, ReplyBody};
+use crate::api::body;
+use crate::api::reply::{self, Reply};
+use crate::api::responses::switching;
 use crate::api::route::query;
-use crate::api::{Api, body};
-use crate::exec::{self, Wanted, attend};
+use crate::api::state::Api;
+use crate::exec::attend;
+use crate::exec::frames::Wanted;
 use crate::executor::files::{Entry, FileFault};
 use crate::executor::user::Names;
 use crate::executor::{self, Window};
@@ -255,16 +257,6 @@ impl Relayed {
         });
         switching()
     }
-}
-
-/// The answer after which a connection speaks about a command.
-pub fn switching() -> Reply {
-    let mut reply = Reply::new(ReplyBody::Whole(None));
-    *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let headers = reply.headers_mut();
-    headers.insert(UPGRADE, HeaderValue::from_static(exec::PROTOCOL));
-    headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    reply
 }
 
 fn kind(stat: &Stat) -> &'static str {

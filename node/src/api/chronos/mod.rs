@@ -19,9 +19,11 @@ use shoal_chronos::{Dialect, show};
 use shoal_master::{Answer, Refused, View};
 
 use super::reply::{self, Reply};
-use super::roles::not_allowed;
+use super::responses::not_allowed;
 use super::route::query;
-use super::{Api, body, listing, permits};
+use super::seen::sees;
+use super::state::Api;
+use super::{body, listing, permits};
 use crate::authorize::{Action, Caller, List, Object, Sight};
 use crate::clock;
 use crate::drive::mailbox::Mailbox;
@@ -418,9 +420,4 @@ impl Call<'_> {
             | Answer::Explained(_) => unreachable!("a change of jobs has no such answer"),
         }
     }
-}
-
-/// Whether a caller sees a job.
-pub fn sees(sight: &Sight, row: &JobRow) -> bool {
-    sight.built_in(row.spec.task.user.as_deref())
 }

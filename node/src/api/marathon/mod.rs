@@ -30,11 +30,11 @@ use shoal_master::{Answer, Refused, View};
 
 use super::reply::{self, Reply};
 use super::route::query;
-use super::{Api, body, listing, permits};
+use super::state::Api;
+use super::{body, listing, permits};
 use crate::authorize::{Action, Caller, Denied, List, Object, Sight};
-use crate::clock;
 use crate::drive::mailbox::Mailbox;
-use crate::limits;
+use crate::{clock, limits};
 use route::Marathon;
 
 /// A refusal on its way to the client.

@@ -13,74 +13,12 @@ use shoal_marathon::{App, Detail, Problem, resolve, show_pods};
 use shoal_master::View;
 
 use super::change::Change;
+use super::route::Pods;
 use super::{
     Call, Flag, Outcome, Unchanged, deployed, refused, sees, told, with_deployment, with_location,
 };
 use crate::api::reply::{self, Reply};
 use crate::clock;
-
-/// What of pods answers a path.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Pods {
-    /// All definitions.
-    All,
-    /// How all of them are.
-    Statuses,
-    /// One definition.
-    One(String),
-    /// How one of them is.
-    Status(String),
-    /// The versions of one.
-    Versions(String),
-    /// One of these.
-    Version(String, String),
-    /// The instances of one.
-    Instances(String),
-    /// One of these.
-    Instance(String, String),
-    /// Replace all instances. Ours, as is the next one: Marathon has neither.
-    Restart(String),
-    /// Have another number of instances, and else the same definition.
-    Scale(String),
-}
-
-impl Pods {
-    /// Finds what answers a path below `/v2/pods`, without percent signs and double slashes.
-    pub fn of(path: &str) -> Option<Pods> {
-        let (id, rest) = match path.split_once("::") {
-            Some((id, rest)) => (id, Some(rest)),
-            None => (path, None),
-        };
-        let (is_all, id) = (id.is_empty(), format!("/{id}"));
-        Some(match (is_all, rest) {
-            (true, None) => Pods::All,
-            (true, Some("status")) => Pods::Statuses,
-            (true, Some(_)) => return None,
-            (false, None) => Pods::One(id),
-            (false, Some("status")) => Pods::Status(id),
-            (false, Some("versions")) => Pods::Versions(id),
-            (false, Some("instances")) => Pods::Instances(id),
-            (false, Some("restart")) => Pods::Restart(id),
-            (false, Some("scale")) => Pods::Scale(id),
-            (false, Some(rest)) => match rest.split_once('/')? {
-                ("versions", version) => Pods::Version(id, version.to_owned()),
-                ("instances", instance) => Pods::Instance(id, instance.to_owned()),
-                _ => return None,
-            },
-        })
-    }
-
-    /// The methods that it takes; one that takes GET takes HEAD, too.
-    pub fn methods(&self) -> &'static [&'static str] {
-        match self {
-            Pods::All => &["GET", "POST"],
-            Pods::One(_) => &["GET", "PUT", "DELETE"],
-            Pods::Statuses | Pods::Status(_) | Pods::Versions(_) | Pods::Version(..) => &["GET"],
-            Pods::Instances(_) | Pods::Instance(..) => &["DELETE"],
-            Pods::Restart(_) | Pods::Scale(_) => &["POST"],
-        }
-    }
-}
 
 impl Call<'_> {
     pub(super) async fn pods(&self, which: Pods, method: &Method) -> Outcome {

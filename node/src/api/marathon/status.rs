@@ -12,7 +12,7 @@ use shoal_master::{Answer, Request, View, services_framework};
 use super::{Call, Flag, Outcome, allowed, deployed, id_of, no_app, refused, sees, sees_app, told};
 use crate::api::reply::{self, Reply};
 use crate::api::route::{queries, query};
-use crate::api::{listing, permits, shoal};
+use crate::api::{forward, listing, permits};
 use crate::authorize::{Action, List, Object};
 use crate::clock;
 
@@ -255,7 +255,7 @@ impl Call<'_> {
     async fn have_abdicated(&self) -> Outcome {
         let leader = listing::leader(self.api).ok_or_else(no_leader)?;
         let path = "/shoal/v1/quorum/transfer";
-        let asked = shoal::forward(self.headers, leader.http.to_string(), path, b"{}").await;
+        let asked = forward::forward(self.headers, leader.http.to_string(), path, b"{}").await;
         let unavailable = |why: &str| Box::new(told(StatusCode::SERVICE_UNAVAILABLE, why));
         let (status, body) = asked.map_err(|failure| unavailable(&failure.error))?;
         if status == 200 {

@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Call, Outcome, bad, ended};
+use crate::address::parse_host_port;
 use crate::api::reply;
-use crate::cli::flags::parse_host_port;
 use crate::limits;
 
 #[derive(Deserialize)]

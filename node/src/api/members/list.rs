@@ -11,9 +11,9 @@ use shoal_membership::Filter;
 
 use super::change::find;
 use super::{Call, Outcome, bad, ended};
-use crate::api::Api;
 use crate::api::reply::{self, Reply};
 use crate::api::route::{queries, query};
+use crate::api::state::Api;
 use crate::tags;
 
 /// All of them, in the order in which a member goes through them.

@@ -18,57 +18,15 @@ use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::page;
+use super::orders::Members;
 use super::reply::{self, Reply};
-use super::{Api, body};
+use super::state::Api;
+use super::{body, page};
 use crate::authorize::Caller;
 use crate::gossip::{Ended, Gossip};
 
 pub use list::{STATUSES, row};
 pub use stream::word;
-
-/// What answers a request about members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Members {
-    /// All of them.
-    List,
-    /// This node.
-    Own,
-    /// What happens among them, as a stream.
-    Stream,
-    /// How far apart two members are.
-    Distance,
-    /// Join through others.
-    Join,
-    /// This node leaves, and ends.
-    Leave,
-    /// Take a member that failed off the list.
-    Remove,
-    /// Change this node's tags.
-    Tags,
-    /// Tell everyone an event.
-    Event,
-    /// Ask, and gather the answers.
-    Query,
-    /// Ask everyone for a sign of life.
-    Reachability,
-}
-
-impl Members {
-    /// Whether it changes something or costs all members work: such a request is a POST.
-    pub fn changes(self) -> bool {
-        match self {
-            Members::List | Members::Own | Members::Stream | Members::Distance => false,
-            Members::Join
-            | Members::Leave
-            | Members::Remove
-            | Members::Tags
-            | Members::Event
-            | Members::Query
-            | Members::Reachability => true,
-        }
-    }
-}
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;

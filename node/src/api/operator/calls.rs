@@ -13,12 +13,14 @@ use shoal_mesos::refusal::Refusal;
 
 use super::{message, orders, stream};
 use crate::api::door::Wanted;
-use crate::api::listing::{self, Written, aside, with_identity};
+use crate::api::lines::Written;
+use crate::api::listing::{self, aside, with_identity};
 use crate::api::moment::{self, Moment};
 use crate::api::reply::{self, Reply};
 use crate::api::sandboxes::Reader;
+use crate::api::state::Api;
 use crate::api::v1::refused;
-use crate::api::{Api, logging, maintenance, permits, roles, snapshot, teardown};
+use crate::api::{logging, maintenance, permits, responses, roles, snapshot, teardown};
 use crate::authorize::{Action, Caller, List, Object, Sight};
 use crate::drive::mailbox::Mailbox;
 
@@ -206,7 +208,7 @@ pub async fn operate(api: &Api, caller: &Caller, master: &Mailbox, call: Call) -
         Answer::Refused(Refused::Offers(shoal_offers::Refusal::UnknownAgent(_))) => {
             bad(NO_AGENT.to_owned())
         }
-        answer => reply::changed(answer, StatusCode::ACCEPTED),
+        answer => responses::changed(answer, StatusCode::ACCEPTED),
     }
 }
 

@@ -18,9 +18,10 @@ use shoal_mesos::codec::Codec;
 use shoal_mesos::json::Message;
 use shoal_mesos::operator;
 
+use super::body;
 use super::reply::{self, Reply};
+use super::state::Api;
 use super::v1::{Heading, refused};
-use super::{Api, body};
 use crate::authorize::Caller;
 use crate::drive::mailbox::Mailbox;
 

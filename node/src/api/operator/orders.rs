@@ -14,7 +14,8 @@ use shoal_mesos::proto::v1::master::call::{DrainAgent, Type};
 use shoal_offers::{AgentOrder, Refusal};
 
 use crate::api::reply::{self, Reply};
-use crate::api::{Api, permits};
+use crate::api::state::Api;
+use crate::api::{permits, responses};
 use crate::authorize::Caller;
 use crate::drive::mailbox::Mailbox;
 
@@ -52,7 +53,7 @@ pub async fn answer(api: &Api, caller: &Caller, master: &Mailbox, call: Call) ->
     }
     match master.ask(Request::OrderAgent(order)).await {
         Answer::Refused(Refused::Offers(Refusal::UnknownAgent(_))) => unknown(kind, &text),
-        answer => reply::changed(answer, StatusCode::OK),
+        answer => responses::changed(answer, StatusCode::OK),
     }
 }
 

@@ -4,9 +4,8 @@
 //! ring that the machine fills, at the client's own pace: nobody waits for a client, and one that falls
 //! behind what is kept, or does not read, is closed.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,11 +19,13 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{MissedTickBehavior, timeout};
 
 use super::translate::{Rows, Translator};
-use crate::api::Api;
 use crate::api::followers::{Ended, Kind};
-use crate::api::listing::{self, Written, aside};
+use crate::api::lines::Written;
+use crate::api::listing::{self, aside};
 use crate::api::moment::Moment;
 use crate::api::reply::{Reply, ReplyBody};
+use crate::api::state::Api;
+use crate::api::streams::Seats;
 use crate::authorize::Caller;
 use crate::drive::mailbox::Mailbox;
 use crate::limits;
@@ -32,36 +33,6 @@ use crate::limits;
 /// Heartbeats without a leader after which a stream is closed, so that no client believes to be told
 /// everything when it is not. Ours.
 const LEADERLESS: u32 = 2;
-
-/// Who holds a stream, the oldest first.
-#[derive(Debug, Default)]
-pub struct Seats(Mutex<VecDeque<Arc<Notify>>>);
-
-impl Seats {
-    /// Takes a seat. Beyond [`limits::OPERATOR_STREAMS`] the oldest stream makes room. Source: Mesos.
-    fn take(&self) -> Arc<Notify> {
-        let seat = Arc::new(Notify::new());
-        let mut seats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seats.push_back(Arc::clone(&seat));
-        if seats.len() > limits::OPERATOR_STREAMS
-            && let Some(oldest) = seats.pop_front()
-        {
-            oldest.notify_one();
-        }
-        seat
-    }
-
-    fn leave(&self, seat: &Arc<Notify>) {
-        let mut seats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seats.retain(|held| !Arc::ptr_eq(held, seat));
-    }
-
-    /// How many streams there are.
-    pub fn len(&self) -> usize {
-        let seats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seats.len()
-    }
-}
 
 /// Opens a stream.
 pub async fn subscribe(api: &Arc<Api>, caller: &Caller, master: &Mailbox, codec: Codec) -> Reply {

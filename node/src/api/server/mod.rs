@@ -30,15 +30,13 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::reply::{self, Reply, ReplyBody};
-use super::route::Door;
-use super::{Api, handle};
-use crate::descriptors;
-use crate::limits;
 use crate::metrics::catalogue;
 use crate::stop::Stop;
-pub use pace::body;
+use crate::{descriptors, limits};
 use pace::{Pace, Paced, Phase};
 use seats::{Entry, Seat, Seats};
+
+pub use pace::body;
 
 /// Binds a listener that takes bursts of clients.
 ///
@@ -58,7 +56,11 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 ///
 /// A quarter of the file descriptors at most goes to one listener, whatever the limit of connections:
 /// disks, peers and tasks need the rest.
-pub async fn serve(listener: TcpListener, door: Door, api: Arc<Api>, mut stop: Stop) {
+pub async fn serve<H, F>(listener: TcpListener, handler: H, mut stop: Stop)
+where
+    H: Fn(SocketAddr, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Reply> + Send + 'static,
+{
     let open = crate::metrics::gauge(&catalogue::HTTP_CONNECTIONS, &[]);
     let crowded = Crowded::new();
     let seats = Seats::new(limits::HTTP_CONNECTIONS.min(descriptors::limit() / 4));
@@ -85,10 +87,10 @@ pub async fn serve(listener: TcpListener, door: Door, api: Arc<Api>, mut stop: S
                 continue;
             }
         };
-        let api = Arc::clone(&api);
+        let handler = handler.clone();
         let open = Open::new(&open);
         tokio::spawn(async move {
-            connection(stream, &seat, from, door, api).await;
+            connection(stream, &seat, from, handler).await;
             drop((open, seat));
         });
     }
@@ -158,13 +160,17 @@ impl Drop for Open {
     }
 }
 
-async fn connection(stream: TcpStream, seat: &Seat, from: SocketAddr, door: Door, api: Arc<Api>) {
+async fn connection<H, F>(stream: TcpStream, seat: &Seat, from: SocketAddr, handler: H)
+where
+    H: Fn(SocketAddr, Request<Incoming>) -> F + Send + Sync + 'static,
+    F: Future<Output = Reply> + Send + 'static,
+{
     if let Err(error) = prepare(&stream) {
         tracing::debug!(%error, "an http connection cannot be set up");
         return;
     }
     // On the heap, since a connection has room for one answer in itself, idle or not.
-    let answer = move |request| Box::pin(handle(Arc::clone(&api), door, from, request));
+    let answer = move |request| Box::pin(handler(from, request));
     converse(stream, seat, answer).await;
 }
 

@@ -19,17 +19,17 @@ use tokio::task::JoinSet;
 
 use super::tasks::{Meant, Which};
 use super::{Call, Outcome, listing};
-use crate::api::agent::relayed::switching;
+use crate::api::body;
+use crate::api::query::encode;
 use crate::api::reply::{self, Reply, ReplyBody};
+use crate::api::responses::switching;
 use crate::api::seen::Seen;
-use crate::api::{Api, body};
+use crate::api::state::Api;
 use crate::authorize::{Caller, List, Object, Sight, user_of};
-use crate::cli::encode;
-use crate::clock;
 use crate::drive::mailbox::Mailbox;
-use crate::exec;
-use crate::limits;
+use crate::exec::frames;
 use crate::tunnels::Unreached;
+use crate::{clock, limits};
 
 /// Agents that are asked at one time for what their tasks use.
 const ASKED_AT_ONCE: usize = 32;
@@ -340,10 +340,10 @@ pub async fn run(
     let upgrade = hyper::upgrade::on(&mut request);
     let (parts, incoming) = request.into_parts();
     let asks = parts.headers.get(UPGRADE);
-    if asks.is_none_or(|asks| asks != exec::PROTOCOL) {
+    if asks.is_none_or(|asks| asks != frames::PROTOCOL) {
         let why = format!(
             "a command takes a connection of its own: 'Upgrade: {}'",
-            exec::PROTOCOL
+            frames::PROTOCOL
         );
         return reply::problem(StatusCode::UPGRADE_REQUIRED, why, "", "use `shoal exec`");
     }
@@ -396,7 +396,7 @@ impl Call<'_> {
         *request.method_mut() = Method::POST;
         *request.body_mut() = Full::new(wanted);
         let headers: &mut HeaderMap = request.headers_mut();
-        headers.insert(UPGRADE, http::HeaderValue::from_static(exec::PROTOCOL));
+        headers.insert(UPGRADE, http::HeaderValue::from_static(frames::PROTOCOL));
         headers.insert(
             http::header::CONNECTION,
             http::HeaderValue::from_static("upgrade"),

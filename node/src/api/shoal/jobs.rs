@@ -16,30 +16,16 @@ use shoal_chronos::show;
 use shoal_master::{Request, View, jobs_framework};
 
 use super::{Call, Outcome, allowed, done, listing};
-use crate::api::chronos::sees;
+use crate::api::orders::JobVerb;
 use crate::api::permits;
 use crate::api::reply::{self, Reply};
+use crate::api::seen::sees;
 use crate::authorize::{List, Object};
 
 /// Times that are told at once, or made up for. Ours.
 const TIMES: usize = 1_000;
 /// Times that are told unless more are asked for.
 const UPCOMING: usize = 10;
-
-/// What is ordered of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JobVerb {
-    /// It runs now, whatever its schedule says.
-    Run,
-    /// Times that are over are made up for.
-    Backfill,
-    /// A run begins again.
-    Rerun,
-    /// It runs at its times.
-    Enable,
-    /// It is kept, and does not.
-    Disable,
-}
 
 /// The body of a request to make up for times.
 #[derive(Debug, Deserialize)]

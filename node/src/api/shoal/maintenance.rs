@@ -12,7 +12,7 @@ use shoal_master::{Answer, Request, State};
 use shoal_offers::{MachineMode, MaintenanceOrder};
 
 use super::{Call, Outcome, done, listing};
-use crate::api::maintenance;
+use crate::api::listing;
 use crate::api::reply::{self, Reply};
 use crate::api::route::MachineVerb;
 use crate::authorize::List;
@@ -115,7 +115,7 @@ impl Call<'_> {
 
 /// What frameworks said to the maintenance of a machine.
 fn answers_of(state: &State, machine: &Machine) -> Vec<Value> {
-    let all = maintenance::answers(state, machine).into_iter();
+    let all = listing::answers(state, machine).into_iter();
     let rows = all.map(|(framework, answer, at)| {
         json!({
             "framework": framework.as_str(),

@@ -33,14 +33,14 @@ use shoal_master::{Answer, Refused, View};
 
 use super::reply::{self, Reply};
 use super::route::{Deployments, Ours, query};
-use super::{Api, body, page};
+use super::state::Api;
+use super::{body, page};
 use crate::authorize::{Action, Caller, Denied, List, Object, Sight};
 use crate::drive::mailbox::Mailbox;
 
 pub use events::{Deed, Ring};
 pub use inside::used_on;
-pub use jobs::JobVerb;
-pub use quorum::{forward, leader};
+pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;
 

@@ -1,7 +1,6 @@
 //! The quorum: who votes, who leads, and how an operator changes that.
 
-use http::header::AUTHORIZATION;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_api::RaftId;
@@ -9,13 +8,10 @@ use shoal_api::member::MemberStatus;
 use shoal_master::{Answer, MasterInfo, Refused, Request};
 
 use super::{Call, Outcome, listing, refusal, unexpected};
-use crate::api::Api;
+use crate::api::forward::{PASSED_ON, forward};
 use crate::api::reply::{self, Reply};
-use crate::cli::{Client, Failure};
+use crate::api::state::Api;
 use crate::limits;
-
-/// The header of a request that another master passed on.
-const PASSED_ON: &str = "shoal-passed-on";
 
 /// The leading master, as this one knows it.
 pub fn leader(api: &Api) -> Reply {
@@ -264,27 +260,4 @@ impl Call<'_> {
             ))),
         }
     }
-}
-
-/// Posts a body to another master's API as the caller with these headers; gives status and body of the answer.
-///
-/// # Errors
-/// There is no answer.
-pub async fn forward(
-    headers: &HeaderMap,
-    to: String,
-    path: &'static str,
-    body: &[u8],
-) -> Result<(u16, Vec<u8>), Failure> {
-    let body = body.to_vec();
-    // The other one asks who calls, too.
-    let caller = headers.get(AUTHORIZATION);
-    let caller = caller.and_then(|caller| Some(caller.to_str().ok()?.to_owned()));
-    let asked = tokio::task::spawn_blocking(move || -> Result<(u16, Vec<u8>), Failure> {
-        let caller = caller.as_deref().map(|caller| ("Authorization", caller));
-        let headers: Vec<_> = caller.into_iter().chain([(PASSED_ON, "1")]).collect();
-        let answer = Client::new(&to)?.pass_on(path, &headers, &body)?;
-        Ok((answer.status, answer.body))
-    });
-    asked.await.expect("asking does not panic")
 }

@@ -4,7 +4,7 @@ mod stream;
 
 use serde_json::{Value, json};
 
-use super::client::{Client, encode};
+use super::client::Client;
 use super::exit::{Exit, Failure};
 use super::flags::OutputForm;
 use super::list::confirm;
@@ -13,7 +13,7 @@ use super::members_flags::{
     TagsFlags, WaitFlags,
 };
 use super::output::{Column, print_json, print_list, print_text, printable, text_at};
-
+use crate::api::query::encode;
 use stream::monitor;
 
 /// Silent members that are named in an error.

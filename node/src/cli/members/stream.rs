@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::cli::client::{Client, encode};
+use crate::api::query::encode;
+use crate::cli::client::Client;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::flags::OutputForm;
 use crate::cli::members_flags::MonitorFlags;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use serde::Deserialize;
 use shoal_agent::Signal;
@@ -17,9 +16,10 @@ use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{Image, Timestamp};
 use shoal_keeper::protocol::Spec;
 
-use crate::config::docker::Daemon;
+use crate::agent_settings::docker::Daemon;
+use crate::cancel::Cancel;
+use crate::executor::limits;
 use crate::executor::network::{finish_within, search_path};
-use crate::executor::{Cancel, limits};
 
 /// How long before the end of a container a lack of memory counts as its cause. Ours.
 const OOM_SECONDS: i64 = 30;

@@ -8,8 +8,8 @@ use shoal_api::task::Assignment;
 use shoal_keeper::protocol::{Identity, Seclusion};
 
 use crate::cgroups;
-use crate::exec::Wanted;
 use crate::exec::enter::Entry;
+use crate::exec::frames::Wanted;
 use crate::executor::nested::variables;
 use crate::executor::prepare::Surroundings;
 use crate::executor::{command, seclusion};

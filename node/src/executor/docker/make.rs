@@ -11,13 +11,14 @@ use shoal_keeper::protocol::{Fixture, Identity, Request};
 use super::client::{LABEL, PROCESSES};
 use super::words::{self, BY_AGENT, Options};
 use super::{Docker, name_of};
-use crate::config::isolation::Isolator;
+use crate::agent_settings::isolation::Isolator;
+use crate::cancel::Cancel;
 use crate::executor::image::{self, SANDBOX};
 use crate::executor::isolation::Isolation;
 use crate::executor::means::Means;
 use crate::executor::prepare::Workshop;
 use crate::executor::private::View;
-use crate::executor::{Cancel, command, keeper};
+use crate::executor::{command, keeper};
 
 /// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
 ///

@@ -16,10 +16,9 @@ mod news;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
 
 use shoal_agent::{End, Input, KeeperEvent, KeeperTask, Process};
 use shoal_api::image::Rules;
@@ -31,7 +30,7 @@ use tokio::task::AbortHandle;
 
 use super::prepare::Surroundings;
 use super::{limits, private};
-use crate::config::docker::Daemon;
+use crate::agent_settings::docker::Daemon;
 use client::{Client, Listed, Seen};
 
 pub use enter::entry;
@@ -386,7 +385,7 @@ impl Known {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::docker::{DockerClient, DockerSocket};
+    use crate::agent_settings::docker::{DockerClient, DockerSocket};
     use crate::executor::sample;
 
     fn docker(data: &Path) -> Arc<Docker> {

@@ -12,51 +12,19 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek as _};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use shoal_api::task::Uri;
 use shoal_keeper::protocol::Identity;
 
-pub use self::cache::Cache;
 use self::source::Fetched;
 use self::tree::Tree;
 use super::limits;
+use crate::cancel::Cancel;
 use crate::limits::RESERVE_FILE_BYTES;
 use crate::reserve::Reserve;
 
-/// Says that nobody wants the files any more.
-#[derive(Clone, Debug, Default)]
-pub struct Cancel(Arc<Causes>);
-
-#[derive(Debug, Default)]
-struct Causes {
-    unwanted: AtomicBool,
-    superseded: AtomicBool,
-}
-
-impl Cancel {
-    /// From here on every read fails.
-    pub fn cancel(&self) {
-        self.0.unwanted.store(true, Ordering::Release);
-    }
-
-    /// The same, as somebody else begins anew: that it fails is no fault of its task.
-    pub fn supersede(&self) {
-        self.0.superseded.store(true, Ordering::Relaxed);
-        self.cancel();
-    }
-
-    /// Whether somebody else does.
-    pub fn is_superseded(&self) -> bool {
-        self.0.superseded.load(Ordering::Relaxed)
-    }
-
-    /// Whether nobody wants them.
-    pub fn is_cancelled(&self) -> bool {
-        self.0.unwanted.load(Ordering::Acquire)
-    }
-}
+pub use self::cache::Cache;
 
 /// How much one task may still fetch, archives and what is in them counted alike.
 #[derive(Debug)]

@@ -14,8 +14,7 @@ use tokio::time::timeout;
 
 use super::kept::KILLED;
 use crate::exec::attend::{self, Begun, Input};
-use crate::exec::frames::Frame;
-use crate::exec::{Outcome, Size};
+use crate::exec::frames::{Frame, Outcome, Size};
 use crate::limits;
 
 /// Who listens; nothing once there is nothing more to hear. Each of them is an HTTP connection, of which there are only

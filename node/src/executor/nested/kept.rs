@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use shoal_disk::atomic_write_private;
 
 use crate::entropy;
-use crate::exec::Outcome;
-use crate::executor::Stat;
+use crate::exec::frames::Outcome;
+use crate::process_stat::Stat;
 
 /// Who a container is.
 const SELF: &str = "container";

@@ -23,14 +23,15 @@ use shoal_mesos::agent::Inner;
 use shoal_mesos::nested::ContainerPath;
 use tokio::sync::{Semaphore, watch};
 
+use super::window::Seen;
+use crate::exec::attend;
+use crate::exec::frames::Outcome;
+use crate::limits;
+use crate::process_stat::Stat;
+use kept::{KILLED, Kept};
+
 pub use heard::{Speaker, Talk};
 pub use start::{Started, variables};
-
-use super::Stat;
-use super::window::Seen;
-use crate::exec::{Outcome, attend};
-use crate::limits;
-use kept::{KILLED, Kept};
 
 /// All containers within the tasks of one agent. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -16,10 +16,12 @@ use tokio::sync::{mpsc, watch};
 use super::heard::Broker;
 use super::kept::{self, Kept};
 use super::{Container, Containers, LaunchFault, Meant, Place, folder};
+use crate::exec::attend;
 use crate::exec::enter::{Entry, LET_GO};
-use crate::exec::{Outcome, Size, Terminal, Wanted, attend};
-use crate::executor::{Stat, Window, command, image};
+use crate::exec::frames::{Outcome, Size, Terminal, Wanted};
+use crate::executor::{Window, command, image};
 use crate::limits;
+use crate::process_stat::Stat;
 
 /// What a terminal is to programs whose caller does not say. Ours: what all of them can do.
 const TERMINAL: &str = "xterm";

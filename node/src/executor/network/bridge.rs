@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use shoal_api::network::{PortMapping, Transport};
 
 use super::tools::run;
-use crate::config::network::Subnet;
+use crate::agent_settings::network::Subnet;
 use crate::executor::limits;
 
 /// One bridge, as it is known on disk.

@@ -13,11 +13,10 @@ mod space;
 mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::{fs, io};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -29,7 +28,7 @@ use shoal_disk::atomic_write;
 use shoal_keeper::protocol::OwnNetwork;
 
 use super::means::has_right;
-use crate::config::network::Networking;
+use crate::agent_settings::network::Networking;
 use bridge::Bridge;
 use plugins::{End, Plan};
 

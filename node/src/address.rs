@@ -1,0 +1,49 @@
+//! Parses `HOST:PORT` addresses from flags, configuration files and gossip tags.
+
+use shoal_api::agent::HostPort;
+
+/// Reads `HOST:PORT`, `1.2.3.4:PORT` or `[v6]:PORT`.
+///
+/// # Errors
+/// A text that says what is wrong.
+pub fn parse_host_port(text: &str) -> Result<HostPort, String> {
+    let (host, port) = text
+        .rsplit_once(':')
+        .ok_or_else(|| format!("'{text}' has no port, expected HOST:PORT"))?;
+    let port: u16 = port
+        .parse()
+        .map_err(|_| format!("'{port}' is not a port, expected a number up to 65535"))?;
+    let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
+    let host = match bare {
+        Some(inner) => inner,
+        None if host.contains(':') => {
+            return Err(format!("'{host}' has colons, expected [{host}]:{port}"));
+        }
+        None => host,
+    };
+    if host.is_empty() || !host.chars().all(|c| c.is_ascii_graphic()) {
+        return Err(format!(
+            "'{text}' has no host, expected HOST:PORT with a name or an address in plain letters"
+        ));
+    }
+    Ok(HostPort::new(host, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_and_port_are_read_in_all_forms() {
+        for (text, host, port) in [
+            ("a.b:5", "a.b", 5),
+            ("1.2.3.4:65535", "1.2.3.4", 65535),
+            ("[::1]:7946", "::1", 7946),
+        ] {
+            assert_eq!(parse_host_port(text), Ok(HostPort::new(host, port)));
+        }
+        for bad in ["", "a", ":5", "a:", "a:65536", "::1:5", "a b:5"] {
+            assert!(parse_host_port(bad).is_err(), "{bad}");
+        }
+    }
+}

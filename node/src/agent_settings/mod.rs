@@ -1,0 +1,7 @@
+//! The settings of an agent. The configuration layer parses them; this module only defines their types.
+
+pub mod docker;
+pub mod gpus;
+pub mod isolation;
+pub mod network;
+pub mod storage;

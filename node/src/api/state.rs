@@ -1,0 +1,94 @@
+//! The state that all HTTP handlers share.
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::Semaphore;
+
+use super::board::Board;
+use super::facts::Facts;
+use super::{counters, followers, lines, streams};
+use crate::authorize::Policy;
+use crate::credentials::Credentials;
+use crate::drive::mailbox::Mailbox;
+use crate::executor::Window;
+use crate::gossip::Gossip;
+use crate::keyring::Keys;
+use crate::limits;
+use crate::metrics::Cluster;
+use crate::rate_limits::Limiter;
+use crate::stop::Stopper;
+use crate::tunnels::Tunnels;
+
+/// What all handlers share.
+#[derive(Debug)]
+pub struct Api {
+    /// What the machines last said.
+    pub board: Arc<Board>,
+    /// Who may do what.
+    pub policy: Policy,
+    /// The master of this node, from its start on.
+    pub master: OnceLock<Mailbox>,
+    /// The gossip of this node, from its start on.
+    pub gossip: OnceLock<Gossip>,
+    /// Says that this node shall leave the cluster, and end.
+    pub leave: OnceLock<Stopper>,
+    /// The agent of this node, from its start on.
+    pub agent: OnceLock<Window>,
+    /// The gossip's keys, from the start on.
+    pub keys: OnceLock<Arc<Keys>>,
+    /// How the node was started.
+    pub facts: Facts,
+    /// Room for listings that are being written or sent.
+    pub listings: Arc<Semaphore>,
+    /// Where those wait who want the same long listing.
+    pub lines: lines::Lines,
+    /// Seats for clients that follow the events.
+    pub event_clients: Arc<Semaphore>,
+    /// Who follows the events by Mesos' operator API.
+    pub operator_streams: streams::Seats,
+    /// Counts who follows events.
+    pub followers: followers::Followers,
+    /// Room for metrics that are being counted.
+    pub scrapes: Arc<Semaphore>,
+    /// Room for files that are being sent.
+    pub downloads: Arc<Semaphore>,
+    pub counters: counters::Counters,
+    /// Knows callers, where they must prove who they are; set before anything is served.
+    pub credentials: OnceLock<Arc<Credentials>>,
+    /// Holds frameworks to their rates.
+    pub limiter: OnceLock<Limiter>,
+    /// Streams of frameworks that this node writes, by what ends each.
+    pub ends: streams::Ends,
+    pub cluster: OnceLock<Cluster>,
+    /// The ways to agents.
+    pub tunnels: Tunnels,
+}
+
+impl Api {
+    /// For one node, whose master, if it is one, has not started.
+    pub fn new(board: Arc<Board>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
+        Api {
+            board,
+            policy,
+            master: OnceLock::new(),
+            gossip: OnceLock::new(),
+            leave: OnceLock::new(),
+            agent: OnceLock::new(),
+            keys: OnceLock::new(),
+            facts,
+            listings: Arc::new(Semaphore::new(limits::LISTINGS)),
+            lines: lines::Lines::default(),
+            event_clients: Arc::new(Semaphore::new(limits::EVENT_CLIENTS)),
+            operator_streams: streams::Seats::default(),
+            followers: followers::Followers::new(),
+            scrapes: Arc::new(Semaphore::new(limits::SCRAPES)),
+            downloads: Arc::new(Semaphore::new(limits::DOWNLOADS)),
+            counters: counters::Counters::new(),
+            credentials: OnceLock::new(),
+            limiter: OnceLock::new(),
+            ends: streams::Ends::default(),
+            cluster: OnceLock::new(),
+            tunnels,
+        }
+    }
+}

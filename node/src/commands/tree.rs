@@ -1,0 +1,297 @@
+//! The command tree: the global flags and the list of commands.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+
+use crate::bench::flags::BenchFlags;
+use crate::cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
+use crate::cli::config::ConfigCommand;
+use crate::cli::flags::{
+    BackupFlags, DashboardsFlags, EventsFlags, ExplainFlags, InspectFlags, KeyringCommand,
+    KillFlags, LogsFlags, OffersFlags, OutputForm, QuorumCommand, QuotaCommand, RestoreFlags,
+    RunFlags, TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
+};
+use crate::cli::import::ImportCommand;
+use crate::cli::inside_flags::{EnterFlags, ExecFlags, FsCommand, StatsFlags, TopFlags};
+use crate::cli::jobs::JobCommand;
+use crate::cli::maintenance::MaintenanceCommand;
+use crate::cli::members_flags::MembersCommand;
+use crate::cli::pages::{CompletionsFlags, ManFlags};
+use crate::cli::resource_flags::{ReserveFlags, VolumesCommand};
+use crate::cli::services::ServicesCommand;
+use crate::config::flags::NodeFlags;
+use crate::dev::flags::DevFlags;
+
+/// Turn many machines into one.
+#[derive(Debug, Parser)]
+#[command(
+    name = "shoal",
+    version,
+    propagate_version = true,
+    arg_required_else_help = true
+)]
+pub struct Flags {
+    /// The API of a master: HOST:PORT, several by comma, tried in order.
+    #[arg(
+        long,
+        global = true,
+        env = "SHOAL_ADDR",
+        value_name = "ADDR",
+        default_value = "127.0.0.1:5050",
+        hide_env_values = true
+    )]
+    pub addr: String,
+    /// As whom to call: a file with a principal and its secret, as Mesos has it.
+    #[arg(
+        long,
+        global = true,
+        env = "SHOAL_CREDENTIAL",
+        value_name = "FILE",
+        hide_env_values = true
+    )]
+    pub credential: Option<String>,
+    /// How to print.
+    #[arg(
+        short = 'o',
+        long = "output",
+        global = true,
+        value_enum,
+        default_value = "table"
+    )]
+    pub output: OutputForm,
+    /// What to do.
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// The commands.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run one node of a cluster.
+    Node(Box<NodeFlags>),
+    /// Run a whole cluster on this machine, for development.
+    Dev(DevFlags),
+    /// Be the parent of an agent's tasks; started by the agent.
+    #[command(hide = true)]
+    Keeper(KeeperFlags),
+    /// Go where a task is; started by the agent.
+    #[command(hide = true)]
+    Enter(EnterFlags),
+    /// Members of the gossip.
+    #[command(flatten)]
+    Members(MembersCommand),
+    /// Show the leading master.
+    Leader,
+    /// List tasks.
+    #[command(visible_alias = "ps")]
+    Tasks(TasksFlags),
+    /// List the offers that are out.
+    Offers(OffersFlags),
+    /// List agents.
+    Agents(AgentsFlags),
+    /// Empty an agent: it takes no new work, and its tasks end.
+    Drain(DrainFlags),
+    /// Let an agent take new work again.
+    Undrain(UndrainFlags),
+    /// Say that an agent will never come back: its tasks end at once.
+    Gone(GoneFlags),
+    /// Plan when machines are away, take them down and up.
+    Maintenance {
+        /// What to do with them.
+        #[command(subcommand)]
+        command: Option<MaintenanceCommand>,
+    },
+    /// Services.
+    #[command(flatten)]
+    Services(ServicesCommand),
+    /// List jobs.
+    Jobs,
+    /// Run a job now or again, see when it is due and what became of it, switch it off, remove it.
+    Job {
+        /// What to do.
+        #[command(subcommand)]
+        command: JobCommand,
+    },
+    /// Take over what another scheduler ran.
+    Import {
+        /// From which.
+        #[command(subcommand)]
+        command: ImportCommand,
+    },
+    /// List frameworks.
+    Frameworks,
+    /// Run a command somewhere in the cluster, with its output here.
+    Run(RunFlags),
+    /// Print what a task wrote.
+    Logs(LogsFlags),
+    /// Run a command in a running task, in its sandbox and under its user.
+    Exec(ExecFlags),
+    /// Look at the files of a task.
+    Fs {
+        /// What to do with them.
+        #[command(subcommand)]
+        command: FsCommand,
+    },
+    /// Show what a task uses.
+    Stats(StatsFlags),
+    /// Watch which tasks use most.
+    Top(TopFlags),
+    /// End a task.
+    Kill(KillFlags),
+    /// Tell the life of a task: offered, launched, each state and why, who ended it.
+    Explain(ExplainFlags),
+    /// Say why a service is not as it should be, a framework gets no offers, or a task of `shoal run` waits.
+    Why(WhyFlags),
+    /// List roles: weights, quotas, and what they have.
+    Roles,
+    /// List the weights of roles, or give one.
+    Weights {
+        /// What to do with them.
+        #[command(subcommand)]
+        command: Option<WeightsCommand>,
+    },
+    /// List the quotas of roles, or change one.
+    Quota {
+        /// What to do with them.
+        #[command(subcommand)]
+        command: Option<QuotaCommand>,
+    },
+    /// Remove a framework for ever, with all its tasks.
+    Teardown(TeardownFlags),
+    /// Reserve free or offered resources of an agent for a role.
+    Reserve(ReserveFlags),
+    /// Undo a dynamic reservation.
+    Unreserve(ReserveFlags),
+    /// Look after persistent volumes.
+    Volumes {
+        /// What to do with them.
+        #[command(subcommand)]
+        command: Option<VolumesCommand>,
+    },
+    /// Print what the ledger did: tasks, offers, agents, frameworks, masters.
+    Events(EventsFlags),
+    /// Look after the quorum of masters.
+    Quorum {
+        /// What to do with it.
+        #[command(subcommand)]
+        command: QuorumCommand,
+    },
+    /// Look after the keys that seal the gossip.
+    Keyring {
+        /// What to do with them.
+        #[command(subcommand)]
+        command: KeyringCommand,
+    },
+    /// Store the whole ledger of a running cluster in a file.
+    Backup(BackupFlags),
+    /// Make a data directory, which must be empty or not there, out of a backup, when the cluster is lost.
+    Restore(RestoreFlags),
+    /// Look into a data directory, a log segment, a snapshot or a backup; changes nothing.
+    Inspect(InspectFlags),
+    /// Look at the configuration of a node.
+    Config {
+        /// What to do with it.
+        #[command(subcommand)]
+        command: ConfigCommand,
+    },
+    /// Write dashboards for Grafana, alert rules for Prometheus, and what to do about each alert.
+    Dashboards(DashboardsFlags),
+    /// Say what is wrong on this node, and what to do; takes the flags of `shoal node`.
+    Doctor(Box<NodeFlags>),
+    /// Print what makes a shell complete this program's words.
+    Completions(CompletionsFlags),
+    /// Write the manual pages, one per command.
+    Man(ManFlags),
+    /// Measure.
+    Bench(BenchFlags),
+}
+
+/// `shoal keeper`.
+#[derive(Args, Clone, Debug)]
+pub struct KeeperFlags {
+    /// The keeper's folder.
+    #[arg(long, value_name = "DIR")]
+    pub dir: PathBuf,
+    /// End, with all tasks, as soon as standard input is closed.
+    #[arg(long)]
+    pub lifeline: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory;
+    use std::path::Path;
+
+    #[test]
+    fn the_definition_is_consistent() {
+        Flags::command().debug_assert();
+    }
+
+    #[test]
+    fn a_quorum_is_odd_and_small() {
+        assert!(Flags::try_parse_from(["shoal", "dev", "--masters", "2"]).is_err());
+        assert!(Flags::try_parse_from(["shoal", "dev", "--masters", "3"]).is_ok());
+    }
+
+    #[test]
+    fn files_and_folders_are_named_with_or_without_a_flag() {
+        let parse = |line: &str| Flags::try_parse_from(line.split(' ')).map(|flags| flags.command);
+        for line in ["shoal restore f d", "shoal restore f --data d"] {
+            let Ok(Command::Restore(flags)) = parse(line) else {
+                panic!("{line}");
+            };
+            assert_eq!(flags.data.path(), Path::new("d"), "{line}");
+        }
+        for line in ["shoal config show f", "shoal config show --config f"] {
+            let Ok(Command::Config {
+                command: ConfigCommand::Show(flags),
+            }) = parse(line)
+            else {
+                panic!("{line}");
+            };
+            assert_eq!(flags.node().config, Some(PathBuf::from("f")), "{line}");
+        }
+        for line in [
+            "shoal quorum recover --data d",
+            "shoal quorum reset d",
+            "shoal config check --config f",
+        ] {
+            assert!(parse(line).is_ok(), "{line}");
+        }
+        for line in [
+            "shoal restore f",
+            "shoal quorum recover",
+            "shoal quorum recover d --data d",
+            "shoal config check f --config f",
+        ] {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_command_to_run_keeps_its_own_flags() {
+        let flags =
+            Flags::try_parse_from(["shoal", "run", "--cpus", "1", "--", "ls", "-o", "x"]).unwrap();
+        let Command::Run(run) = flags.command else {
+            panic!("not a run");
+        };
+        assert_eq!(run.command, ["ls", "-o", "x"]);
+    }
+
+    #[test]
+    fn what_is_measured_has_a_name_and_bounds() {
+        let parsed = Flags::try_parse_from(["shoal", "bench", "ledger", "--in-flight", "1"]);
+        assert!(parsed.is_ok());
+        for bad in [
+            ["bench", "ledger", "--in-flight", "0"],
+            ["bench", "tasks", "--tasks", "0"],
+            ["bench", "elections", "--masters", "2"],
+            ["bench", "idle", "--duration", "-1"],
+        ] {
+            let words = ["shoal"].into_iter().chain(bad);
+            assert!(Flags::try_parse_from(words).is_err(), "{bad:?}");
+        }
+    }
+}

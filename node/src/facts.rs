@@ -1,0 +1,118 @@
+//! How the node was started, by the names that Mesos has for it: `/flags` and GET_FLAGS.
+//!
+//! Only what is true of this node is told; a flag of Mesos that has no counterpart here is left out.
+
+use crate::api::facts::Facts;
+use std::path::Path;
+
+use shoal_api::{Attribute, AttributeValue, Value};
+use shoal_mesos::codec::Codec;
+
+use crate::agent_settings::isolation::Isolator;
+use crate::config::node::{Listen, NodeConfig};
+use crate::credentials::Realm;
+use crate::executor::Isolation;
+
+/// Of a node with this configuration, whose tasks are held so.
+pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
+    let no = || "false".to_owned();
+    let asks = |realm| {
+        let known = config.credentials.as_ref();
+        known.is_some_and(|known| known.asks_for(realm)).to_string()
+    };
+    let mut master_flags = common(&config.http, &config.data);
+    master_flags.extend([
+        ("authenticate_agents", no()),
+        ("authenticate_frameworks", no()),
+        ("authenticate_http_frameworks", asks(Realm::Frameworks)),
+        ("cluster", config.cluster.as_str().to_owned()),
+    ]);
+    let mut agent_flags = common(&config.agent_http, &config.data.join("agent"));
+    let is_root = rustix::process::getuid().is_root();
+    agent_flags.extend([
+        ("attributes", attributes(&config.attributes)),
+        ("authenticate_http_executors", asks(Realm::Executors)),
+        (
+            "enforce_container_disk_quota",
+            config.storage.enforces_quota.to_string(),
+        ),
+        (
+            "fetcher_cache_size",
+            shoal_mesos::bytes::write(config.storage.fetched_bytes),
+        ),
+        (
+            "gc_delay",
+            format!("{}secs", config.storage.kept.as_secs_f64()),
+        ),
+        (
+            "gc_disk_headroom",
+            (f64::from(config.storage.headroom) / 1000.0).to_string(),
+        ),
+        ("resources", config.resources.to_string()),
+        ("switch_user", is_root.to_string()),
+    ]);
+    for flags in [&mut master_flags, &mut agent_flags] {
+        flags.extend([
+            ("authenticate_http_readonly", asks(Realm::ReadOnly)),
+            ("authenticate_http_readwrite", asks(Realm::ReadWrite)),
+        ]);
+    }
+    agent_flags.extend(isolators(isolation));
+    if let Some(domain) = &config.domain {
+        let message = Codec::Json.encode(&shoal_mesos::master::domain(domain));
+        let text = String::from_utf8_lossy(&message).into_owned();
+        master_flags.push(("domain", text.clone()));
+        agent_flags.push(("domain", text));
+    }
+    master_flags.sort_unstable();
+    agent_flags.sort_unstable();
+    Facts {
+        cluster: config.cluster.as_str().to_owned(),
+        domain: config.domain.clone(),
+        master_flags,
+        agent_flags,
+    }
+}
+
+/// How tasks are isolated, in the words of Mesos.
+fn isolators(isolation: &Isolation) -> [(&'static str, String); 3] {
+    let all = isolation.isolators();
+    let with_quota = all.contains(&Isolator::Quota);
+    let known = all
+        .iter()
+        .filter(|isolator| !matches!(isolator, Isolator::Posix | Isolator::Quota));
+    let words: Vec<&str> = known.map(|isolator| isolator.as_str()).collect();
+    let (launcher, words) = match words.is_empty() {
+        true => ("posix", "posix/cpu,posix/mem".to_owned()),
+        false => ("linux", words.join(",")),
+    };
+    [
+        ("cgroups_enable_cfs", with_quota.to_string()),
+        ("isolation", words),
+        ("launcher", launcher.to_owned()),
+    ]
+}
+
+/// What both have.
+fn common(listen: &Listen, work: &Path) -> Vec<(&'static str, String)> {
+    vec![
+        ("hostname", listen.advertise.host.to_string()),
+        ("ip", listen.bind.ip().to_string()),
+        ("port", listen.bind.port().to_string()),
+        ("work_dir", work.display().to_string()),
+    ]
+}
+
+/// As `--attributes` takes them.
+fn attributes(list: &[Attribute]) -> String {
+    let texts = list.iter().filter_map(|attribute| {
+        let value = match &attribute.value {
+            AttributeValue::Scalar(amount) => Value::Scalar(*amount).to_string(),
+            AttributeValue::Ranges(ranges) => Value::Ranges(ranges.clone()).to_string(),
+            AttributeValue::Text(text) => text.to_string(),
+            AttributeValue::Domain(_) => return None,
+        };
+        Some(format!("{}:{value}", attribute.name))
+    });
+    texts.collect::<Vec<_>>().join(";")
+}

@@ -1,0 +1,64 @@
+//! The purpose of a peer connection, which the handshake names and the policy authorizes.
+
+use std::fmt;
+
+/// What a connection carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Purpose {
+    /// Raft between masters.
+    Raft,
+    /// What masters forward to and ask of each other.
+    Forward,
+    /// An agent's session with a master.
+    Session,
+    /// The founding of a quorum.
+    Bootstrap,
+    /// What a master asks an agent, which opened it for that.
+    Tunnel,
+}
+
+impl Purpose {
+    /// All of them.
+    pub const ALL: [Purpose; 5] = [
+        Purpose::Raft,
+        Purpose::Forward,
+        Purpose::Session,
+        Purpose::Bootstrap,
+        Purpose::Tunnel,
+    ];
+
+    /// The number in a handshake.
+    pub fn number(self) -> u32 {
+        match self {
+            Purpose::Raft => 1,
+            Purpose::Forward => 2,
+            Purpose::Session => 3,
+            Purpose::Bootstrap => 4,
+            Purpose::Tunnel => 5,
+        }
+    }
+
+    /// The label in the metrics.
+    pub fn label(self) -> &'static str {
+        match self {
+            Purpose::Raft => "raft",
+            Purpose::Forward => "forward",
+            Purpose::Session => "session",
+            Purpose::Bootstrap => "bootstrap",
+            Purpose::Tunnel => "tunnel",
+        }
+    }
+
+    /// From the number; `None` for one of a newer version.
+    pub fn from_number(number: u32) -> Option<Purpose> {
+        Purpose::ALL
+            .into_iter()
+            .find(|purpose| purpose.number() == number)
+    }
+}
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.label())
+    }
+}
