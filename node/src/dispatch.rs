@@ -7,17 +7,19 @@ use std::time::Instant;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::json;
-
-use crate::api::reply::{self, Reply};
-use crate::api::route::{self, Door, Endpoint};
-use crate::api::state::Api;
-use crate::api::{
-    agent, basics, chronos, door, gzip, identity, keyring, listing, logging, maintenance, marathon,
-    members, operator, page, reservations, roles, sandboxes, scheduler, shoal, snapshot, teardown,
-    v0,
+use shoal_auth::authorize::Caller;
+use shoal_http::reply::{self, Reply};
+use shoal_http::{gzip, query};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::route::{self, Door, Endpoint};
+use shoal_serve_core::state::Api;
+use shoal_serve_core::{access, basics, identity, listing, page};
+use shoal_serve_marathon::{chronos, marathon};
+use shoal_serve_mesos::{
+    agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
+    teardown, v0,
 };
-use crate::authorize::Caller;
-use crate::drive::mailbox::Mailbox;
+use shoal_serve_native::{keyring, members, v1};
 
 /// Answers one request.
 pub async fn handle(
@@ -34,7 +36,7 @@ pub async fn handle(
     let reply = match (endpoint, principal) {
         (None, _) => not_found(request.uri().path()),
         (Some(_), Err(refusal)) => *refusal,
-        (Some(_), Ok(_)) if !route::is_readable(request.uri().query()) => {
+        (Some(_), Ok(_)) if !query::is_readable(request.uri().query()) => {
             unreadable(request.uri().path())
         }
         (Some(endpoint), Ok(principal)) => {
@@ -57,7 +59,7 @@ async fn answer(
     endpoint: Endpoint,
     request: Request<Incoming>,
 ) -> Reply {
-    let (action, object) = door::wanted(&endpoint);
+    let (action, object) = access::wanted(&endpoint);
     if let Err(denied) = api.policy.authorize(caller, action, object) {
         return reply::forbidden(&denied);
     }
@@ -111,10 +113,10 @@ async fn dispatch(
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
         Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
         Endpoint::Keyring(route) => keyring::answer(api, route, request).await,
-        Endpoint::Leader if master.is_some() => shoal::leader(api),
+        Endpoint::Leader if master.is_some() => v1::leader(api),
         Endpoint::Leader => no_master(),
         Endpoint::Ours(ours) => match master {
-            Some(master) => shoal::answer(api, caller, master, ours, request).await,
+            Some(master) => v1::answer(api, caller, master, ours, request).await,
             None => no_master(),
         },
     }

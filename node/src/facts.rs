@@ -2,16 +2,15 @@
 //!
 //! Only what is true of this node is told; a flag of Mesos that has no counterpart here is left out.
 
-use crate::api::facts::Facts;
 use std::path::Path;
 
+use shoal_agent_shell::runtime::Isolation;
+use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::{Attribute, AttributeValue, Value};
+use shoal_auth::credentials::Realm;
+use shoal_config::node::{Listen, NodeConfig};
 use shoal_mesos::codec::Codec;
-
-use crate::agent_settings::isolation::Isolator;
-use crate::config::node::{Listen, NodeConfig};
-use crate::credentials::Realm;
-use crate::executor::Isolation;
+use shoal_serve_core::facts::Facts;
 
 /// Of a node with this configuration, whose tasks are held so.
 pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {

@@ -5,41 +5,46 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
+use shoal_agent_shell::metrics::agent::show_agent;
+use shoal_agent_shell::runtime::{
+    Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram,
+};
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
 use shoal_api::{AgentInfo, Attribute, ClusterId, Dice, Timestamp};
+use shoal_auth::authorize::{Policy, Reach};
+use shoal_auth::credentials::Realm;
+use shoal_auth::rate_limits::Limiter;
+use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
+use shoal_gossip_shell::gossip::memory::{self, Memory};
+use shoal_gossip_shell::gossip::{self, End, Given, Gossip, Standing};
+use shoal_gossip_shell::handlers::{self, Handlers};
+use shoal_gossip_shell::keyring::{self, Keys};
+use shoal_gossip_shell::{masters, tags};
+use shoal_host::entropy::{self, mint};
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::stop::{self, Stop, Stopper};
+use shoal_host::{clock, descriptors, program};
+use shoal_http::server;
+use shoal_master_shell::drive::{self, MasterParts, Search};
+use shoal_master_shell::notify::dispatcher;
+use shoal_master_shell::outputs;
+use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::tunnels::Tunnels;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
+use shoal_peer;
+use shoal_peer::Identity;
+use shoal_serve_core::route::Door;
+use shoal_serve_core::state::Api;
+use shoal_serve_mesos::agent::relayed;
+use shoal_serve_native::{autoscaler, dns};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::api::agent::relayed;
-use crate::api::board::Board;
-use crate::api::route::Door;
-use crate::api::server;
-use crate::api::state::Api;
-use crate::authorize::{Policy, Reach};
-use crate::cli::{Exit, Failure};
-use crate::config::node::NodeConfig;
-use crate::credentials::Realm;
-use crate::drive::{self, MasterParts, Search};
-use crate::entropy::{self, mint};
-use crate::executor::{Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram};
-use crate::gossip::memory::{self, Memory};
-use crate::gossip::{self, End, Given, Gossip, Standing};
-use crate::handlers::{self, Handlers};
-use crate::keyring::{self, Keys};
-use crate::metrics::show_agent;
-use crate::notify::courier;
-use crate::peer::{self, Identity};
-use crate::rate_limits::Limiter;
-use crate::stop::{self, Stop, Stopper};
-use crate::tunnels::Tunnels;
-use crate::{
-    clock, descriptors, dispatch, dns, facts, limits, masters, outputs, program, scaler, tags,
-};
+use crate::{dispatch, facts, limits};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -170,7 +175,7 @@ impl Node {
         config: NodeConfig,
         isolation: Arc<Isolation>,
     ) -> Result<(Node, Handlers), Failure> {
-        crate::metrics::registry();
+        shoal_telemetry::metrics::registry();
         let started = clock::calendar();
         let found = keyring::find(&config.data, &config.keys)?;
         let mut data = DataDirectory::open(&config.data, mint)?;
@@ -315,7 +320,13 @@ impl Node {
         // Ends with this master: dropping its other half says so.
         let (_listening, listen) = stop::pair();
         let policy = self.api.policy.clone();
-        tokio::spawn(peer::serve(peer, self.me.clone(), policy, accepted, listen));
+        tokio::spawn(shoal_peer::serve(
+            peer,
+            self.me.clone(),
+            policy,
+            accepted,
+            listen,
+        ));
         let search = Search {
             bootstrap_expect: self.config.bootstrap_expect,
             me: &self.me,
@@ -346,7 +357,7 @@ impl Node {
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }
-        tokio::spawn(courier::run(
+        tokio::spawn(dispatcher::run(
             self.config.notify.clone(),
             Arc::clone(&self.api.board),
             running.mailbox.clone(),
@@ -357,7 +368,7 @@ impl Node {
             running.mailbox.clone(),
             stop.clone(),
         ));
-        tokio::spawn(scaler::run(
+        tokio::spawn(autoscaler::run(
             Arc::clone(&self.api),
             running.mailbox.clone(),
             self.config.prometheus.clone(),
@@ -517,7 +528,7 @@ pub const GONE: &str = "to use the machine again as a new agent, move the folder
                     directory away and start the node again";
 
 fn introduce_metrics(config: &NodeConfig) {
-    crate::metrics::introduce(crate::metrics::About {
+    shoal_telemetry::metrics::introduce(shoal_telemetry::metrics::About {
         name: config.name.to_string(),
         roles: config.roles.to_string(),
         data: config.data.clone(),

@@ -1,26 +1,31 @@
 //! The `shoal` command line: reads flags, hands each command to its own file, maps the outcome to
 //! an exit code.
 
+pub mod config;
+pub mod direct;
+pub mod doctor;
+pub mod examples;
+pub mod node;
+pub mod pages;
 pub mod tree;
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches};
-
-use crate::cli::client::{self, Client};
-use crate::cli::exit::{Exit, Failure};
-use crate::cli::inside_flags::EnterFlags;
-use crate::cli::output::{self, say};
-use crate::cli::{
-    agents, backup, config, dashboards, direct, doctor, events, examples, exec, explain, fs,
-    import, inspect, jobs, keyring, list, maintenance, members, node, pages, quorum, resources,
-    restore, roles, run, services, tasks, teardown, top,
+use shoal_auth::credentials::Credential;
+use shoal_cli::inside_flags::EnterFlags;
+use shoal_cli::output::{self, say};
+use shoal_cli::{
+    agents, backup, dashboards, events, exec, explain, fs, import, inspect, jobs, keyring, list,
+    maintenance, members, quorum, resources, restore, roles, run, services, tasks, teardown, top,
 };
-use crate::credentials::Credential;
+use shoal_client::client::{self, Client};
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::program;
+use shoal_telemetry::log::{self, LogFilter, LogFormat};
+
 use crate::dev::flags::DevFlags;
-use crate::log::{self, LogFilter, LogFormat};
-use crate::program;
 use tree::{Command, Flags, KeeperFlags};
 
 /// The program. Flags come from the process; the result is its exit code.
@@ -82,7 +87,7 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Dev(flags) => return dev(flags),
         Command::Bench(flags) => {
             log_of_environment()?;
-            return crate::bench::run(flags, form);
+            return shoal_bench::run(flags, form);
         }
         Command::Keeper(flags) => return keeper(flags),
         Command::Enter(flags) => return Ok(enter(flags)),
@@ -153,9 +158,9 @@ pub fn dev(flags: &DevFlags) -> Result<ExitCode, Failure> {
 pub fn enter(flags: &EnterFlags) -> ExitCode {
     program::take_name();
     match &flags.entry {
-        Some(entry) => ExitCode::from(crate::exec::enter::become_command(entry)),
+        Some(entry) => ExitCode::from(shoal_agent_shell::exec::enter::become_command(entry)),
         None => {
-            crate::exec::enter::supervise();
+            shoal_agent_shell::exec::enter::supervise();
             ExitCode::SUCCESS
         }
     }

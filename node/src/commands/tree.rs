@@ -3,24 +3,24 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-
-use crate::bench::flags::BenchFlags;
-use crate::cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
-use crate::cli::config::ConfigCommand;
-use crate::cli::flags::{
+use shoal_bench::flags::BenchFlags;
+use shoal_cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
+use shoal_cli::flags::{
     BackupFlags, DashboardsFlags, EventsFlags, ExplainFlags, InspectFlags, KeyringCommand,
     KillFlags, LogsFlags, OffersFlags, OutputForm, QuorumCommand, QuotaCommand, RestoreFlags,
     RunFlags, TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
 };
-use crate::cli::import::ImportCommand;
-use crate::cli::inside_flags::{EnterFlags, ExecFlags, FsCommand, StatsFlags, TopFlags};
-use crate::cli::jobs::JobCommand;
-use crate::cli::maintenance::MaintenanceCommand;
-use crate::cli::members_flags::MembersCommand;
-use crate::cli::pages::{CompletionsFlags, ManFlags};
-use crate::cli::resource_flags::{ReserveFlags, VolumesCommand};
-use crate::cli::services::ServicesCommand;
-use crate::config::flags::NodeFlags;
+use shoal_cli::import::ImportCommand;
+use shoal_cli::inside_flags::{EnterFlags, ExecFlags, FsCommand, StatsFlags, TopFlags};
+use shoal_cli::jobs::JobCommand;
+use shoal_cli::maintenance::MaintenanceCommand;
+use shoal_cli::members_flags::MembersCommand;
+use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
+use shoal_cli::services::ServicesCommand;
+use shoal_config::flags::NodeFlags;
+
+use super::config::ConfigCommand;
+use super::pages::{CompletionsFlags, ManFlags};
 use crate::dev::flags::DevFlags;
 
 /// Turn many machines into one.

@@ -13,10 +13,10 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use shoal_config::settings::{KEYS, Settings};
 use tokio::process::{Child, Command};
 
 use super::layout;
-use crate::config::settings::{KEYS, Settings};
 
 /// The two ends of the line.
 #[derive(Debug)]

@@ -4,11 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::Resources;
-
-use crate::agent_settings::isolation::Isolator;
-use crate::cli::flags::quorum_size;
-use crate::config::key::ServerUrl;
+use shoal_cli::flags::quorum_size;
+use shoal_config::key::ServerUrl;
 
 /// `shoal dev`.
 #[derive(Args, Clone, Debug)]

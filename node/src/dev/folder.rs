@@ -1,14 +1,13 @@
 //! The folder of a development cluster: made, cleaned, and never confused with somebody's own.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
+use shoal_auth::key_text;
 use shoal_disk::atomic_write_private;
+use shoal_gossip_shell::keyring::{self, file};
+use shoal_host::failure::{Exit, Failure};
 use shoal_membership::{Key, KeyId, Keyring, limits};
-
-use crate::cli::{Exit, Failure};
-use crate::keyring::{self, file, text};
 
 /// The file that says that a folder is ours to remove.
 const MARK: &str = "shoal-dev";
@@ -126,12 +125,15 @@ pub fn keys(folder: &Path) -> Result<(), Failure> {
         }
     }
     if keys.is_empty() {
-        keys.push(text::generate());
+        keys.push(key_text::generate());
     }
     if keys == written {
         return Ok(());
     }
-    let lines: String = keys.iter().map(|key| text::secret(key) + "\n").collect();
+    let lines: String = keys
+        .iter()
+        .map(|key| key_text::secret(key) + "\n")
+        .collect();
     atomic_write_private(&path, lines.as_bytes()).map_err(|error| {
         Failure::new(
             Exit::Failed,
@@ -181,7 +183,7 @@ mod tests {
         let old = given();
         assert_eq!((old.len(), given()), (1, old.clone()), "it is kept");
 
-        let [new, next] = [text::generate(), text::generate()];
+        let [new, next] = [key_text::generate(), key_text::generate()];
         for (name, ring) in [
             ("agent3", vec![old[0].clone()]),
             ("agent1", vec![new.clone(), next.clone()]),

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use shoal_api::agent::HostPort;
 use shoal_api::{Name, Resources};
+use shoal_config::key::{KeyFile, NotifyFile, QuorumSize};
+use shoal_config::settings::{self, Settings};
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::machine::Machine;
+use shoal_host::roles::NodeRole;
 
 use super::flags::DevFlags;
 use super::folder;
-use crate::cli::{Exit, Failure};
-use crate::config::key::{KeyFile, NotifyFile, QuorumSize};
-use crate::config::settings::{self, Settings};
-use crate::machine::Machine;
-use crate::roles::NodeRole;
 
 /// The ports of a cluster whose API is at 5050; all shift by as much as the API's does.
 const API_PORT: u16 = 5050;
@@ -258,7 +258,7 @@ mod tests {
                 panic!("not a node");
             };
             assert!(read.lifeline);
-            let loaded = crate::config::load(&read).unwrap();
+            let loaded = shoal_config::load(&read).unwrap();
             assert_eq!(format!("{:?}", loaded.settings), format!("{node:?}"));
         }
     }

@@ -14,18 +14,21 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use shoal_agent_shell::runtime::network;
+use shoal_cli::{print_text, say};
+use shoal_client::client::Client;
+use shoal_config::node::NodeConfig;
+use shoal_config::settings::Settings;
 use shoal_disk::{DataDirectory, DirectoryError};
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::io_runtime;
+use shoal_host::roles::NodeRoles;
+use shoal_host::stop::{self, Stop};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::cli::{Client, Exit, Failure, print_text, say};
-use crate::config::node::NodeConfig;
-use crate::config::settings::Settings;
-use crate::executor::network;
-use crate::roles::NodeRoles;
-use crate::stop::{self, Stop};
-use crate::{io_runtime, limits, node};
+use crate::{limits, node};
 use child::{Lifeline, Node};
 use flags::DevFlags;
 use folder::Clean;
@@ -36,7 +39,7 @@ use folder::Clean;
 /// What keeps the cluster from starting, or from ending cleanly.
 pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     let data = layout::data_folder(flags)?;
-    let nodes = layout::nodes(flags, &data, crate::config::node::detect(&data)?)?;
+    let nodes = layout::nodes(flags, &data, shoal_config::node::detect(&data)?)?;
     for node in &nodes {
         refuse_taken_ports(node)?;
     }

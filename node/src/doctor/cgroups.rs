@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use shoal_host::cgroups::{DISKS, Sharing, controllers, hierarchies};
+
 use super::data::Running;
 use super::{Finding, note, ok, some};
-use crate::cgroups::{DISKS, Sharing, controllers, hierarchies};
 
 /// What an agent wants to limit tasks by.
 const WANTED: [&str; 3] = ["cpu", "memory", "pids"];

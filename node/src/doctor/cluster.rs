@@ -7,13 +7,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use shoal_api::ClusterId;
 use shoal_api::agent::HostPort;
+use shoal_client::client::Client;
+use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
+use shoal_host::address::parse_host_port;
 
 use super::data::Running;
 use super::{Finding, note, ok, some, wrong};
-use crate::address::parse_host_port;
-use crate::cli::client::Client;
-use crate::config::node::NodeConfig;
 use crate::limits::{DOCTOR_ANSWER, DOCTOR_CLOCK_SECONDS, DOCTOR_CLOCKS};
 
 /// Asks the node itself if it runs, and otherwise the first of the others that answers.
@@ -228,8 +228,9 @@ fn quorum(own: Option<ClusterId>, members: &[Member], findings: &mut Vec<Finding
             let quorum = client.get("/shoal/v1/quorum")?;
             Ok((leader, quorum))
         });
-        let failed =
-            |failure: crate::cli::Failure| why.push(format!("{master}: {}", failure.error));
+        let failed = |failure: shoal_host::failure::Failure| {
+            why.push(format!("{master}: {}", failure.error))
+        };
         both.map_err(failed).ok()
     });
     let Some((leader, quorum)) = found else {
@@ -398,8 +399,8 @@ mod tests {
         ]});
         let members = members(&document);
         assert!(members[0].master && members[0].http.is_some() && !members[1].master);
-        let flags = crate::config::flags::NodeFlags::of(&["--config=", "--name", "n"]);
-        let config = NodeConfig::of(crate::config::load(&flags).unwrap().settings).unwrap();
+        let flags = shoal_config::flags::NodeFlags::of(&["--config=", "--name", "n"]);
+        let config = NodeConfig::of(shoal_config::load(&flags).unwrap().settings).unwrap();
         let told = |id, refused| {
             let mut findings = Vec::new();
             names(&config, id, refused, &members, &mut findings);

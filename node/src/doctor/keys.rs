@@ -1,10 +1,10 @@
 //! The gossip's keys: whether there are any, and whether they are secret.
 
+use shoal_config::node::NodeConfig;
+use shoal_gossip_shell::keyring::{self, FILE, file};
 use shoal_membership::Policy;
 
 use super::{Finding, note, ok, wrong};
-use crate::config::node::NodeConfig;
-use crate::keyring::{self, FILE, file};
 
 /// Looks at where the node's keys come from.
 pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
@@ -16,7 +16,7 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
             return;
         }
     };
-    let mode = keyring::text::policy(secrecy.policy());
+    let mode = shoal_auth::key_text::policy(secrecy.policy());
     findings.push(match (secrecy.policy(), secrecy.keyring()) {
         (Policy::Required, Some(ring)) => {
             let count = ring.keys().len();

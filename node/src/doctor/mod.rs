@@ -14,11 +14,11 @@ mod ports;
 mod process;
 
 use shoal_api::agent::HostPort;
-
-use crate::config::flags::NodeFlags;
-use crate::config::node::NodeConfig;
-use crate::config::problem::Problems;
-use crate::config::{self, check, layers};
+use shoal_config;
+use shoal_config::flags::NodeFlags;
+use shoal_config::node::NodeConfig;
+use shoal_config::problem::Problems;
+use shoal_config::{check, layers};
 
 /// How one thing is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,7 +118,7 @@ fn configuration(
             format!("did you mean {near}?"),
         ));
     }
-    match config::load(flags) {
+    match shoal_config::load(flags) {
         Ok(loaded) => {
             let listeners = check::listeners(&loaded.settings);
             let file = match &loaded.layers.file {

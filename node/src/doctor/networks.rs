@@ -1,8 +1,9 @@
 //! What an agent needs to make networks for its tasks.
 
+use shoal_agent_shell::runtime::network;
+use shoal_config::node::NodeConfig;
+
 use super::{Finding, note, ok};
-use crate::config::node::NodeConfig;
-use crate::executor::network;
 
 /// Looks for the programs that make them, and for the folders that an agent is told of.
 pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {

@@ -5,10 +5,10 @@ use std::{fs, io};
 
 use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use shoal_api::agent::HostPort;
+use shoal_config::node::{NodeConfig, resolve};
 
 use super::data::{Running, program};
 use super::{Finding, Listener, ok, wrong};
-use crate::config::node::{NodeConfig, resolve};
 use crate::limits::DOCTOR_ANSWER;
 
 /// How a listener is spoken to.

@@ -1,7 +1,7 @@
 //! GPUs, played by devices that every machine has.
 
-use shoal_node::agent_settings::gpus::Gpu;
-use shoal_node::agent_settings::isolation::Isolator;
+use shoal_agent_shell::settings::gpus::Gpu;
+use shoal_agent_shell::settings::isolation::Isolator;
 
 use super::isolation::isolated;
 use super::storage::launch;

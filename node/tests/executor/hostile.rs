@@ -3,10 +3,10 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command as Program;
 
+use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::isolation::ResourceLimits;
 use shoal_api::task::{Demand, Limited, ProcessLimit};
 use shoal_api::{Amount, Disk, Reservation, Resource, Terms, Value, Volume};
-use shoal_node::agent_settings::isolation::Isolator;
 
 use super::isolation::{groups, isolated, until};
 use super::*;

@@ -2,11 +2,11 @@
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
+use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::Image;
 use shoal_api::task::Demand;
-use shoal_node::agent_settings::isolation::Isolator;
-use shoal_node::exec::frames::Outcome;
-use shoal_node::images::{Place, Sources};
+use shoal_client::exec::Outcome;
+use shoal_images::{Place, Sources};
 
 use super::isolation::{isolated, launch, run_in, until};
 use super::*;

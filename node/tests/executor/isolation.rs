@@ -5,15 +5,15 @@ use std::fs;
 use std::time::Instant;
 
 use rustix::event::{Timespec, poll};
+use shoal_agent_shell::exec::attend;
+use shoal_agent_shell::runtime;
+use shoal_agent_shell::runtime::controllers::PARENT;
+use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::Amount;
 use shoal_api::check::{Check, Pace, Probe};
 use shoal_api::isolation::{Ceiling, ResourceLimits};
 use shoal_api::task::Demand;
-use shoal_node::agent_settings::isolation::Isolator;
-use shoal_node::exec::attend;
-use shoal_node::exec::frames::{Frame, Frames, Outcome, Wanted};
-use shoal_node::executor;
-use shoal_node::executor::controllers::PARENT;
+use shoal_client::exec::{Frame, Frames, Outcome, Wanted};
 
 use super::*;
 
@@ -374,7 +374,7 @@ fn what_looks_at_a_task_is_held_with_it() {
 }
 
 /// Runs a line in a task as `shoal exec` does; gives back what it wrote, and how it ended.
-pub async fn run_in(window: &executor::Window, task: &TaskKey, line: &str) -> (String, Outcome) {
+pub async fn run_in(window: &runtime::Window, task: &TaskKey, line: &str) -> (String, Outcome) {
     let seen = window.look().await.unwrap();
     let mut tasks = seen.view.tasks.iter();
     let view = tasks.find(|view| view.assignment.key == *task).unwrap();

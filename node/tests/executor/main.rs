@@ -22,6 +22,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use shoal_agent_shell::runtime::{
+    Ends, Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram, Storage,
+};
 use shoal_api::session::{AgentMessage, FilePiece, FileRead, Hello, MasterMessage};
 use shoal_api::task::{Assignment, Command, Exit};
 use shoal_api::{
@@ -29,13 +32,11 @@ use shoal_api::{
     Index, LaunchIndex, Name, NodeId, Origin, Reason, Resources, Role, StatusUpdate, TaskId,
     TaskKey, TaskSpec, TaskState,
 };
-use shoal_node::authorize::Reach;
-use shoal_node::executor::{
-    Ends, Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram, Storage,
-};
-use shoal_node::peer::{self, Connection, Identity};
-use shoal_node::roles::NodeRoles;
-use shoal_node::stop::{self, Stopper};
+use shoal_auth::authorize::Reach;
+use shoal_host::roles::NodeRoles;
+use shoal_host::stop::{self, Stopper};
+use shoal_peer;
+use shoal_peer::{Connection, Identity};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
@@ -134,7 +135,7 @@ impl Life {
             let (send, accepted) = mpsc::channel(8);
             let (serving, served) = stop::pair();
             let me = identity(1, 1);
-            tokio::spawn(peer::serve(
+            tokio::spawn(shoal_peer::serve(
                 listener,
                 me,
                 Reach::Loopback.into(),

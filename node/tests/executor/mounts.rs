@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
+use shoal_agent_shell::settings::isolation::{HostPath, Isolator};
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::task::Demand;
-use shoal_node::agent_settings::isolation::{HostPath, Isolator};
 
 use super::isolation::isolated;
 use super::*;

@@ -8,12 +8,12 @@ use std::os::fd::AsFd as _;
 
 use rustix::thread::LinkNameSpaceType;
 use serde_json::{Value, json};
+use shoal_agent_shell::runtime::network;
+use shoal_agent_shell::settings::isolation::Isolator;
+use shoal_agent_shell::settings::network::{Folders, Networking};
 use shoal_api::ContainerId;
 use shoal_api::network::{Joined, Network, PortMapping, Transport};
 use shoal_api::task::Demand;
-use shoal_node::agent_settings::isolation::Isolator;
-use shoal_node::agent_settings::network::{Folders, Networking};
-use shoal_node::executor::network;
 
 use super::groups::launch_group;
 use super::isolation::{isolated, launch, until};

@@ -3,10 +3,10 @@
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use rustix::thread::LinkNameSpaceType;
+use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::check::{Check, Found, Pace, Probe};
 use shoal_api::isolation::{Capabilities, CapabilitySet, SystemCalls};
 use shoal_api::task::Demand;
-use shoal_node::agent_settings::isolation::Isolator;
 
 use super::isolation::{isolated, launch};
 use super::*;
@@ -229,11 +229,7 @@ fn root_of_a_user_namespace_is_somebody_else() {
     let ran = super::isolation::run_in(window, &task, line);
     let ran = async { tokio::time::timeout(PATIENCE, ran).await };
     let (written, outcome) = life.runtime.block_on(ran).unwrap();
-    assert_eq!(
-        outcome,
-        shoal_node::exec::frames::Outcome::Code(0),
-        "{written}"
-    );
+    assert_eq!(outcome, shoal_client::exec::Outcome::Code(0), "{written}");
     assert_eq!(
         fs::metadata(own.with_file_name("second")).unwrap().uid(),
         FIRST

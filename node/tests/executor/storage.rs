@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::MetadataExt as _;
 
+use shoal_agent_shell::settings::isolation::Isolator;
+use shoal_agent_shell::settings::storage::{LogKind, MachineLog};
 use shoal_api::task::{Demand, Uri};
-use shoal_node::agent_settings::isolation::Isolator;
-use shoal_node::agent_settings::storage::{LogKind, MachineLog};
 
 use super::isolation::until;
 use super::*;

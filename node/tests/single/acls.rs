@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
-use shoal_node::acls::List;
-use shoal_node::api::route::{Door, paths, route};
+use shoal_auth::acls::List;
+use shoal_serve_core::route::{Door, paths, route};
 
 use super::process::{Node, PATIENCE, Place, run};
 

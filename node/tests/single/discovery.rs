@@ -152,7 +152,7 @@ fn events_and_the_log_are_followed_at_the_level_that_is_wanted() {
     let _two = two.place.start().started();
     let line = all.until(|line| line["type"] == "log" && line["message"] == "member joined");
     assert_eq!(line["level"], "info");
-    assert_eq!(line["target"], "shoal_node::gossip::drive");
+    assert_eq!(line["target"], "shoal_gossip_shell::gossip::drive");
     assert!(
         line["fields"]["addr"]
             .as_str()

@@ -1,8 +1,9 @@
 //! What stands around a body: path, query and headers; and the body of a run.
 
+use shoal_http::query::{decode, query};
 use shoal_mesos::listing::TaskQuery;
 use shoal_mesos::negotiate;
-use shoal_node::api::route::{Door, decode, query, route};
+use shoal_serve_core::route::{Door, route};
 
 use super::PLAIN;
 use crate::target::{Target, Verdict};
@@ -28,7 +29,7 @@ pub(super) const REQUEST: Target = Target {
 pub(super) const RUN: Target = Target {
     name: "run-json",
     covers: "the body of POST /shoal/v1/runs",
-    run: |input| Verdict::when(shoal_node::fuzzing::run(input)),
+    run: |input| Verdict::when(run_request(input)),
     seeds: || {
         [
             r#"{"name":"a","command":["sh","-c","true"],"resources":"cpus:1;mem:32","count":3}"#,
@@ -59,4 +60,15 @@ fn request(input: &[u8]) -> Verdict {
     assert!(values.limit.is_none_or(|limit| limit <= i64::MAX as usize));
     let _negotiated = (negotiate::of_body(content), negotiate::of_answer(accept));
     Verdict::of(found.into_iter().flatten().next())
+}
+
+/// The body of a request for a run: what is created can be kept in the ledger.
+fn run_request(body: &[u8]) -> bool {
+    let Some(spec) = shoal_serve_native::v1::read_run(body) else {
+        return false;
+    };
+    let kept = postcard::to_allocvec(&spec).expect("memory takes every run");
+    let again = postcard::from_bytes(&kept).expect("what is written can be read");
+    assert_eq!(spec, again, "the ledger keeps what it was given");
+    true
 }

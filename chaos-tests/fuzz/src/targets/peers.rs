@@ -53,8 +53,8 @@ pub(super) const GOSSIP_FRAMES: Target = Target {
 pub(super) const GOSSIP_STREAM: Target = Target {
     name: "gossip-stream",
     covers: "a stream of the gossip as it arrives, cut in two ways",
-    run: |input| Verdict::when(shoal_node::fuzzing::gossip_stream(input)),
-    seeds: shoal_node::fuzzing::gossip_streams,
+    run: |input| Verdict::when(shoal_gossip_shell::gossip::fuzzing::gossip_stream(input)),
+    seeds: shoal_gossip_shell::gossip::fuzzing::gossip_streams,
     memory: Memory {
         // A frame's length makes room for it before it comes, up to a bound.
         fixed: 4 * shoal_membership::limits::FRAME_BYTES,
@@ -65,24 +65,24 @@ pub(super) const GOSSIP_STREAM: Target = Target {
 pub(super) const KEYRING: Target = Target {
     name: "keyring-query",
     covers: "what members ask each other about the gossip's keys, and answer",
-    run: |input| Verdict::when(shoal_node::fuzzing::keyring_query(input)),
-    seeds: shoal_node::fuzzing::keyring_queries,
+    run: |input| Verdict::when(shoal_gossip_shell::keyring::cluster::keyring_query(input)),
+    seeds: shoal_gossip_shell::keyring::cluster::keyring_queries,
     memory: PLAIN,
 };
 
 pub(super) const MDNS: Target = Target {
     name: "mdns-message",
     covers: "a message of multicast DNS, from anybody on the network",
-    run: |input| Verdict::when(shoal_node::fuzzing::mdns_message(input)),
-    seeds: shoal_node::fuzzing::mdns_messages,
+    run: |input| Verdict::when(shoal_gossip_shell::gossip::fuzzing::mdns_message(input)),
+    seeds: shoal_gossip_shell::gossip::fuzzing::mdns_messages,
     memory: PLAIN,
 };
 
 pub(super) const DNS: Target = Target {
     name: "dns-question",
     covers: "a question of DNS, and the answers to it",
-    run: |input| Verdict::when(shoal_node::fuzzing::dns_question(input)),
-    seeds: shoal_node::fuzzing::dns_questions,
+    run: |input| Verdict::when(shoal_serve_native::dns::fuzzing::dns_question(input)),
+    seeds: shoal_serve_native::dns::fuzzing::dns_questions,
     memory: PLAIN,
 };
 
@@ -95,12 +95,12 @@ const GOSSIP: Memory = Memory {
 pub(super) const PEER_FRAMES: Target = Target {
     name: "peer-frames",
     covers: "the peer port: handshakes, answers and frames, cut in two ways",
-    run: |input| Verdict::when(shoal_node::fuzzing::peer_frames(input)),
-    seeds: shoal_node::fuzzing::peer_streams,
+    run: |input| Verdict::when(shoal_peer::fuzzing::peer_frames(input)),
+    seeds: shoal_peer::fuzzing::peer_streams,
     memory: Memory {
         // Each of four readers makes room for what a frame announces, up to a bound, and more than
         // once, as frames that were read hold on to it.
-        fixed: 16 * shoal_node::limits::PEER_READ_BYTES,
+        fixed: 16 * shoal_peer::limits::PEER_READ_BYTES,
         per_byte: 64,
     },
 };

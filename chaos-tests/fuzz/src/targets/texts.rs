@@ -7,8 +7,8 @@ use shoal_api::id::{
     AgentId, ClusterId, FrameworkId, Name, OfferId, Principal, Role, StreamId, TaskId,
 };
 use shoal_api::{NodeId, Resources};
+use shoal_config::attributes::Attributes;
 use shoal_mesos::resources::{Dialect, from_wire, to_wire};
-use shoal_node::config::attributes::Attributes;
 
 use super::PLAIN;
 use crate::target::{Memory, Target, Verdict};
@@ -59,10 +59,10 @@ pub(super) const CONFIGURATION: Target = Target {
     name: "configuration",
     covers: "a configuration file, until it is settings, and the settings as flags",
     run: |input| match std::str::from_utf8(input) {
-        Ok(text) => Verdict::when(shoal_node::fuzzing::configuration(text)),
+        Ok(text) => Verdict::when(shoal_config::fuzzing::configuration(text)),
         Err(_) => Verdict::Refused,
     },
-    seeds: || texts(shoal_node::fuzzing::CONFIGURATIONS),
+    seeds: || texts(shoal_config::fuzzing::CONFIGURATIONS),
     memory: Memory {
         fixed: 1024 * 1024,
         per_byte: 512,

@@ -1,0 +1,294 @@
+//! The agent's side: starts what becomes the command, and stands between it and the client.
+
+use std::fs::File;
+use std::io::{self, IoSlice, Write as _};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::UnixStream as Blocking;
+use std::path::Path;
+use std::process::Stdio;
+
+use bytes::Bytes;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use shoal_client::exec::{self, Frame, Frames, Outcome, Size};
+use shoal_host::program::NAME;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::process::{Child, Command};
+use tokio::sync::mpsc;
+use tokio::time::{interval, timeout};
+
+use super::enter::{Entry, LET_GO};
+use super::terminal::{self, Ends, Given};
+use crate::limits;
+
+/// What a terminal gets for the end of input: Ctrl-D.
+const END_OF_INPUT: &[u8] = b"\x04";
+/// What becomes of a command if nobody tells anything else.
+const WITH_ITS_TASK: &str = "the task ended, and the command with it";
+
+/// Runs a command for the client at the other end of a stream, until one of them is gone. `program` is this one;
+/// `size` that of the terminal that the command gets, if it gets one.
+pub async fn attend<S>(program: &Path, entry: Entry, size: Option<Size>, stream: S)
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let (reader, mut writer) = tokio::io::split(stream);
+    let task = entry.task;
+    let begun = match begin(program, entry, size).await {
+        Ok(begun) => begun,
+        Err(error) => {
+            let why = format!("the command cannot be started: {error}");
+            let failed = Frame::Ended(Outcome::Failed(why));
+            // A client that is gone misses nothing.
+            let _gone = exec::write(&mut writer, &failed).await;
+            return;
+        }
+    };
+    let Begun {
+        mut child,
+        input,
+        taken,
+        written,
+        control,
+    } = begun;
+    let (results, orders) = control.into_split();
+    // Whoever is first takes along what holds the command, so that it ends if it has not.
+    let gone = tokio::select! {
+        told = tell(writer, task, taken, written, results) => told.err(),
+        error = listen(Frames::new(reader, &[]), input, orders) => Some(error),
+    };
+    tracing::debug!(?gone, "a command in a task is over");
+    let _reaped = child.wait().await;
+}
+
+/// Tells the client what comes of a command, and last how it ended.
+async fn tell(
+    mut client: impl AsyncWrite + Unpin,
+    task: u32,
+    mut taken: mpsc::Receiver<()>,
+    mut written: mpsc::Receiver<Frame>,
+    mut results: OwnedReadHalf,
+) -> io::Result<()> {
+    let (mut alive, over) = (interval(limits::EXEC_ALIVE), end_of(task));
+    tokio::pin!(over);
+    let mut result: Vec<u8> = Vec::new();
+    loop {
+        let frame = tokio::select! {
+            biased;
+            Some(()) = taken.recv() => Frame::Taken,
+            read = results.read_buf(&mut result) => match read {
+                Ok(length) if length > 0 => continue,
+                Ok(_) | Err(_) => break,
+            },
+            // Where there are no control groups, nobody else ends the command then.
+            () = &mut over => break,
+            Some(piece) = written.recv() => piece,
+            _ = alive.tick() => Frame::Alive,
+        };
+        exec::write(&mut client, &frame).await?;
+    }
+    // Whoever stands over the command may have ended with the task, or be about to.
+    let ended = timeout(limits::EXEC_GRACE, results.read_to_end(&mut result)).await;
+    // As a rule nobody is left who holds the output; who is may still say something, but not for ever.
+    let most = if ended.is_ok() { limits::EXEC_LAST } else { 0 };
+    for _ in 0..most {
+        let Ok(Some(frame)) = timeout(limits::EXEC_GRACE, written.recv()).await else {
+            break;
+        };
+        exec::write(&mut client, &frame).await?;
+    }
+    let outcome = serde_json::from_slice(&result);
+    let outcome = outcome.unwrap_or_else(|_| Outcome::Failed(WITH_ITS_TASK.to_owned()));
+    exec::write(&mut client, &Frame::Ended(outcome)).await?;
+    client.shutdown().await
+}
+
+/// Comes back once a process has ended.
+pub(crate) async fn end_of(process: u32) {
+    let pid = i32::try_from(process).ok().and_then(Pid::from_raw);
+    let watch = pid.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
+    while let Some(watch) = &watch {
+        let mut events = [PollFd::new(watch, PollFlags::IN)];
+        if poll(&mut events, Some(&Timespec::default())) != Ok(0) {
+            return;
+        }
+        tokio::time::sleep(limits::EXEC_WATCH).await;
+    }
+}
+
+/// A command that runs.
+pub(crate) struct Begun {
+    /// What went to the task for it.
+    pub child: Child,
+    pub input: Input,
+    /// Once for each piece of input that it took.
+    pub taken: mpsc::Receiver<()>,
+    /// What it writes.
+    pub written: mpsc::Receiver<Frame>,
+    /// Signals for the command go in, what becomes of it comes out; once it is closed, the command ends.
+    pub control: UnixStream,
+}
+
+/// Runs a command that has nothing to read and that nobody hears, and says how it ended. Once nobody waits here any
+/// more, it ends. `program` is this one.
+///
+/// # Errors
+/// It could not be started, or the task ended.
+pub async fn run(program: &Path, entry: Entry) -> io::Result<Outcome> {
+    let nothing = || {
+        let opened = File::options().read(true).write(true).open("/dev/null");
+        opened.map(OwnedFd::from)
+    };
+    let given = [nothing()?, nothing()?, nothing()?];
+    let (mut child, mut control) = send(program, entry, given).await?;
+    let mut result = Vec::new();
+    control.read_to_end(&mut result).await?;
+    child.wait().await?;
+    serde_json::from_slice(&result).map_err(|_| io::Error::other(WITH_ITS_TASK))
+}
+
+/// Starts what goes to a task and becomes a command there, with these descriptors.
+pub(crate) async fn send(
+    program: &Path,
+    entry: Entry,
+    given: Given,
+) -> io::Result<(Child, UnixStream)> {
+    let (own, theirs) = Blocking::pair()?;
+    let child = Command::new(program)
+        .arg0(NAME)
+        .arg("enter")
+        .env_clear()
+        .stdin(OwnedFd::from(theirs))
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()?;
+    // It may take as long as the other side reads.
+    let sent = tokio::task::spawn_blocking(move || hand_over(own, &entry, &given));
+    let control = sent.await.map_err(io::Error::other)??;
+    control.set_nonblocking(true)?;
+    Ok((child, UnixStream::from_std(control)?))
+}
+
+/// Starts a command that is heard and may be spoken to.
+pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> io::Result<Begun> {
+    let (ends, given) = match size {
+        Some(size) => Ends::terminal(size, entry.identity.as_ref().map(|who| who.uid))?,
+        None => Ends::pipes()?,
+    };
+    let (child, control) = send(program, entry, given).await?;
+    let (pieces, written) = mpsc::channel(limits::EXEC_PIECES);
+    if let Some(errors) = ends.errors {
+        terminal::pump(errors, Frame::Errors, pieces.clone())?;
+    }
+    terminal::pump(ends.output, Frame::Output, pieces)?;
+    let (takes, taken) = mpsc::channel(limits::EXEC_AHEAD);
+    Ok(Begun {
+        child,
+        input: Input {
+            pieces: Some(terminal::feed(ends.input, takes)?),
+            terminal: ends.terminal,
+        },
+        taken,
+        written,
+        control,
+    })
+}
+
+/// Sends what to run, with the descriptors that it gets.
+fn hand_over(mut to: Blocking, entry: &Entry, given: &Given) -> io::Result<Blocking> {
+    let text = serde_json::to_vec(entry)?;
+    let length = u32::try_from(text.len()).map_err(io::Error::other)?;
+    let descriptors = given.each_ref().map(|one| one.as_fd());
+    let mut room = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let mut beside = SendAncillaryBuffer::new(&mut room);
+    let fits = beside.push(SendAncillaryMessage::ScmRights(&descriptors));
+    assert!(fits, "there is room for three descriptors");
+    let head = length.to_be_bytes();
+    let sent = sendmsg(
+        &to,
+        &[IoSlice::new(&head)],
+        &mut beside,
+        SendFlags::NOSIGNAL,
+    )?;
+    if sent != head.len() {
+        return Err(io::ErrorKind::WriteZero.into());
+    }
+    to.write_all(&text)?;
+    Ok(to)
+}
+
+/// Where the client's input goes.
+#[derive(Debug)]
+pub(crate) struct Input {
+    /// None once it has ended.
+    pieces: Option<mpsc::Sender<Bytes>>,
+    terminal: Option<File>,
+}
+
+impl Input {
+    pub async fn take(&mut self, bytes: Bytes) {
+        let Some(pieces) = &self.pieces else {
+            return;
+        };
+        let is_over = bytes.is_empty();
+        // A terminal has no end, but a sign for it.
+        let bytes = match is_over && self.terminal.is_some() {
+            true => Bytes::from_static(END_OF_INPUT),
+            false => bytes,
+        };
+        // A command that reads no more may go on.
+        let _closed = pieces.send(bytes).await;
+        if is_over {
+            self.pieces = None;
+        }
+    }
+
+    /// Nobody reads it any more; whoever waits for more of it stops.
+    pub fn close(&mut self) {
+        self.pieces = None;
+        self.terminal = None;
+    }
+
+    pub fn has_terminal(&self) -> bool {
+        self.terminal.is_some()
+    }
+
+    /// Gives its terminal another size, if it has one.
+    pub fn resize(&self, size: Size) {
+        if let Some(terminal) = &self.terminal {
+            // It may be closed.
+            let _closed = terminal::resize(terminal, size);
+        }
+    }
+}
+
+/// Does what the client says, until it is gone.
+async fn listen(
+    mut client: Frames<impl AsyncRead + Unpin>,
+    mut input: Input,
+    mut orders: OwnedWriteHalf,
+) -> io::Error {
+    loop {
+        let frame = match client.next().await {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return io::ErrorKind::UnexpectedEof.into(),
+            Err(error) => return error,
+        };
+        match frame {
+            Frame::Input(bytes) => input.take(bytes).await,
+            Frame::Resized(size) => input.resize(size),
+            // No signal, and for the agent to say only: the command is to end with its client.
+            Frame::Signal(LET_GO) => {}
+            Frame::Signal(number) => {
+                // It may have ended.
+                let _ended = orders.write_all(&[number]).await;
+            }
+            Frame::Output(_) | Frame::Errors(_) | Frame::Ended(_) | Frame::Alive | Frame::Taken => {
+                return exec::Malformed.into();
+            }
+        }
+    }
+}

@@ -1,0 +1,404 @@
+//! `shoal enter`, which only an agent starts: two processes that go where a task is.
+//!
+//! The first is the command's parent. It enters the task's control groups and the namespace of its processes,
+//! starts the second, and ends all that this leaves behind. The second enters everything else, gives up what the
+//! task does not have, and becomes the command. Both have one thread, as entering takes.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, IoSliceMut, Read as _, Write as _};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Instant;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::Mode;
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+use rustix::process::{Pid, PidfdFlags, Resource, Rlimit, Signal};
+use rustix::thread::LinkNameSpaceType;
+use serde::{Deserialize, Serialize};
+use shoal_client::exec::Outcome;
+use shoal_host::process_stat::Stat;
+use shoal_keeper::protocol::{Identity, Limit, Seclusion};
+
+use super::rest::{self, OwnGroup};
+use crate::limits;
+
+/// What is to run, and where. From the agent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// All that it sees of an environment.
+    pub environment: Vec<(String, String)>,
+    /// Where it begins, as the task sees that.
+    pub folder: String,
+    /// The task's first process.
+    pub task: u32,
+    /// The control groups that hold the task.
+    pub groups: Vec<PathBuf>,
+    /// As whom it runs; as the agent without it.
+    pub identity: Option<Identity>,
+    /// Whether it can only lose rights.
+    pub no_new_privileges: bool,
+    /// Limits of the kernel.
+    pub limits: Vec<Limit>,
+    /// What else the task does without.
+    pub seclusion: Seclusion,
+    /// Whether its standard input is a terminal that shall be its own.
+    pub has_terminal: bool,
+    /// Whether the agent is told the number of its process as soon as it has one: a byte 0, and four bytes, the big end
+    /// first.
+    #[serde(default)]
+    pub is_announced: bool,
+    /// With which process it ends, once it goes on without the agent; with the task's if this is absent.
+    #[serde(default)]
+    pub ends_with: Option<u32>,
+    /// Where is written what became of it, too, for an agent that comes later.
+    #[serde(default)]
+    pub leaves: Option<PathBuf>,
+}
+
+/// In the place of a signal: it is to go on without the agent.
+pub(crate) const LET_GO: u8 = 0;
+
+/// Why nothing can be run in a task.
+const ENDED: &str = "the task has ended";
+
+/// What the names of the command's variables begin with until it is there. Whoever chose them must not choose what this
+/// program loads as the agent's user (`LD_PRELOAD`).
+const OWN: &str = "command:";
+
+/// The first process: reads from standard input what to run, and tells there what became of it.
+pub fn supervise() {
+    let Ok(control) = rustix::stdio::stdin().try_clone_to_owned() else {
+        return;
+    };
+    let mut control = UnixStream::from(control);
+    let outcome = supervised(&mut control).unwrap_or_else(Outcome::Failed);
+    let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
+    // An agent that let go does not want to know.
+    let _gone = control.write_all(&text);
+}
+
+fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
+    let (text, given) = receive(control).map_err(|error| format!("no order came: {error}"))?;
+    let entry: Entry = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+    for group in &entry.groups {
+        rest::join(group).map_err(|_| ENDED.to_owned())?;
+    }
+    // Its groups may wait for another task then. As long as it lives, whoever is in them ends with it.
+    if Stat::of(entry.task).is_none_or(|stat| !stat.lives) {
+        return Err(ENDED.to_owned());
+    }
+    let group = OwnGroup::below(&entry.groups);
+    let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
+    // What the command leaves behind becomes this one's child, and so is found.
+    let own = rustix::process::getpid();
+    rustix::process::set_child_subreaper(Some(own)).map_err(failed("cannot adopt"))?;
+    // A terminal of the agent is none of the command's.
+    let _leads_one = rustix::process::setsid();
+    if let Some((space, _)) = space_of(entry.task, "pid") {
+        rustix::thread::move_into_link_name_space(
+            space.as_fd(),
+            Some(LinkNameSpaceType::ProcessID),
+        )
+        .map_err(failed("the task's processes cannot be joined"))?;
+    }
+    let [stdin, stdout, stderr] = given;
+    // An argument has a bound.
+    let without = Entry {
+        environment: Vec::new(),
+        ..entry.clone()
+    };
+    let text = serde_json::to_string(&without).expect("an entry is JSON");
+    let variables = entry.environment.into_iter();
+    let variables = variables.map(|(name, value)| (format!("{OWN}{name}"), value));
+    let mut child = Command::new("/proc/self/exe")
+        .args(["enter", "--become"])
+        .arg(text)
+        .env_clear()
+        .envs(variables)
+        .stdin(Stdio::from(stdin))
+        .stdout(Stdio::from(stdout))
+        .stderr(Stdio::from(stderr))
+        .spawn()
+        .map_err(|error| format!("no process can be started in the task: {error}"))?;
+    if entry.is_announced {
+        let [a, b, c, d] = child.id().to_be_bytes();
+        // An agent that is gone takes the command along, as is noticed next.
+        let _gone = control.write_all(&[0, a, b, c, d]);
+    }
+    let holder = entry.ends_with.unwrap_or(entry.task);
+    wait(control, &child, holder).map_err(|error| format!("the command was lost: {error}"))?;
+    rest::end(child.id(), group.as_ref());
+    let status = child.wait().map_err(|error| error.to_string())?;
+    let outcome = outcome(status);
+    if let Some(file) = &entry.leaves {
+        let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
+        // Without room for it the command counts as killed.
+        let _full = shoal_disk::atomic_write_private(file, &text);
+    }
+    Ok(outcome)
+}
+
+fn outcome(status: ExitStatus) -> Outcome {
+    let byte = |number: i32| u8::try_from(number & 0xff).expect("eight bits fit");
+    match (status.code(), status.signal()) {
+        (Some(code), _) => Outcome::Code(byte(code)),
+        (None, signal) => Outcome::Signal(byte(signal.unwrap_or(0))),
+    }
+}
+
+/// What to run, as it was written, and the descriptors that came with it.
+fn receive(control: &mut UnixStream) -> io::Result<(Vec<u8>, [OwnedFd; 3])> {
+    let mut head = [0; 4];
+    let mut room = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let mut beside = RecvAncillaryBuffer::new(&mut room);
+    let received = recvmsg(
+        &*control,
+        &mut [IoSliceMut::new(&mut head)],
+        &mut beside,
+        RecvFlags::CMSG_CLOEXEC | RecvFlags::WAITALL,
+    )?;
+    let mut given = Vec::new();
+    for message in beside.drain() {
+        if let RecvAncillaryMessage::ScmRights(descriptors) = message {
+            given.extend(descriptors);
+        }
+    }
+    let given = <[OwnedFd; 3]>::try_from(given);
+    let (4, Ok(given)) = (received.bytes, given) else {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    };
+    let mut text = vec![0; u32::from_be_bytes(head) as usize];
+    control.read_exact(&mut text)?;
+    Ok((text, given))
+}
+
+/// Waits until the command has ended, which leaves it to be reaped. Hands on signals, and ends it once the agent
+/// is gone; or once its holder is, if the agent let it go on alone.
+fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<()> {
+    let pid = pid(child.id());
+    let watch = rustix::process::pidfd_open(pid, PidfdFlags::empty())?;
+    let mut force_at: Option<Instant> = None;
+    let mut alone: Option<OwnedFd> = None;
+    loop {
+        let other = match &alone {
+            Some(holder) => PollFd::new(holder, PollFlags::IN),
+            None => PollFd::new(control, PollFlags::IN),
+        };
+        let mut events = [PollFd::new(&watch, PollFlags::IN), other];
+        // A control that is closed would wake this for ever.
+        let listened = if force_at.is_some() { 1 } else { 2 };
+        let pause = force_at.map(|at| at.saturating_duration_since(Instant::now()));
+        let pause = pause.and_then(|pause| Timespec::try_from(pause).ok());
+        match poll(&mut events[..listened], pause.as_ref()) {
+            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let (ended, told) = (events[0].revents(), events[1].revents());
+        if !ended.is_empty() {
+            return Ok(());
+        }
+        if force_at.is_some_and(|at| at <= Instant::now()) {
+            // It may end by itself at this moment.
+            let _ended = rustix::process::kill_process_group(pid, Signal::KILL);
+            let _ended = rustix::process::kill_process(pid, Signal::KILL);
+            force_at = Some(Instant::now() + limits::EXEC_GRACE);
+        } else if force_at.is_none() && !told.is_empty() {
+            let said = match &alone {
+                Some(_) => None,
+                None => order(control),
+            };
+            match said {
+                Some(LET_GO) => alone = watch_of(holder),
+                Some(signal) => send(pid, Signal::from_named_raw(i32::from(signal))),
+                None => {
+                    send(pid, Some(Signal::HUP));
+                    send(pid, Some(Signal::CONT));
+                    force_at = Some(Instant::now() + limits::EXEC_GRACE);
+                }
+            }
+        }
+    }
+}
+
+/// What the agent says; nothing if it is gone.
+fn order(mut control: &UnixStream) -> Option<u8> {
+    let mut byte = [0];
+    matches!(control.read(&mut byte), Ok(1)).then_some(byte[0])
+}
+
+/// Readable once a process has ended; none if it has.
+fn watch_of(process: u32) -> Option<OwnedFd> {
+    rustix::process::pidfd_open(pid(process), PidfdFlags::empty()).ok()
+}
+
+/// To the command and what it started, as far as that is not apart.
+fn send(pid: Pid, signal: Option<Signal>) {
+    if let Some(signal) = signal {
+        // It may have ended, or lead no group so far.
+        let _ended = rustix::process::kill_process_group(pid, signal);
+    }
+}
+
+pub(super) fn pid(number: u32) -> Pid {
+    let number = i32::try_from(number).expect("the kernel's numbers fit");
+    Pid::from_raw(number).expect("a child has a number above 0")
+}
+
+/// A namespace of a task that is not this process' own, and its kind.
+fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
+    let path = |of: &str| Path::new("/proc").join(of).join("ns").join(kind);
+    let theirs = path(&task.to_string());
+    let link = fs::read_link(&theirs).ok()?;
+    if fs::read_link(path("self")).is_ok_and(|own| own == link) {
+        return None;
+    }
+    let name = match kind {
+        "pid" => LinkNameSpaceType::ProcessID,
+        "cgroup" => LinkNameSpaceType::ControlGroup,
+        "ipc" => LinkNameSpaceType::InterProcessCommunication,
+        "uts" => LinkNameSpaceType::HostNameAndNISDomainName,
+        "net" => LinkNameSpaceType::Network,
+        "user" => LinkNameSpaceType::User,
+        _ => LinkNameSpaceType::Mount,
+    };
+    Some((File::open(theirs).ok()?, name))
+}
+
+/// The second process: becomes the command, or says why not, with the codes of a shell for that.
+pub fn become_command(text: &str) -> u8 {
+    let why = match serde_json::from_str::<Entry>(text) {
+        Ok(entry) => match prepare(&entry) {
+            Ok(()) => return execute(&entry),
+            Err((what, error)) => format!("{what}: {error}"),
+        },
+        Err(error) => error.to_string(),
+    };
+    complain(&why);
+    126
+}
+
+fn complain(why: &str) {
+    // Whoever reads it may be gone.
+    let _gone = writeln!(io::stderr(), "shoal: {why}");
+}
+
+fn execute(entry: &Entry) -> u8 {
+    let (program, arguments) = entry.command.split_first().expect("the agent looked");
+    let error = Command::new(program)
+        .args(arguments)
+        .env_clear()
+        .envs(std::env::vars_os().filter_map(own))
+        .exec();
+    complain(&format!("cannot execute '{program}': {error}"));
+    match error.kind() {
+        io::ErrorKind::NotFound => 127,
+        _ => 126,
+    }
+}
+
+/// A variable of the command by its own name; nothing if it is none.
+fn own((name, value): (OsString, OsString)) -> Option<(OsString, OsString)> {
+    let name = name.as_bytes().strip_prefix(OWN.as_bytes())?;
+    Some((OsString::from_vec(name.to_vec()), value))
+}
+
+/// Goes where the task is, and gives up what it does not have.
+fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
+    let failed = |what| move |error: rustix::io::Errno| (what, io::Error::from(error));
+    rustix::process::setsid().map_err(failed("no session can be had"))?;
+    if entry.has_terminal {
+        let terminal = rustix::process::ioctl_tiocsctty(rustix::stdio::stdin());
+        terminal.map_err(failed("the terminal cannot be had"))?;
+    }
+    // They are found by a `/proc` that is gone once the last one is entered.
+    let kinds = ["cgroup", "ipc", "uts", "net", "mnt"];
+    let spaces: Vec<_> = kinds
+        .iter()
+        .filter_map(|kind| space_of(entry.task, kind))
+        .collect();
+    let root = File::open(format!("/proc/{}/root", entry.task));
+    let users = space_of(entry.task, "user").map(|(space, _)| OwnedFd::from(space));
+    // Of a process that has ended none were found, and the command would run outside of them.
+    if let Err(error) = fs::read_link(format!("/proc/{}/ns/mnt", entry.task))
+        && error.kind() == io::ErrorKind::NotFound
+    {
+        return Err((ENDED, error));
+    }
+    for (space, kind) in &spaces {
+        rustix::thread::move_into_link_name_space(space.as_fd(), Some(*kind))
+            .map_err(failed("a namespace of the task cannot be entered"))?;
+    }
+    if spaces
+        .iter()
+        .any(|(_, kind)| *kind == LinkNameSpaceType::Mount)
+    {
+        let root = root.map_err(|error| ("the task's files cannot be found", error))?;
+        rustix::process::fchdir(&root)
+            .and_then(|()| rustix::process::chroot("."))
+            .map_err(failed("the task's files cannot be entered"))?;
+    }
+    rustix::process::chdir(&entry.folder).map_err(failed("the sandbox cannot be entered"))?;
+    rustix::process::umask(Mode::from_raw_mode(0o022));
+    do_not_spare();
+    for limit in &entry.limits {
+        set_limit(limit).map_err(failed("a limit of the task cannot be set"))?;
+    }
+    let Entry {
+        identity,
+        no_new_privileges,
+        seclusion,
+        ..
+    } = entry;
+    shoal_keeper::give_up(identity.as_ref(), *no_new_privileges, seclusion, users)?;
+    // After a change of the user, which takes this back. Whoever supervises it may be killed.
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
+        .map_err(failed("the end of the agent would not be noticed"))
+}
+
+/// An agent may be spared when the machine has no memory left, and its children inherit that.
+fn do_not_spare() {
+    let file = "/proc/self/oom_score_adj";
+    if fs::read_to_string(file).is_ok_and(|own| own.starts_with('-')) {
+        let _absent = fs::write(file, "0");
+    }
+}
+
+fn set_limit(limit: &Limit) -> rustix::io::Result<()> {
+    let some = |value: u64| (value != u64::MAX).then_some(value);
+    let resource = RESOURCES.iter().find(|one| **one as u32 == limit.resource);
+    let resource = resource.ok_or(rustix::io::Errno::INVAL)?;
+    let values = Rlimit {
+        current: some(limit.soft),
+        maximum: some(limit.hard),
+    };
+    rustix::process::setrlimit(*resource, values)
+}
+
+/// All that a task can have limits of.
+const RESOURCES: [Resource; 16] = [
+    Resource::As,
+    Resource::Core,
+    Resource::Cpu,
+    Resource::Data,
+    Resource::Fsize,
+    Resource::Locks,
+    Resource::Memlock,
+    Resource::Msgqueue,
+    Resource::Nice,
+    Resource::Nofile,
+    Resource::Nproc,
+    Resource::Rss,
+    Resource::Rtprio,
+    Resource::Rttime,
+    Resource::Sigpending,
+    Resource::Stack,
+];

@@ -1,0 +1,146 @@
+//! The agent's ends of what a command reads from and writes to: a terminal, or three pipes. Each is waited for by a
+//! thread of its own, which ends with the command.
+
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::thread::Builder;
+
+use bytes::Bytes;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags, Uid};
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
+use rustix::termios::{Winsize, tcsetwinsize};
+use shoal_client::exec::{Frame, Size};
+use tokio::sync::mpsc;
+
+use crate::limits;
+
+/// What the agent holds.
+#[derive(Debug)]
+pub struct Ends {
+    /// What the command reads.
+    pub input: File,
+    /// What it writes.
+    pub output: File,
+    /// What it writes to standard error, if that is apart.
+    pub errors: Option<File>,
+    /// Its terminal, if it has one.
+    pub terminal: Option<File>,
+}
+
+/// What the command gets as its first three descriptors.
+pub type Given = [OwnedFd; 3];
+
+impl Ends {
+    /// Pipes.
+    ///
+    /// # Errors
+    /// There are no descriptors left.
+    pub fn pipes() -> io::Result<(Ends, Given)> {
+        let pipe = || pipe_with(PipeFlags::CLOEXEC);
+        let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
+        let ends = Ends {
+            input: File::from(input),
+            output: File::from(output),
+            errors: Some(File::from(errors)),
+            terminal: None,
+        };
+        Ok((ends, [stdin, stdout, stderr]))
+    }
+
+    /// A new terminal of that size, which belongs to that user.
+    ///
+    /// # Errors
+    /// The machine has no terminals left.
+    pub fn terminal(size: Size, owner: Option<u32>) -> io::Result<(Ends, Given)> {
+        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+        let own = openpt(flags)?;
+        unlockpt(&own)?;
+        let name = ptsname(&own, Vec::new())?;
+        let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let given = rustix::fs::open(&name, flags, Mode::empty())?;
+        if let Some(owner) = owner {
+            // Programs open their terminal by name.
+            rustix::fs::fchown(&given, Some(Uid::from_raw(owner)), None)?;
+        }
+        let own = File::from(own);
+        resize(&own, size)?;
+        let ends = Ends {
+            input: own.try_clone()?,
+            output: own.try_clone()?,
+            errors: None,
+            terminal: Some(own),
+        };
+        Ok((ends, [given.try_clone()?, given.try_clone()?, given]))
+    }
+}
+
+/// Gives a terminal another size; its command is told by the kernel.
+///
+/// # Errors
+/// Nobody has it open any more.
+pub fn resize(terminal: &File, size: Size) -> io::Result<()> {
+    let size = Winsize {
+        ws_row: size.rows,
+        ws_col: size.columns,
+        ws_xpixel: 0,
+        ws_ypixel: 0,
+    };
+    Ok(tcsetwinsize(terminal, size)?)
+}
+
+/// Writes what comes, until nothing comes or nobody reads it any more, and says each time that it has room again.
+///
+/// # Errors
+/// The machine has no threads left.
+pub fn feed(mut input: File, taken: mpsc::Sender<()>) -> io::Result<mpsc::Sender<Bytes>> {
+    let (send, mut pieces) = mpsc::channel::<Bytes>(limits::EXEC_AHEAD);
+    let write = move || {
+        while let Some(piece) = pieces.blocking_recv() {
+            if input.write_all(&piece).is_err() || taken.blocking_send(()).is_err() {
+                return;
+            }
+        }
+    };
+    Builder::new().name("shoal-exec".to_owned()).spawn(write)?;
+    Ok(send)
+}
+
+/// Hands on all that is written, until nobody writes or nobody takes it any more.
+///
+/// # Errors
+/// The machine has no threads left.
+pub fn pump(mut output: File, wrap: fn(Bytes) -> Frame, to: mpsc::Sender<Frame>) -> io::Result<()> {
+    let read = move || {
+        let mut piece = vec![0; limits::EXEC_PIECE_BYTES];
+        while is_wanted(&output, &to) {
+            match output.read(&mut piece) {
+                // A terminal that nobody has open any more gives an error.
+                Ok(0) | Err(_) => return,
+                Ok(length) => {
+                    let piece = Bytes::copy_from_slice(&piece[..length]);
+                    if to.blocking_send(wrap(piece)).is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    };
+    Builder::new().name("shoal-exec".to_owned()).spawn(read)?;
+    Ok(())
+}
+
+/// Waits until there is something to read, or nobody who takes it: what a command left behind may hold its output
+/// for long, and say nothing.
+fn is_wanted(output: &File, to: &mpsc::Sender<Frame>) -> bool {
+    let pause = Timespec::try_from(limits::EXEC_GRACE).ok();
+    while !to.is_closed() {
+        let mut events = [PollFd::new(output, PollFlags::IN)];
+        if poll(&mut events, pause.as_ref()) != Ok(0) {
+            return true;
+        }
+    }
+    false
+}

@@ -1,0 +1,4 @@
+//! The metrics of an agent and its tasks.
+
+pub mod agent;
+pub mod tasks;

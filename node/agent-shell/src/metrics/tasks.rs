@@ -1,0 +1,264 @@
+//! What the tasks of this node's agent use, summed up over those of one name.
+//!
+//! Services and jobs come and go as ever new tasks, and each value of a label that a server of Prometheus has seen
+//! costs it memory. So a task's id is no label, and there are a bounded number of names at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use prometheus::{CounterVec, GaugeVec, Opts};
+use shoal_agent::TaskView;
+use shoal_api::TaskKey;
+use shoal_api::task::Assignment;
+use shoal_mesos::agent::Usage;
+use shoal_telemetry::metrics::catalogue::{self, Metric};
+use shoal_telemetry::metrics::registry;
+
+use crate::limits;
+
+/// What tasks may have to wait for.
+const WAITS: [&str; 3] = ["cpu", "memory", "io"];
+/// The name of those that have no place of their own.
+const OTHERS: &str = "(others)";
+
+/// The handles, and what they are counted from.
+#[derive(Debug)]
+pub struct Tasks {
+    cpu: CounterVec,
+    throttled: CounterVec,
+    stalled: CounterVec,
+    memory: GaugeVec,
+    books: Mutex<Books>,
+}
+
+#[derive(Debug, Default)]
+struct Books {
+    /// What each task that runs had spent when somebody asked last; nothing before the first time.
+    spent: Option<BTreeMap<TaskKey, Spent>>,
+    /// At most [`limits::TASK_NAMES`], and that of the others.
+    shown: BTreeSet<Name>,
+}
+
+/// The name of a framework, and that of some of its tasks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Name(Arc<str>, Arc<str>);
+
+/// Seconds since a task began.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Spent {
+    cpu: f64,
+    throttled: f64,
+    stalled: [f64; WAITS.len()],
+}
+
+/// Those of this process, registered when an agent is asked for the first time: other nodes show none.
+pub fn of_tasks() -> &'static Tasks {
+    static TASKS: OnceLock<Tasks> = OnceLock::new();
+    TASKS.get_or_init(|| {
+        let tasks = Tasks::new();
+        let registry = registry();
+        for counter in [&tasks.cpu, &tasks.throttled, &tasks.stalled] {
+            let registered = registry.register(Box::new(counter.clone()));
+            registered.expect("each has a name of its own");
+        }
+        let registered = registry.register(Box::new(tasks.memory.clone()));
+        registered.expect("it has a name of its own");
+        tasks
+    })
+}
+
+impl Tasks {
+    fn new() -> Tasks {
+        let options = |metric: &Metric| Opts::new(metric.name, metric.help);
+        let counter = |metric: &Metric| {
+            CounterVec::new(options(metric), metric.labels).expect("the catalogue is valid")
+        };
+        let memory = &catalogue::TASK_MEMORY;
+        Tasks {
+            cpu: counter(&catalogue::TASK_CPU),
+            throttled: counter(&catalogue::TASK_THROTTLED),
+            stalled: counter(&catalogue::TASK_STALLED),
+            memory: GaugeVec::new(options(memory), memory.labels).expect("the catalogue is valid"),
+            books: Mutex::default(),
+        }
+    }
+
+    /// Adds what tasks have used since the last time.
+    pub fn show(&self, tasks: &[TaskView], usage: &BTreeMap<TaskKey, Usage>) {
+        let mut books = self.books.lock().unwrap_or_else(PoisonError::into_inner);
+        let measured = tasks.iter().filter_map(|task| {
+            let usage = usage.get(&task.assignment.key)?;
+            Some((&*task.assignment, usage))
+        });
+        let measured: Vec<(&Assignment, &Usage)> = measured.collect();
+        let run: BTreeSet<Name> = measured.iter().map(|(task, _)| Name::of(task)).collect();
+        let earlier = books.spent.take();
+        let mut spent = BTreeMap::new();
+        let mut memory: BTreeMap<Name, f64> = BTreeMap::new();
+        for (task, usage) in measured {
+            let name = self.place(&mut books, Name::of(task), &run);
+            let now = Spent::of(usage);
+            // What was spent before an agent's life has been counted by its last one.
+            let before = match &earlier {
+                Some(earlier) => earlier.get(&task.key).copied().unwrap_or_default(),
+                None => now,
+            };
+            self.add(&name, now, before);
+            *memory.entry(name).or_default() += usage.resident_bytes as f64;
+            spent.insert(task.key.clone(), now);
+        }
+        for name in &books.shown {
+            let bytes = memory.get(name).copied().unwrap_or_default();
+            self.memory.with_label_values(&name.labels()).set(bytes);
+        }
+        books.spent = Some(spent);
+    }
+
+    fn add(&self, name: &Name, now: Spent, before: Spent) {
+        let labels = name.labels();
+        let more = |now: f64, before: f64| (now - before).max(0.0);
+        let cpu = self.cpu.with_label_values(&labels);
+        cpu.inc_by(more(now.cpu, before.cpu));
+        let throttled = self.throttled.with_label_values(&labels);
+        throttled.inc_by(more(now.throttled, before.throttled));
+        let [framework, task] = labels;
+        for (at, wait) in WAITS.iter().enumerate() {
+            let stalled = self.stalled.with_label_values(&[framework, task, *wait]);
+            stalled.inc_by(more(now.stalled[at], before.stalled[at]));
+        }
+    }
+
+    /// Under which name tasks are shown: their own as long as there is room, which those make that run no more.
+    fn place(&self, books: &mut Books, name: Name, run: &BTreeSet<Name>) -> Name {
+        if books.shown.contains(&name) {
+            return name;
+        }
+        let others = Name(Arc::from(OTHERS), Arc::from(OTHERS));
+        let own = books.shown.iter().filter(|shown| **shown != others);
+        if own.clone().count() >= limits::TASK_NAMES {
+            let gone = own.clone().find(|shown| !run.contains(*shown)).cloned();
+            let Some(gone) = gone else {
+                books.shown.insert(others.clone());
+                return others;
+            };
+            books.shown.remove(&gone);
+            self.remove(&gone);
+        }
+        books.shown.insert(name.clone());
+        name
+    }
+
+    fn remove(&self, name: &Name) {
+        let labels = name.labels();
+        for counter in [&self.cpu, &self.throttled] {
+            let _missing = counter.remove_label_values(&labels);
+        }
+        let _missing = self.memory.remove_label_values(&labels);
+        let [framework, task] = labels;
+        for wait in WAITS {
+            let _missing = self.stalled.remove_label_values(&[framework, task, wait]);
+        }
+    }
+}
+
+impl Name {
+    fn of(task: &Assignment) -> Name {
+        Name(
+            Arc::clone(&task.framework_name),
+            Arc::clone(&task.spec.name),
+        )
+    }
+
+    fn labels(&self) -> [&str; 2] {
+        [&self.0, &self.1]
+    }
+}
+
+impl Spent {
+    fn of(usage: &Usage) -> Spent {
+        let grouped = usage.grouped.unwrap_or_default();
+        Spent {
+            cpu: usage.user_seconds + usage.system_seconds,
+            throttled: grouped.throttled_seconds.unwrap_or_default(),
+            stalled: [
+                grouped.cpu_stalled_seconds,
+                grouped.memory_stalled_seconds,
+                grouped.io_stalled_seconds,
+            ]
+            .map(Option::unwrap_or_default),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{ContainerId, LaunchIndex, TaskState, Timestamp};
+
+    use super::*;
+    use crate::runtime::sample;
+
+    /// A task of this name that has used so many seconds.
+    fn task(number: u64, name: &str, seconds: f64) -> (TaskView, Usage) {
+        let mut assignment = sample::assignment(None, &[]);
+        assignment.key.launch = LaunchIndex(number);
+        Arc::make_mut(&mut assignment.spec).name = Arc::from(name);
+        let view = TaskView {
+            assignment: Arc::new(assignment),
+            container: ContainerId(u128::from(number)),
+            state: TaskState::Running,
+            updates: Vec::new(),
+            forgotten: false,
+        };
+        let usage = Usage {
+            pid: 1,
+            at: Timestamp::from_nanos(0),
+            user_seconds: seconds,
+            system_seconds: 0.0,
+            resident_bytes: 10,
+            grouped: None,
+            transfers: Vec::new(),
+        };
+        (view, usage)
+    }
+
+    fn show(metrics: &Tasks, all: Vec<(TaskView, Usage)>) {
+        let key = |task: &TaskView| task.assignment.key.clone();
+        let usage = all.iter().map(|(task, usage)| (key(task), usage.clone()));
+        let usage = usage.collect();
+        let tasks: Vec<TaskView> = all.into_iter().map(|(task, _)| task).collect();
+        metrics.show(&tasks, &usage);
+    }
+
+    #[test]
+    fn what_tasks_of_one_name_use_is_one_number_that_only_grows() {
+        let metrics = Tasks::new();
+        let cpu = |name: &str| metrics.cpu.with_label_values(&["f", name]).get();
+        show(&metrics, vec![task(1, "web", 100.0)]);
+        assert_eq!(cpu("web"), 0.0);
+        show(&metrics, vec![task(1, "web", 101.0), task(2, "web", 3.0)]);
+        assert_eq!(cpu("web"), 4.0);
+        assert_eq!(metrics.memory.with_label_values(&["f", "web"]).get(), 20.0);
+        show(&metrics, vec![task(2, "web", 4.0)]);
+        assert_eq!(cpu("web"), 5.0);
+    }
+
+    #[test]
+    fn there_are_only_so_many_names() {
+        let metrics = Tasks::new();
+        let many = |begin: u64, count: usize| -> Vec<(TaskView, Usage)> {
+            let numbers = (begin..).take(count);
+            numbers
+                .map(|one| task(one, &one.to_string(), 1.0))
+                .collect()
+        };
+        show(&metrics, Vec::new());
+        show(&metrics, many(0, limits::TASK_NAMES + 2));
+        let others = metrics.cpu.with_label_values(&[OTHERS, OTHERS]);
+        assert_eq!(others.get(), 2.0);
+        // Those that are over make room.
+        show(&metrics, many(1_000_000, limits::TASK_NAMES));
+        assert_eq!(others.get(), 2.0);
+        let shown = &metrics.books.lock().unwrap().shown;
+        assert_eq!(shown.len(), limits::TASK_NAMES + 1);
+    }
+}

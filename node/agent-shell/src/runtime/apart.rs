@@ -1,0 +1,82 @@
+//! A control group of its own for the keeper, beside that of the systemd unit which runs the agent: systemd may end all
+//! that is in a unit's group with the unit.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use shoal_host::cgroups::{self, Hierarchy};
+
+/// Where systemd keeps its own groups under version 1.
+const SYSTEMD: &str = "name=systemd";
+
+/// Takes a keeper out of the group of its agent's unit, and with it all that it starts from then on. One that is in no
+/// such group stays where it is.
+pub fn set_apart(keeper: u32) {
+    let groups = fs::read_to_string(format!("/proc/{keeper}/cgroup")).unwrap_or_default();
+    for mount in cgroups::mounted() {
+        let Some(group) = place(&mount, &groups) else {
+            continue;
+        };
+        match enter(&group, keeper) {
+            Ok(()) => {
+                tracing::debug!(group = %group.display(), "the keeper has a group of its own")
+            }
+            Err(error) => tracing::info!(
+                group = %group.display(),
+                %error,
+                "the keeper stays in the group of its agent's unit, which has to have KillMode=process"
+            ),
+        }
+    }
+}
+
+/// The group that is for a keeper which is in a unit's.
+fn place(mount: &Hierarchy, groups: &str) -> Option<PathBuf> {
+    if !mount.unified && !mount.has(SYSTEMD) {
+        // The others hold what the agent holds, whoever started it.
+        return None;
+    }
+    let unit = mount.folder_of(groups);
+    let is_unit = unit != mount.place && unit.extension().is_some_and(|kind| kind == "service");
+    is_unit.then(|| unit.with_extension("keeper"))
+}
+
+fn enter(group: &Path, process: u32) -> io::Result<()> {
+    match fs::create_dir(group) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    fs::write(group.join("cgroup.procs"), process.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_keeper_leaves_the_group_of_a_unit_only() {
+        let folder = tempfile::tempdir().unwrap();
+        let place_of = |kind: &str, groups: &str| {
+            let table = format!("1 1 0:1 / {} rw - {kind}", folder.path().display());
+            place(&cgroups::hierarchies(&table)[0], groups)
+        };
+        for group in ["system.slice/shoal.service", "user.slice/session-1.scope"] {
+            fs::create_dir_all(folder.path().join(group)).unwrap();
+        }
+        let own = folder.path().join("system.slice/shoal.keeper");
+        let unit = "1:name=systemd:/system.slice/shoal.service\n0::/system.slice/shoal.service\n";
+        assert_eq!(place_of("cgroup2 x rw", unit), Some(own.clone()));
+        let systemd = "cgroup x rw,name=systemd";
+        assert_eq!(place_of(systemd, unit), Some(own.clone()));
+        assert_eq!(place_of("cgroup x rw,memory", unit), None);
+        let elsewhere = ["0::/", "0::/user.slice/session-1.scope"];
+        for groups in elsewhere {
+            assert_eq!(place_of("cgroup2 x rw", groups), None, "{groups}");
+        }
+
+        enter(&own, 7).unwrap();
+        assert_eq!(fs::read_to_string(own.join("cgroup.procs")).unwrap(), "7");
+        let inside = "0::/system.slice/shoal.keeper";
+        assert_eq!(place_of("cgroup2 x rw", inside), None);
+    }
+}

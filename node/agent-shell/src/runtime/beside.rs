@@ -1,0 +1,143 @@
+//! Commands that run beside a task that sees what its agent sees, held as the task is. Those for others go where
+//! their task is, as `exec` does it.
+//!
+//! What holds it is read from its first process, as it may have been started by an agent that was told
+//! something else.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::{fs, io};
+
+use shoal_host::cgroups;
+use shoal_host::process_stat::Stat;
+use shoal_keeper::protocol::Identity;
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::{Child, Command};
+use tokio::runtime::Handle;
+
+use super::controllers::PARENT;
+
+/// Becomes another program as soon as it is told to.
+const WAITING: &str = "read -r word && exec \"$0\" \"$@\" < /dev/null";
+
+/// By what a task is held.
+#[derive(Debug, Default)]
+pub struct Hold {
+    /// Its first process.
+    task: u32,
+    pub(super) groups: Vec<PathBuf>,
+    pub(super) no_new_privileges: bool,
+}
+
+impl Hold {
+    /// Of the task with this first process; nothing if that is not known.
+    pub fn of(pid: Option<u32>) -> Hold {
+        let Some(pid) = pid else {
+            return Hold::default();
+        };
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        Hold {
+            task: pid,
+            groups: cgroups::groups_in(PARENT, pid),
+            no_new_privileges: status.lines().any(|line| line == "NoNewPrivs:\t1"),
+        }
+    }
+
+    fn is_entered(&self) -> bool {
+        !self.groups.is_empty()
+    }
+
+    /// A command with these words, the program's own name first among the arguments, that begins in this
+    /// folder and runs as this user.
+    pub fn command(
+        &self,
+        program: &str,
+        arguments: &[String],
+        folder: &Path,
+        user: Option<&Identity>,
+    ) -> Command {
+        let mut command = Command::new(match self.is_entered() {
+            true => "/bin/sh",
+            false => program,
+        });
+        command.current_dir(folder);
+        match self.is_entered() {
+            true => command.args(["-c", WAITING]).stdin(Stdio::piped()),
+            false => command
+                .arg0(arguments.first().map_or("", String::as_str))
+                .stdin(Stdio::null()),
+        };
+        if let Some(user) = user {
+            command.uid(user.uid).gid(user.gid);
+        }
+        if self.is_entered() {
+            command.arg(program);
+        }
+        command.args(arguments.iter().skip(1));
+        command
+    }
+
+    /// Starts it.
+    ///
+    /// # Errors
+    /// The kernel's.
+    pub fn spawn(&self, command: &mut Command) -> io::Result<Child> {
+        if !self.no_new_privileges {
+            return command.spawn();
+        }
+        let runtime = Handle::current();
+        // A thread never gets back what it gives away here, and its children have what it has.
+        let spawned = std::thread::scope(|scope| {
+            let thread = scope.spawn(|| {
+                let _entered = runtime.enter();
+                rustix::thread::set_no_new_privs(true)?;
+                command.spawn()
+            });
+            thread.join()
+        });
+        spawned.unwrap_or_else(|_| Err(io::Error::other("the thread that starts it panicked")))
+    }
+
+    /// Has a command enter where its task is, and begin.
+    ///
+    /// # Errors
+    /// The task is gone, perhaps.
+    pub async fn begin(&self, child: &mut Child) -> io::Result<()> {
+        if let Some(id) = child.id() {
+            for group in &self.groups {
+                fs::write(group.join("cgroup.procs"), id.to_string())?;
+            }
+            // Its groups may wait for another task then. As long as it lives, whoever is in them ends with it.
+            if self.is_entered() && Stat::of(self.task).is_none_or(|stat| !stat.lives) {
+                return Err(io::Error::other("the task has ended"));
+            }
+        }
+        match child.stdin.take() {
+            Some(mut waiting) => waiting.write_all(b"go\n").await,
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_begins_beside_a_task_that_has_ended() {
+        let group = tempfile::tempdir().unwrap();
+        let hold = |task| Hold {
+            task,
+            groups: vec![group.path().to_owned()],
+            no_new_privileges: false,
+        };
+        for (task, begins) in [(std::process::id(), true), (u32::MAX, false)] {
+            let hold = hold(task);
+            let mut command = hold.command("true", &[], group.path(), None);
+            let mut child = hold.spawn(&mut command).unwrap();
+            assert_eq!(hold.begin(&mut child).await.is_ok(), begins);
+            // It waits for a word that does not come any more.
+            assert_eq!(child.wait().await.unwrap().success(), begins);
+        }
+    }
+}

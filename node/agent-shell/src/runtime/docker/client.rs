@@ -1,0 +1,393 @@
+//! What the daemon is asked, and told to do: each time one run of the command `docker`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::net::IpAddr;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, io};
+
+use serde::Deserialize;
+use shoal_agent::Signal;
+use shoal_agent::image::ImageName;
+use shoal_api::limits::STATUS_MESSAGE_BYTES;
+use shoal_api::{Image, Timestamp};
+use shoal_host::cancel::Cancel;
+use shoal_keeper::protocol::Spec;
+
+use crate::limits;
+use crate::runtime::network::{finish_within, search_path};
+use crate::settings::docker::Daemon;
+
+/// How long before the end of a container a lack of memory counts as its cause. Ours.
+const OOM_SECONDS: i64 = 30;
+/// How long its daemon may take to tell of that. Ours: the end waits meanwhile.
+pub const OOM_PATIENCE: Duration = Duration::from_secs(3);
+/// By which the containers of a node are known from all others.
+pub const LABEL: &str = "shoal.node";
+/// By which it is known who could see the process that waits for a container: its agent's namespace of processes.
+pub const PROCESSES: &str = "shoal.processes";
+/// What is asked of all containers of agents. No part has the sign between them.
+const LISTED: &str =
+    r#"{{.Names}}|{{.Label "shoal.node"}}|{{.Label "shoal.processes"}}|{{.Status}}"#;
+/// What a container is sent that says nothing of it.
+const TERM: &str = "TERM";
+/// What is asked of a container, as JSON.
+const ABOUT: &str =
+    "[{{json .State.Pid}},{{json .Config.StopSignal}},{{json .NetworkSettings.Networks}}]";
+type About = (
+    u32,
+    Option<String>,
+    Option<BTreeMap<String, Option<Endpoint>>>,
+);
+
+/// Speaks to the daemon.
+#[derive(Debug)]
+pub struct Client {
+    program: String,
+    /// Which daemon, and with whose logins.
+    ahead: [String; 2],
+}
+
+/// A container as its daemon knows it.
+#[derive(Debug)]
+pub struct Seen {
+    /// Its first process, if it runs.
+    pub process: Option<u32>,
+    /// What it is sent that is to end.
+    pub signal: String,
+    /// The networks in which it has addresses.
+    pub networks: Vec<(String, Vec<IpAddr>)>,
+}
+
+/// A container of this agent or another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// Its name.
+    pub name: String,
+    /// The node whose it is.
+    pub node: String,
+    /// Among which processes its agent was; empty if that did not say.
+    pub processes: String,
+    /// Whether it has begun, and not ended.
+    pub runs: bool,
+}
+
+/// Where a container is in a network. Source: Docker, `EndpointSettings`.
+#[derive(Debug, Deserialize)]
+struct Endpoint {
+    #[serde(rename = "IPAddress", default)]
+    address: String,
+    #[serde(rename = "GlobalIPv6Address", default)]
+    longer: String,
+}
+
+impl Client {
+    /// One that has its configuration in this folder.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn of(folder: &Path, told: &Daemon) -> io::Result<Client> {
+        let config = folder.join("config.json");
+        match fs::remove_file(&config) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        if let Some(logins) = &told.logins {
+            symlink(std::path::absolute(logins)?, &config)?;
+        }
+        Ok(Client {
+            program: told.client.0.clone(),
+            ahead: [
+                format!("--host=unix://{}", told.socket.0),
+                format!("--config={}", folder.display()),
+            ],
+        })
+    }
+
+    fn ask(&self, words: &[&str]) -> Result<String, String> {
+        self.tell(words, "", limits::TOOL_TIME, &Cancel::default())
+    }
+
+    fn tell(
+        &self,
+        words: &[impl AsRef<OsStr>],
+        input: &str,
+        time: Duration,
+        cancel: &Cancel,
+    ) -> Result<String, String> {
+        let mut command = Command::new(&self.program);
+        command.args(&self.ahead).args(words);
+        let output = finish_within(&mut command, input.as_bytes(), time, cancel);
+        let output =
+            output.map_err(|error| format!("'{}' cannot be run: {error}", self.program))?;
+        match output.status.code() {
+            Some(0) => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
+            Some(_) => Err(complaint(&String::from_utf8_lossy(&output.stderr))),
+            None if cancel.is_cancelled() => Err("nobody wants it any more".to_owned()),
+            None => Err(format!("the daemon takes longer than {time:?}")),
+        }
+    }
+
+    /// Has the daemon pull an image, if it does not have it.
+    ///
+    /// # Errors
+    /// For people: why it cannot be had.
+    pub fn provide(&self, image: &Image, cancel: &Cancel) -> Result<(), String> {
+        // What is a name is no option.
+        ImageName::parse(&image.name)?;
+        let has_it = ["image", "inspect", "--format={{.Id}}", &*image.name];
+        if !image.fresh && self.ask(&has_it).is_ok() {
+            return Ok(());
+        }
+        let pull = ["pull", "--quiet", &*image.name];
+        let pulled = self.tell(&pull, "", limits::FETCH_TIME, cancel);
+        let failed = |why| format!("its image '{}' cannot be had: {why}", image.name);
+        pulled.map(drop).map_err(failed)
+    }
+
+    /// Makes a container of that name, or finds it made.
+    ///
+    /// # Errors
+    /// For people: what the daemon complains about.
+    pub fn create(
+        &self,
+        name: &str,
+        words: &[String],
+        variables: &str,
+        cancel: &Cancel,
+    ) -> Result<(), String> {
+        let create = || {
+            let made = self.tell(words, variables, limits::FETCH_TIME, cancel);
+            made.map(drop)
+        };
+        let Err(why) = create() else {
+            return Ok(());
+        };
+        match self.look(name) {
+            // A keeper that is gone started it, and the next one finds it running.
+            Some(seen) if seen.process.is_some() => Ok(()),
+            // The agent was killed before it came to that.
+            Some(_) => self.ask(&["rm", name]).and_then(|_| create()),
+            None => Err(why),
+        }
+    }
+
+    /// The process that starts a container, writes what that writes and ends as it does.
+    pub fn attach(&self, name: &str, sandbox: &Path) -> Spec {
+        let file = |name: &str| sandbox.join(name).display().to_string();
+        let words = ["start", "--attach", name].map(str::to_owned);
+        let arguments = [self.program.clone()].into_iter();
+        Spec {
+            program: self.program.clone(),
+            arguments: arguments.chain(self.ahead.clone()).chain(words).collect(),
+            environment: vec![("PATH".to_owned(), search_path())],
+            directory: "/".to_owned(),
+            stdout: file("stdout"),
+            stderr: file("stderr"),
+            identity: None,
+            umask: 0o022,
+        }
+    }
+
+    /// How a container is; nothing if there is none, or the daemon does not say.
+    pub fn look(&self, name: &str) -> Option<Seen> {
+        let format = format!("--format={ABOUT}");
+        let told = self.ask(&["inspect", "--type=container", &format, name]);
+        parse(&told.ok()?)
+    }
+
+    /// Sends a container KILL, or what it takes for a wish that it ends. Whether it runs at all.
+    ///
+    /// # Errors
+    /// For people: what the daemon complains about.
+    pub fn signal(&self, name: &str, signal: Signal) -> Result<bool, String> {
+        let word = match signal {
+            Signal::Kill => "KILL".to_owned(),
+            Signal::Term => {
+                let seen = self.look(name);
+                seen.map_or_else(|| TERM.to_owned(), |seen| seen.signal)
+            }
+        };
+        let Err(why) = self.ask(&["kill", &format!("--signal={word}"), name]) else {
+            return Ok(true);
+        };
+        match self.ask(&["ps", "--quiet", &format!("--filter=name={name}")]) {
+            Ok(running) if running.is_empty() => Ok(false),
+            Ok(_) | Err(_) => Err(why),
+        }
+    }
+
+    /// Whether the kernel killed a process of a container for want of memory shortly before that ended. The container
+    /// is gone by then, so that only the daemon's last events tell.
+    pub fn ran_out_of_memory(&self, name: &str, ended: Timestamp) -> bool {
+        const SECOND: i64 = 1_000_000_000;
+        let since = format!("--since={}", ended.as_nanos() / SECOND - OOM_SECONDS);
+        let which = format!("--filter=container={name}");
+        // Without an end, or with a later one, it would wait for more. One that is given as an age is cut to whole seconds.
+        let now = shoal_host::clock::calendar().as_nanos();
+        let until = format!("--until={}.{:09}", now / SECOND, now % SECOND);
+        // An earlier one may have had its name.
+        let (start, oom) = ("--filter=event=start", "--filter=event=oom");
+        let words = [
+            "events",
+            &since,
+            &until,
+            &which,
+            start,
+            oom,
+            "--format={{.Action}}",
+        ];
+        let told = self.tell(&words, "", OOM_PATIENCE, &Cancel::default());
+        told.is_ok_and(|events| events.lines().last() == Some("oom"))
+    }
+
+    /// All containers of agents.
+    ///
+    /// # Errors
+    /// For people: what the daemon complains about.
+    pub fn all(&self) -> Result<Vec<Listed>, String> {
+        let (filter, format) = (
+            format!("--filter=label={LABEL}"),
+            format!("--format={LISTED}"),
+        );
+        let told = self.ask(&["ps", "--all", &format, &filter])?;
+        Ok(told.lines().filter_map(listed).collect())
+    }
+
+    /// Ends a container and removes it, with the volumes that nobody else knows.
+    ///
+    /// # Errors
+    /// For people: what the daemon complains about; that there is none is told by some, too.
+    pub fn remove(&self, name: &str) -> Result<(), String> {
+        let removed = self.ask(&["rm", "--force", "--volumes", name]);
+        removed.map(drop)
+    }
+
+    /// Whether only this machine knows the way to the addresses of a network.
+    pub fn is_local(&self, network: &str) -> bool {
+        let driver = self.ask(&["network", "inspect", "--format={{.Driver}}", network]);
+        driver.map_or(true, |driver| driver == "bridge")
+    }
+}
+
+fn listed(line: &str) -> Option<Listed> {
+    let mut parts = line.split('|').map(str::to_owned);
+    Some(Listed {
+        name: parts.next()?,
+        node: parts.next()?,
+        processes: parts.next()?,
+        // Source: Docker, as in "Up 3 minutes".
+        runs: parts.next()?.starts_with("Up"),
+    })
+}
+
+fn parse(about: &str) -> Option<Seen> {
+    let (process, signal, networks) = serde_json::from_str::<About>(about).ok()?;
+    let networks = networks.into_iter().flatten();
+    let networks = networks.filter_map(|(name, endpoint)| {
+        let Endpoint { address, longer } = endpoint?;
+        let addresses = [address, longer].into_iter();
+        let addresses: Vec<IpAddr> = addresses.filter_map(|one| one.parse().ok()).collect();
+        (!addresses.is_empty()).then_some((name, addresses))
+    });
+    let signal = signal.filter(|signal| !signal.is_empty());
+    Some(Seen {
+        process: (process > 0).then_some(process),
+        signal: signal.unwrap_or_else(|| TERM.to_owned()),
+        networks: networks.collect(),
+    })
+}
+
+/// What Docker complains about, without what it says of it beside.
+fn complaint(text: &str) -> String {
+    const HEAD: &str = "Error response from daemon: ";
+    let lines = text.lines().map(str::trim);
+    let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with("WARNING:"));
+    let first = lines.clone().next().unwrap_or("it does not say why");
+    let told = lines.find_map(|line| line.split_once(HEAD));
+    let why = told.map_or(first, |(_, why)| why);
+    why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A client of a script for the shell in the place of Docker; `$0` is what it is to do.
+    fn client(script: &str) -> Client {
+        Client {
+            program: "/bin/sh".to_owned(),
+            ahead: ["-c".to_owned(), script.to_owned()],
+        }
+    }
+
+    #[test]
+    fn a_container_is_read_as_docker_shows_it() {
+        let about = r#"[17,"SIGQUIT",{"bridge":{"IPAddress":"172.17.0.2","GlobalIPv6Address":""},"x":null}]"#;
+        let seen = parse(about).unwrap();
+        assert_eq!((seen.process, &*seen.signal), (Some(17), "SIGQUIT"));
+        let address: IpAddr = "172.17.0.2".parse().unwrap();
+        assert_eq!(seen.networks, [("bridge".to_owned(), vec![address])]);
+        let seen = parse(r#"[0,"",null]"#).unwrap();
+        assert_eq!((seen.process, &*seen.signal), (None, TERM));
+        assert!(seen.networks.is_empty() && parse("").is_none());
+    }
+
+    #[test]
+    fn containers_of_agents_are_listed_with_whose_they_are() {
+        let client = client("echo 'shoal-1|a|pid:[7]|Up 3 minutes'; echo 'shoal-2|b||Created'");
+        let one = |name: &str, node: &str, processes: &str, runs| Listed {
+            name: name.to_owned(),
+            node: node.to_owned(),
+            processes: processes.to_owned(),
+            runs,
+        };
+        let all = [
+            one("shoal-1", "a", "pid:[7]", true),
+            one("shoal-2", "b", "", false),
+        ];
+        assert_eq!(client.all().unwrap(), all);
+    }
+
+    #[test]
+    fn what_the_daemon_complains_about_is_told() {
+        let told = "WARNING: no swap\nUnable to find it\n\
+                    docker: Error response from daemon: no such thing.\nSee 'docker'.";
+        assert_eq!(complaint(told), "no such thing.");
+        assert_eq!(
+            complaint("\nunknown flag: --x\nSee it"),
+            "unknown flag: --x"
+        );
+        assert_eq!(complaint(""), "it does not say why");
+    }
+
+    #[test]
+    fn one_that_was_made_and_never_started_is_made_anew() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = folder.path().join("log");
+        let client = client(&format!(
+            "echo $0 >> {0}; case $0 in \
+             create) cat > /dev/null; test $(grep -c create {0}) = 2;; \
+             inspect) echo '[0,\"\",null]';; esac",
+            log.display()
+        ));
+        let words = ["create".to_owned()];
+        let made = client.create("a", &words, "A=1\n", &Cancel::default());
+        assert_eq!(made, Ok(()));
+        let told = fs::read_to_string(log).unwrap();
+        assert_eq!(told, "create\ninspect\nrm\ncreate\n");
+    }
+
+    #[test]
+    fn a_signal_says_whether_anybody_is_there() {
+        let lines = "inspect) echo '[7,\"SIGINT\",null]';; kill) echo $1 >&2; exit 1;;";
+        let gone = client(&format!("case $0 in {lines} esac"));
+        assert_eq!(gone.signal("a", Signal::Kill), Ok(false));
+        let busy = client(&format!("case $0 in {lines} ps) echo 1;; esac"));
+        let why = busy.signal("a", Signal::Term).unwrap_err();
+        assert_eq!(why, "--signal=SIGINT");
+    }
+}

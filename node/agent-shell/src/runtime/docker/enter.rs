@@ -1,0 +1,91 @@
+//! How a command goes to where a container is. What that has and does without is read from its first process, as only
+//! its daemon knows what it was told and what its image says.
+
+use std::fs;
+use std::path::Path;
+
+use shoal_api::task::Assignment;
+use shoal_client::exec::Wanted;
+use shoal_host::cgroups;
+use shoal_keeper::protocol::{Identity, Seclusion};
+
+use crate::exec::enter::Entry;
+use crate::runtime::nested::variables;
+use crate::runtime::prepare::Surroundings;
+use crate::runtime::{command, sandboxing};
+
+/// How to enter the container of a task with this first process.
+///
+/// # Errors
+/// For people: the machine does not have the task's user any more.
+pub fn entry(
+    task: &Assignment,
+    pid: u32,
+    around: &Surroundings,
+    wanted: Wanted,
+) -> Result<Entry, String> {
+    let process = Path::new("/proc").join(pid.to_string());
+    let status = fs::read_to_string(process.join("status")).unwrap_or_default();
+    let folder = fs::read_link(process.join("cwd")).ok();
+    let folder = folder.map(|folder| folder.display().to_string());
+    let mut environment = variables(pid);
+    let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
+    if let Some(kind) = kind.filter(|kind| !kind.is_empty()) {
+        environment.retain(|(name, _)| name != "TERM");
+        environment.push(("TERM".to_owned(), kind.clone()));
+    }
+    let root = rustix::process::getuid().is_root();
+    let identity = match command::identity(task, root)? {
+        None if task.spec.user.is_none() => who(&status),
+        own => own,
+    };
+    Ok(Entry {
+        command: wanted.command,
+        environment,
+        folder: folder.unwrap_or_else(|| "/".to_owned()),
+        task: pid,
+        groups: cgroups::groups_of_container(pid),
+        identity,
+        no_new_privileges: status.lines().any(|line| line == "NoNewPrivs:\t1"),
+        limits: around.isolation.process_limits(&task.spec)?,
+        seclusion: sandboxing::as_held(Seclusion::default(), &status),
+        has_terminal: wanted.terminal.is_some(),
+        is_announced: false,
+        ends_with: None,
+        leaves: None,
+    })
+}
+
+/// As whom a process with this status runs; nobody in particular if that is root.
+fn who(status: &str) -> Option<Identity> {
+    let numbers = |name: &str| -> Vec<u32> {
+        let mut lines = status.lines();
+        let line = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let words = line.unwrap_or_default().split_whitespace();
+        words.filter_map(|word| word.parse().ok()).collect()
+    };
+    // Real, effective, saved, and for files.
+    let identity = Identity {
+        uid: *numbers("Uid").get(1)?,
+        gid: *numbers("Gid").get(1)?,
+        groups: numbers("Groups"),
+    };
+    (identity.uid != 0).then_some(identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_who_the_container_is() {
+        let status = "Name:\tsh\nUid:\t5\t6\t5\t5\nGid:\t7\t8\t7\t7\nGroups:\t8 9 \n";
+        let found = who(status).unwrap();
+        assert_eq!((found.uid, found.gid, found.groups), (6, 8, vec![8, 9]));
+        assert_eq!(
+            who("Uid:\t0\t0\t0\t0\nGid:\t0\t0\t0\t0\nGroups:\t \n"),
+            None
+        );
+        assert_eq!(who(""), None);
+    }
+}

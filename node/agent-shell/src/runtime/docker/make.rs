@@ -1,0 +1,209 @@
+//! What comes before a container starts: its image, and all that its agent gives it.
+
+use std::path::Path;
+
+use shoal_agent::Spawn;
+use shoal_api::image::DaemonOptions;
+use shoal_api::task::Assignment;
+use shoal_api::{HostPort, Image, TaskSpec};
+use shoal_host::cancel::Cancel;
+use shoal_keeper::protocol::{Fixture, Identity, Request};
+
+use super::client::{LABEL, PROCESSES};
+use super::words::{self, BY_AGENT, Options};
+use super::{Docker, name_of};
+use crate::runtime::image::{self, SANDBOX};
+use crate::runtime::isolation::Isolation;
+use crate::runtime::isolators::Means;
+use crate::runtime::prepare::Workshop;
+use crate::runtime::private::View;
+use crate::runtime::{command, keeper};
+use crate::settings::isolation::Isolator;
+
+/// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
+///
+/// # Errors
+/// For people: why it cannot be had.
+pub fn provide(
+    docker: &Docker,
+    isolation: &Isolation,
+    image: &Image,
+    means: &Means,
+    cancel: &Cancel,
+) -> Result<(), String> {
+    let is_kept = isolation.grants.bounding.is_some() || means.has(Isolator::Landlock);
+    if is_kept && image.daemon != DaemonOptions::default() {
+        return Err(
+            "it asks for a privileged container, or has parameters for Docker, and this agent keeps tasks from what \
+             they could do with that (bounding_capabilities, linux/landlock)"
+                .to_owned(),
+        );
+    }
+    if means.users().is_some() {
+        return Err(format!(
+            "it is to have users of its own ({}), and the Docker daemon gives it none: {BY_AGENT}",
+            Isolator::Users(0).as_str()
+        ));
+    }
+    docker.client.provide(image, cancel)
+}
+
+fn image_of(spec: &TaskSpec) -> &Image {
+    spec.image()
+        .expect("only a task with an image is for a daemon")
+}
+
+/// Makes the container of a task. What the keeper is to be asked for starts it.
+///
+/// # Errors
+/// For people: what it cannot have, or what the daemon complains about.
+pub fn request(
+    docker: &Docker,
+    workshop: &Workshop,
+    spawn: &Spawn,
+    identity: Option<&Identity>,
+    view: &View<'_>,
+    means: &Means,
+    cancel: &Cancel,
+) -> Result<Request, String> {
+    let (assignment, around) = (&spawn.assignment, &workshop.around);
+    let (spec, image) = (&assignment.spec, image_of(&assignment.spec));
+    if identity.is_some() && image.daemon != DaemonOptions::default() {
+        return Err(
+            "it asks for a privileged container, or has parameters for Docker: only tasks of the user root may"
+                .to_owned(),
+        );
+    }
+    let name = name_of(spawn.container);
+    let mut options = Options::default();
+    options.add("name", &name);
+    options.add("label", format!("{LABEL}={}", docker.node));
+    options.add("label", format!("{PROCESSES}={}", docker.processes));
+    options.add("rm", true);
+    // The keeper has its output in files, and nobody would bound another copy.
+    options.add("log-driver", "none");
+    options.add("env-file", "/dev/stdin");
+    hold(&mut options, workshop, spawn, means)?;
+    options.network(spec, means.has(Isolator::NoNetwork))?;
+    let rights = around.isolation.rights(spec)?;
+    options.rights(spec, identity, rights, means.has(Isolator::Privileges));
+    let (task, secrets) = around.isolation.reveal(spec, identity)?;
+    mount(&mut options, workshop, spawn, &task, identity, view)?;
+    let variables = variables(assignment, &name, view.sandbox, &around.http);
+    let variables = words::variables(&mut options, &variables, &secrets)?;
+    options.parameters(&image.daemon)?;
+    let command = spec.command.as_ref().expect("it has a command");
+    let words = options.finish(image, command);
+    let noted = docker.note(spawn.container, &spawn.task);
+    noted.map_err(|error| format!("its container cannot be noted: {error}"))?;
+    let made = docker.client.create(&name, &words, &variables, cancel);
+    made.map_err(|why| format!("its container cannot be made: {why}"))?;
+    Ok(Request::Spawn {
+        key: keeper::key_text(&spawn.task),
+        spec: Box::new(docker.client.attach(&name, view.sandbox)),
+    })
+}
+
+/// By what it is held that its agent holds tasks by.
+fn hold(
+    options: &mut Options,
+    workshop: &Workshop,
+    spawn: &Spawn,
+    means: &Means,
+) -> Result<(), String> {
+    let (spec, around) = (&spawn.assignment.spec, &workshop.around);
+    let isolation = &around.isolation;
+    let (resources, has_quota) = (&spec.resources, means.has(Isolator::Quota));
+    options.resources(resources, spawn.limits, has_quota);
+    for isolator in isolation.isolators() {
+        if let Isolator::Pids(most) = isolator {
+            options.add("pids-limit", most);
+        }
+    }
+    if let Some(pins) = &isolation.pins {
+        let group = pins.group(around.node, spawn.task.launch, resources, spawn.limits);
+        let mut values = group.values.iter();
+        if let Some((_, list)) = values.find(|(file, _)| file == "cpuset.cpus") {
+            options.add("cpuset-cpus", list);
+        }
+    }
+    options.limits(&isolation.process_limits(spec)?)
+}
+
+/// What it finds of the machine: its sandbox, volumes and devices.
+fn mount(
+    options: &mut Options,
+    workshop: &Workshop,
+    spawn: &Spawn,
+    spec: &TaskSpec,
+    identity: Option<&Identity>,
+    view: &View<'_>,
+) -> Result<(), String> {
+    let around = &workshop.around;
+    let sandbox = view.sandbox.display().to_string();
+    let mut all = vec![Fixture::Bind {
+        source: sandbox.clone(),
+        target: sandbox,
+        read_only: false,
+    }];
+    all.extend(around.isolation.mounts(spec, view, identity)?.fixtures);
+    image::volumes(workshop, spawn, view, identity, |volume| all.push(volume))?;
+    for fixture in &all {
+        options.mount(fixture, view.sandbox)?;
+    }
+    around.gpus.give(&spawn.task, &spec.resources, true)?;
+    let devices = around.gpus.devices(&spawn.task).into_iter();
+    devices.for_each(|device| options.add("device", device));
+    Ok(())
+}
+
+/// What it finds in its environment beside what its image says.
+fn variables(
+    task: &Assignment,
+    container: &str,
+    sandbox: &Path,
+    agent: &HostPort,
+) -> Vec<(String, String)> {
+    let own = &task.spec.environment;
+    let is_own = |name: &str| own.iter().any(|(known, _)| **known == *name);
+    let mut all = command::environment(task, &sandbox.display().to_string(), agent);
+    // Where the machine has its programs is nothing to an image.
+    all.retain(|(name, _)| is_own(name) || !["PATH", "MESOS_SANDBOX"].contains(&name.as_str()));
+    // Source: Mesos.
+    for (name, value) in [
+        ("MESOS_SANDBOX", SANDBOX),
+        ("MESOS_CONTAINER_NAME", container),
+    ] {
+        if !is_own(name) {
+            all.push((name.to_owned(), value.to_owned()));
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::sample;
+
+    #[test]
+    fn a_container_has_the_path_of_its_image_and_its_own_sandbox() {
+        let agent = HostPort::new("127.0.0.1", 5051);
+        let found = |own: &[(&str, &str)]| {
+            let task = sample::assignment(None, own);
+            let all = variables(&task, "shoal-1", Path::new("/s"), &agent);
+            let get = |wanted: &str| {
+                let mut all = all.iter().filter(|(name, _)| name == wanted);
+                let value = all.next().map(|(_, value)| value.clone());
+                assert!(all.next().is_none(), "{wanted} stands twice");
+                value
+            };
+            ["PATH", "MESOS_SANDBOX", "MESOS_CONTAINER_NAME"].map(get)
+        };
+        let text = |text: &str| Some(text.to_owned());
+        assert_eq!(found(&[]), [None, text(SANDBOX), text("shoal-1")]);
+        let own = [("PATH", "/mine"), ("MESOS_SANDBOX", "/elsewhere")];
+        let told = [text("/mine"), text("/elsewhere"), text("shoal-1")];
+        assert_eq!(found(&own), told);
+    }
+}

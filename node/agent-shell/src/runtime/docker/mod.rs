@@ -1,0 +1,433 @@
+//! Containers of type DOCKER, which a Docker daemon runs for an agent that has one.
+//!
+//! The agent has the daemon make a container before its task starts. What the keeper starts is `docker start --attach`,
+//! which writes what the container writes and ends as that does. So what holds for tasks holds for these, with two
+//! exceptions: signals go to the container by its daemon, which knows it also once that process is gone; and the first
+//! process of the task is the container's, so that whoever looks at the task, or enters it, finds that.
+//!
+//! Each container is noted on disk before it is made. One that is there and not noted is of a task that is over, and
+//! removed. So is one of another agent on this machine for which nobody waits any more: its keeper has ended, and its agent
+//! did not come back. What deliberately does not live here: containers that the agent runs itself, as all others.
+
+mod client;
+mod enter;
+mod make;
+mod news;
+mod words;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
+
+use shoal_agent::{End, Input, KeeperEvent, KeeperTask, Process};
+use shoal_api::image::Rules;
+use shoal_api::network::{Joined, Network};
+use shoal_api::task::{Assignment, Exit};
+use shoal_api::{ContainerId, NodeId, TaskKey, Timestamp};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::AbortHandle;
+
+use super::prepare::Surroundings;
+use super::private;
+use crate::limits;
+use crate::settings::docker::Daemon;
+use client::{Client, Listed, Seen};
+
+pub use enter::entry;
+pub use make::{provide, request};
+
+/// Turns for those who ask whether a container runs: all of them do when an agent starts again.
+static LOOKS: Semaphore = Semaphore::const_new(limits::CONTAINER_LOOKS);
+
+/// The daemon of an agent, and the containers that it runs for that.
+#[derive(Debug)]
+pub struct Docker {
+    client: Client,
+    node: NodeId,
+    /// Among which processes of the machine this one is.
+    processes: String,
+    notes: PathBuf,
+    /// By their names.
+    containers: Mutex<BTreeMap<String, Known>>,
+    /// Held by whoever sweeps.
+    sweep: Mutex<()>,
+}
+
+/// What is known of a container.
+#[derive(Debug)]
+struct Known {
+    /// The key of its task.
+    task: String,
+    /// Its first process, once it runs.
+    process: Option<u32>,
+    /// Who waits for that.
+    watch: Option<AbortHandle>,
+    /// Whether its daemon is being told to kill it.
+    is_killed: bool,
+}
+
+/// The daemon that is to run a task's container; none if the agent does that. Executors and what they run are always
+/// the agent's.
+pub fn of<'a>(around: &'a Surroundings, task: &Assignment) -> Option<&'a Arc<Docker>> {
+    let image = task.spec.image()?;
+    let is_alone = task.spec.host().is_none() && !task.key.task.is_executor();
+    let docker = around.docker.as_ref();
+    docker.filter(|_| is_alone && image.rules == Rules::Docker)
+}
+
+/// Those of these containers of other agents for which no process waits: whoever started them is gone, and nobody would
+/// hear of their end. Only root sees all processes everywhere.
+///
+/// # Errors
+/// Not every process can be looked at, and the one that waits could be among the others.
+fn abandoned(mut names: BTreeSet<String>) -> io::Result<BTreeSet<String>> {
+    if names.is_empty() || !rustix::process::getuid().is_root() {
+        return Ok(BTreeSet::new());
+    }
+    for process in fs::read_dir("/proc")? {
+        let process = process?;
+        let name = process.file_name().to_string_lossy().into_owned();
+        if name.parse::<u32>().is_err() {
+            continue;
+        }
+        let line = match fs::read(process.path().join("cmdline")) {
+            Err(error) if is_gone(&error) => continue,
+            line => line?,
+        };
+        let words = line.split(|byte| *byte == 0);
+        for word in words.filter_map(|word| str::from_utf8(word).ok()) {
+            names.remove(word);
+        }
+    }
+    Ok(names)
+}
+
+/// Whether a process has ended before it could be looked at.
+fn is_gone(error: &io::Error) -> bool {
+    let ended = rustix::io::Errno::SRCH.raw_os_error();
+    error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(ended)
+}
+
+/// What Docker calls a container.
+fn name_of(container: ContainerId) -> String {
+    format!("shoal-{container}")
+}
+
+impl Surroundings {
+    /// The first process of a task that runs. After a restart of the agent it takes a moment until that of a container
+    /// is known again, which is waited for: whoever looked for it without would find the machine in its place.
+    pub async fn first(&self, task: &Assignment, known: Option<u32>) -> Option<u32> {
+        let container = task.container();
+        let docker = self.docker.as_ref().filter(|_| known.is_none());
+        let Some(docker) = docker.filter(|docker| docker.has(container)) else {
+            return known;
+        };
+        loop {
+            let first = docker.process(container);
+            if first.is_some() {
+                return first;
+            }
+            tokio::time::sleep(limits::CONTAINER_LOOK_MIN).await;
+        }
+    }
+}
+
+impl Docker {
+    /// Of an agent with this folder, with the containers of its earlier lives; nothing if it is told of no daemon.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn of(data: &Path, node: NodeId, told: Option<&Daemon>) -> io::Result<Option<Docker>> {
+        let Some(told) = told else {
+            return Ok(None);
+        };
+        let folder = data.join("docker");
+        let notes = folder.join("containers");
+        private::folder(&folder, 0o700)?;
+        private::folder(&notes, 0o700)?;
+        let mut containers = BTreeMap::new();
+        for note in fs::read_dir(&notes)? {
+            let note = note?;
+            let task = fs::read_to_string(note.path())?;
+            let name = note.file_name().to_string_lossy().into_owned();
+            containers.insert(name, Known::of(task));
+        }
+        let processes = fs::read_link("/proc/self/ns/pid")?;
+        Ok(Some(Docker {
+            client: Client::of(&folder, told)?,
+            node,
+            processes: processes.display().to_string(),
+            notes,
+            containers: Mutex::new(containers),
+            sweep: Mutex::default(),
+        }))
+    }
+
+    fn containers(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
+        self.containers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether this container is the daemon's. A task that was started before the agent had one is not.
+    pub fn has(&self, container: ContainerId) -> bool {
+        self.containers().contains_key(&name_of(container))
+    }
+
+    /// The first process of a container that runs, once that is known.
+    pub fn process(&self, container: ContainerId) -> Option<u32> {
+        self.containers().get(&name_of(container))?.process
+    }
+
+    /// Takes note of whether the daemon is being told to kill a container, and says whether it was.
+    fn set_killed(&self, name: &str, now: bool) -> bool {
+        let mut containers = self.containers();
+        let known = containers.get_mut(name);
+        known.is_some_and(|known| std::mem::replace(&mut known.is_killed, now))
+    }
+
+    /// Writes down that a container is about to be made for a task.
+    fn note(&self, container: ContainerId, task: &TaskKey) -> io::Result<()> {
+        let (name, task) = (name_of(container), task.to_string());
+        let mut containers = self.containers();
+        let known = containers.get(&name);
+        if known.is_none_or(|known| known.task != task) {
+            fs::write(self.notes.join(&name), &task)?;
+            containers.insert(name, Known::of(task));
+        }
+        Ok(())
+    }
+
+    /// A task is over. Its container is as a rule; should it not be, it is found unnoted.
+    pub fn leave(&self, task: &TaskKey) {
+        let task = task.to_string();
+        self.forget(|other| *other == task);
+    }
+
+    /// All tasks but these are over: what is left of them is removed, away from this thread.
+    pub fn keep(self: &Arc<Docker>, living: &BTreeSet<&TaskKey>) {
+        let living: BTreeSet<String> = living.iter().map(|task| task.to_string()).collect();
+        self.forget(|task| !living.contains(task));
+        let docker = Arc::clone(self);
+        tokio::task::spawn_blocking(move || docker.remove_others());
+    }
+
+    fn forget(&self, is_over: impl Fn(&String) -> bool) {
+        self.containers().retain(|name, known| {
+            let is_over = is_over(&known.task);
+            if is_over {
+                known.stop_waiting();
+                // Should it stay, the next life finds that its task is over.
+                let _stays = fs::remove_file(self.notes.join(name));
+            }
+            !is_over
+        });
+    }
+
+    /// Removes the containers that are not noted, and those that other agents left behind.
+    fn remove_others(&self) {
+        let Ok(_turn) = self.sweep.try_lock() else {
+            return;
+        };
+        let all = match self.client.all() {
+            Ok(all) => all,
+            Err(why) => {
+                return tracing::warn!(why, "the Docker daemon does not tell of its containers");
+            }
+        };
+        let node = self.node.to_string();
+        let (own, others): (Vec<Listed>, Vec<Listed>) =
+            all.into_iter().partition(|one| one.node == node);
+        // Whatever is there by now was noted before it was made.
+        let noted = self.containers();
+        let own = own.into_iter().map(|one| one.name);
+        let own: Vec<String> = own.filter(|name| !noted.contains_key(name)).collect();
+        drop(noted);
+        own.iter().for_each(|name| self.remove(name));
+        // What waits for one that was only made may be about to start.
+        let others = others.into_iter();
+        let others = others.filter(|one| one.runs && one.processes == self.processes);
+        let left = match abandoned(others.map(|one| one.name).collect()) {
+            Ok(left) => left,
+            Err(error) => {
+                return tracing::warn!(%error, "whether other agents left containers behind cannot be seen");
+            }
+        };
+        for name in left {
+            tracing::info!(
+                container = name,
+                "ends a container that another agent left behind"
+            );
+            self.remove(&name);
+        }
+    }
+
+    fn remove(&self, name: &str) {
+        match self.client.remove(name) {
+            Ok(()) => tracing::debug!(container = name, "removed a container"),
+            // The daemon may be about to remove it by itself.
+            Err(why) => tracing::debug!(container = name, why, "a container is not removed"),
+        }
+    }
+
+    /// A container runs no more, and is not waited for.
+    fn lose_process(&self, name: &str) {
+        if let Some(known) = self.containers().get_mut(name) {
+            known.stop_waiting();
+            known.process = None;
+        }
+    }
+
+    /// What the keeper started for a container has ended, or never began. The container has not, perhaps, if that did
+    /// not go well: nobody would hear it any more.
+    fn ended(self: &Arc<Docker>, container: ContainerId, process: &Process) {
+        let name = name_of(container);
+        self.lose_process(&name);
+        let went_well = matches!(
+            process,
+            Process::Ended {
+                end: End::Exit(Exit::Code(0)),
+                ..
+            }
+        );
+        if !went_well {
+            let docker = Arc::clone(self);
+            tokio::task::spawn_blocking(move || docker.remove(&name));
+        }
+    }
+
+    /// Waits until a container runs, and tells the agent so: where it is, and then that its task runs.
+    fn watch(
+        self: &Arc<Docker>,
+        task: &Arc<Assignment>,
+        since: Timestamp,
+        events: &mpsc::Sender<Input>,
+    ) {
+        let (docker, events) = (Arc::clone(self), events.clone());
+        let (task, name) = (Arc::clone(task), name_of(task.container()));
+        // Before it could have found anything.
+        let mut containers = self.containers();
+        if let Some(known) = containers.get_mut(&name) {
+            known.stop_waiting();
+            let watch = tokio::spawn(docker.wait(task, since, events));
+            known.watch = Some(watch.abort_handle());
+        }
+    }
+
+    async fn wait(
+        self: Arc<Docker>,
+        task: Arc<Assignment>,
+        since: Timestamp,
+        events: mpsc::Sender<Input>,
+    ) {
+        let mut pause = limits::CONTAINER_LOOK_MIN;
+        let networks = loop {
+            let (docker, whose) = (Arc::clone(&self), Arc::clone(&task));
+            let turn = LOOKS.acquire().await;
+            let look = tokio::task::spawn_blocking(move || docker.find(&whose));
+            if let Ok(Some(networks)) = look.await {
+                break networks;
+            }
+            drop(turn);
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(limits::CONTAINER_LOOK_MAX);
+        };
+        let task = task.key.clone();
+        // Errors mean that the agent has stopped.
+        if !networks.is_empty() {
+            let task = task.clone();
+            let _stopped = events.send(Input::Joined { task, networks }).await;
+        }
+        let process = Process::Running { since };
+        let event = KeeperEvent::Task(KeeperTask { task, process });
+        let _stopped = events.send(Input::Keeper(event)).await;
+    }
+
+    /// Notes the process of a task's container, if that runs, and says in which networks it is.
+    fn find(&self, task: &Assignment) -> Option<Vec<Joined>> {
+        let name = name_of(task.container());
+        let seen = self.client.look(&name)?;
+        let process = seen.process?;
+        let networks = task.spec.networks().first();
+        let networks = networks.map(|network| self.joined(network, seen));
+        self.containers().get_mut(&name)?.process = Some(process);
+        Some(networks.unwrap_or_default())
+    }
+
+    fn joined(&self, network: &Network, seen: Seen) -> Vec<Joined> {
+        let joined = seen.networks.into_iter().map(|(name, addresses)| Joined {
+            is_local: self.client.is_local(&name),
+            name: Arc::from(name),
+            addresses,
+            ports: network.ports.clone(),
+        });
+        joined.collect()
+    }
+}
+
+impl Known {
+    fn of(task: String) -> Known {
+        Known {
+            task,
+            process: None,
+            watch: None,
+            is_killed: false,
+        }
+    }
+
+    fn stop_waiting(&mut self) {
+        if let Some(watch) = self.watch.take() {
+            watch.abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::sample;
+    use crate::settings::docker::{DockerClient, DockerSocket};
+
+    fn docker(data: &Path) -> Arc<Docker> {
+        let told = Daemon {
+            client: DockerClient("/none/docker".to_owned()),
+            socket: DockerSocket("/none/socket".to_owned()),
+            logins: Some(PathBuf::from("/none/logins")),
+        };
+        let docker = Docker::of(data, NodeId(1), Some(&told)).unwrap();
+        Arc::new(docker.unwrap())
+    }
+
+    #[test]
+    fn a_container_is_left_behind_once_no_process_names_it() {
+        let own = std::env::args().next().unwrap();
+        let left = abandoned(BTreeSet::from([own, "shoal-left".to_owned()])).unwrap();
+        let seen = rustix::process::getuid().is_root();
+        assert_eq!(left.len(), usize::from(seen), "{left:?}");
+        assert!(left.iter().all(|name| name == "shoal-left"));
+    }
+
+    #[test]
+    fn the_next_life_knows_whose_containers_there_are() {
+        let data = tempfile::tempdir().unwrap();
+        let (first, second) = (ContainerId(1), ContainerId(2));
+        let key = |launch| {
+            let mut key = sample::assignment(None, &[]).key;
+            key.launch = shoal_api::LaunchIndex(launch);
+            key
+        };
+        let life = docker(data.path());
+        life.note(first, &key(1)).unwrap();
+        life.note(second, &key(2)).unwrap();
+        assert!(life.has(first) && life.process(first).is_none());
+        let kill = |now| life.set_killed(&name_of(first), now);
+        let before = [true, true, false, true].map(kill);
+        assert_eq!(before, [false, true, true, false]);
+        life.leave(&key(1));
+        let life = docker(data.path());
+        assert!(!life.has(first) && life.has(second));
+        let none = Docker::of(data.path(), NodeId(1), None).unwrap();
+        assert!(none.is_none());
+    }
+}

@@ -1,0 +1,507 @@
+//! The words of `docker create` for a task, and its variables.
+//!
+//! Each option is one word with its value, so that no value is ever taken for an option. What lives here decides what
+//! Docker is told; what deliberately does not: whether the agent lets the task have that.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use rustix::process::Resource;
+use shoal_api::image::DaemonOptions;
+use shoal_api::isolation::{CapabilitySet, Ceiling, ResourceLimits, SystemCalls};
+use shoal_api::{Amount, Command, Image, Resources, TaskSpec};
+use shoal_keeper::protocol::{Fixture, Identity, Limit};
+
+use crate::limits;
+use crate::runtime::controllers::{MEBIBYTE, PERIOD, thousandths};
+use crate::runtime::image::SANDBOX;
+
+/// What a container of type MESOS can have, and one of Docker's not.
+pub const BY_AGENT: &str = "a container of type MESOS can have it, which the agent runs itself";
+/// Parameters by which a task could get away from its agent.
+const FOR_AGENTS: [&str; 4] = ["cidfile", "name", "restart", "rm"];
+/// What Docker calls the limits of the kernel, by their numbers.
+const LIMITS: [(Resource, &str); 15] = [
+    (Resource::Core, "core"),
+    (Resource::Cpu, "cpu"),
+    (Resource::Data, "data"),
+    (Resource::Fsize, "fsize"),
+    (Resource::Locks, "locks"),
+    (Resource::Memlock, "memlock"),
+    (Resource::Msgqueue, "msgqueue"),
+    (Resource::Nice, "nice"),
+    (Resource::Nofile, "nofile"),
+    (Resource::Nproc, "nproc"),
+    (Resource::Rss, "rss"),
+    (Resource::Rtprio, "rtprio"),
+    (Resource::Rttime, "rttime"),
+    (Resource::Sigpending, "sigpending"),
+    (Resource::Stack, "stack"),
+];
+
+/// Options, each with its value.
+#[derive(Debug, Default)]
+pub struct Options(Vec<String>);
+
+impl Options {
+    /// Adds one; of most the last one counts.
+    pub fn add(&mut self, name: &str, value: impl Display) {
+        self.0.push(format!("--{name}={value}"));
+    }
+
+    /// How much of the machine it may use. Source: Mesos, which tells Docker the same.
+    pub fn resources(&mut self, resources: &Resources, limits: ResourceLimits, has_quota: bool) {
+        let (cpus, mem) = (resources.scalar("cpus"), resources.scalar("mem"));
+        self.add("cpu-shares", (thousandths(cpus) * 1024 / 1000).max(2));
+        let own = has_quota.then_some(Ceiling::Amount(cpus));
+        if let Some(Ceiling::Amount(most)) = limits.cpus.or(own) {
+            self.add("cpu-period", PERIOD);
+            let quota = thousandths(most).saturating_mul(PERIOD) / 1000;
+            self.add("cpu-quota", quota.max(1000));
+        }
+        if limits.mem.is_some() {
+            self.add("memory-reservation", bytes(mem));
+        }
+        if let Some(most) = memory(resources, limits) {
+            self.add("memory", most);
+        }
+    }
+
+    /// The kernel's limits on each of its processes.
+    ///
+    /// # Errors
+    /// One that Docker does not know.
+    pub fn limits(&mut self, all: &[Limit]) -> Result<(), String> {
+        let number = |limit: u64| match limit {
+            u64::MAX => "-1".to_owned(),
+            limit => limit.to_string(),
+        };
+        for limit in all {
+            let known = LIMITS.iter();
+            let mut known = known.filter(|(resource, _)| *resource as u32 == limit.resource);
+            let (_, name) = known.next().ok_or_else(|| {
+                format!("it asks for a limit of its address space, which Docker does not set: {BY_AGENT}")
+            })?;
+            let (soft, hard) = (number(limit.soft), number(limit.hard));
+            self.add("ulimit", format!("{name}={soft}:{hard}"));
+        }
+        Ok(())
+    }
+
+    /// In which network it is; in none if it is to have none.
+    ///
+    /// # Errors
+    /// There are several, or one has no name.
+    pub fn network(&mut self, spec: &TaskSpec, has_none: bool) -> Result<(), String> {
+        let network = match spec.networks() {
+            _ if has_none => {
+                self.add("network", "none");
+                return Ok(());
+            }
+            [] => {
+                self.add("network", "host");
+                return Ok(());
+            }
+            [one] => one,
+            [_, _, ..] => {
+                return Err(format!("it asks for several networks: {BY_AGENT}"));
+            }
+        };
+        let name = network.name.as_deref().unwrap_or("bridge");
+        // Other words are no names to Docker, but options, or the network of another container.
+        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+        if name.is_empty() || !name.chars().all(plain) {
+            return Err(format!("'{}' names no network", name.escape_debug()));
+        }
+        self.add("network", name);
+        for port in &network.ports {
+            let (host, container, by) = (port.host, port.container, port.transport.as_str());
+            self.add("publish", format!("{host}:{container}/{by}"));
+        }
+        if let Some(name) = spec.hostname() {
+            self.add("hostname", name);
+        }
+        Ok(())
+    }
+
+    /// As whom it runs, and with which rights of root; as its image and Docker say without.
+    pub fn rights(
+        &mut self,
+        spec: &TaskSpec,
+        identity: Option<&Identity>,
+        capabilities: Option<CapabilitySet>,
+        keeps_rights: bool,
+    ) {
+        if let Some(Identity { uid, gid, groups }) = identity {
+            self.add("user", format!("{uid}:{gid}"));
+            let others = groups.iter().filter(|other| *other != gid);
+            others.for_each(|group| self.add("group-add", group));
+        }
+        // An image has programs of root, which its makers chose and not this machine.
+        if identity.is_some() || keeps_rights {
+            self.add("security-opt", "no-new-privileges");
+        }
+        if let Some(set) = capabilities {
+            self.add("cap-drop", "ALL");
+            set.names().for_each(|name| self.add("cap-add", name));
+        }
+        if spec.system_calls() == Some(SystemCalls::All) {
+            self.add("security-opt", "seccomp=unconfined");
+        }
+    }
+
+    /// Something that it finds where others do not. What is in the sandbox of the machine is in that of the container.
+    ///
+    /// # Errors
+    /// Docker cannot mount it so.
+    pub fn mount(&mut self, fixture: &Fixture, sandbox: &Path) -> Result<(), String> {
+        let seen = |target: &str| match Path::new(target).strip_prefix(sandbox) {
+            Ok(inside) if inside.as_os_str().is_empty() => SANDBOX.to_owned(),
+            Ok(inside) => format!("{SANDBOX}/{}", inside.display()),
+            Err(_) => target.to_owned(),
+        };
+        match fixture {
+            Fixture::Bind {
+                source,
+                target,
+                read_only,
+            } => {
+                let (source, target) = (field("source", source), field("target", &seen(target)));
+                let rest = if *read_only { ",readonly" } else { "" };
+                self.add("mount", format!("type=bind,{source},{target}{rest}"));
+                Ok(())
+            }
+            Fixture::Memory { target, options } => {
+                let target = seen(target);
+                if target.contains(':') {
+                    return Err(format!(
+                        "a volume in memory cannot be at '{target}': {BY_AGENT}"
+                    ));
+                }
+                let options = options
+                    .iter()
+                    .map(|(name, value)| format!("{name}={value}"));
+                let options: Vec<String> = options.collect();
+                self.add("tmpfs", format!("{target}:{}", options.join(",")));
+                Ok(())
+            }
+            Fixture::File { .. } => Err(format!("it asks for a secret as a file: {BY_AGENT}")),
+        }
+    }
+
+    /// What the task itself says to Docker.
+    ///
+    /// # Errors
+    /// A parameter that is no option, or not for tasks to say.
+    pub fn parameters(&mut self, asked: &DaemonOptions) -> Result<(), String> {
+        if asked.is_privileged {
+            self.add("privileged", true);
+        }
+        let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        for (name, value) in &asked.parameters {
+            if name.is_empty() || name.starts_with('-') || !name.chars().all(plain) {
+                let name = name.escape_debug();
+                return Err(format!(
+                    "its parameter '{name}' is no option of `docker run`"
+                ));
+            }
+            if FOR_AGENTS.contains(&&**name) {
+                return Err(format!("its parameter '{name}' is for its agent to say"));
+            }
+            self.add(name, value);
+        }
+        Ok(())
+    }
+
+    /// All words, with what runs in the container. Source: Mesos, for a shell in the place of the image's entrypoint.
+    pub fn finish(self, image: &Image, command: &Command) -> Vec<String> {
+        let (program, arguments): (Option<&str>, Vec<&str>) = match command {
+            Command::Shell(line) => (Some("/bin/sh"), vec!["-c", &**line]),
+            Command::Exec { program, arguments } => {
+                let rest = arguments.iter().skip(1).map(|word| &**word);
+                (Some(&**program), rest.collect())
+            }
+            Command::Image { arguments } => (None, arguments.iter().map(|word| &**word).collect()),
+        };
+        let mut words = vec!["create".to_owned()];
+        words.extend(program.map(|program| format!("--entrypoint={program}")));
+        words.extend(self.0);
+        words.push(image.name.to_string());
+        words.extend(arguments.into_iter().map(str::to_owned));
+        words
+    }
+}
+
+/// A field of a line of values with commas between them, in quotes where that takes some.
+fn field(name: &str, value: &str) -> String {
+    match value.contains(['"', ',', '\n', '\r']) {
+        true => format!("\"{name}={}\"", value.replace('"', "\"\"")),
+        false => format!("{name}={value}"),
+    }
+}
+
+/// The variables of a task as the file that `--env-file` takes. What does not fit there becomes an option, which
+/// everybody on the machine can read as long as `docker create` runs.
+///
+/// # Errors
+/// A secret does not fit.
+pub fn variables(
+    options: &mut Options,
+    variables: &[(String, String)],
+    secrets: &[(String, String)],
+) -> Result<String, String> {
+    let mut file = String::new();
+    let is_secret = |name: &String| secrets.iter().any(|(secret, _)| secret == name);
+    let plain = variables.iter().filter(|(name, _)| !is_secret(name));
+    for (name, value) in plain.chain(secrets) {
+        if is_line(name, value) {
+            file.push_str(&format!("{name}={value}\n"));
+        } else if is_secret(name) {
+            return Err(format!(
+                "its secret variable {name} has several lines, or is too long for Docker: {BY_AGENT}"
+            ));
+        } else {
+            options.add("env", format!("{name}={value}"));
+        }
+    }
+    Ok(file)
+}
+
+/// Whether Docker reads a variable as it is written. Source: Docker, `--env-file`.
+fn is_line(name: &str, value: &str) -> bool {
+    !name.is_empty()
+        && !name.starts_with('#')
+        && !name.contains(char::is_whitespace)
+        && !value.contains('\n')
+        && !value.ends_with('\r')
+        && name.len() + value.len() < limits::CONTAINER_VARIABLE
+}
+
+/// How many bytes of memory a container may have, if it has a limit.
+pub fn memory(resources: &Resources, limits: ResourceLimits) -> Option<u64> {
+    match limits.mem {
+        None => Some(bytes(resources.scalar("mem"))),
+        Some(Ceiling::Amount(most)) => Some(bytes(most)),
+        Some(Ceiling::Infinite) => None,
+    }
+}
+
+fn bytes(mem: Amount) -> u64 {
+    let bytes = thousandths(mem).saturating_mul(MEBIBYTE) / 1000;
+    bytes.max(limits::TASK_MEMORY_LEAST)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::network::{Network, PortMapping, Transport};
+    use shoal_api::task::Demand;
+
+    use super::*;
+    use crate::runtime::sample;
+
+    /// What these options come to.
+    fn said(say: impl FnOnce(&mut Options) -> Result<(), String>) -> Result<String, String> {
+        let mut options = Options::default();
+        say(&mut options).map(|()| options.0.join(" "))
+    }
+
+    fn spec(demands: Vec<Demand>) -> TaskSpec {
+        let spec = TaskSpec::clone(&sample::assignment(None, &[]).spec);
+        TaskSpec { demands, ..spec }
+    }
+
+    #[test]
+    fn resources_come_to_what_mesos_tells_docker() {
+        let told = |resources: &str, limits, has_quota| {
+            let resources = Resources::parse(resources).unwrap();
+            said(|options| {
+                options.resources(&resources, limits, has_quota);
+                Ok(())
+            })
+            .unwrap()
+        };
+        let none = ResourceLimits::default();
+        assert_eq!(
+            told("cpus:0.5;mem:64", none, false),
+            "--cpu-shares=512 --memory=67108864"
+        );
+        assert_eq!(
+            told("cpus:0.5;mem:1", none, true),
+            "--cpu-shares=512 --cpu-period=100000 --cpu-quota=50000 --memory=33554432"
+        );
+        let limits = ResourceLimits {
+            cpus: Some(Ceiling::Amount(Amount(2000))),
+            mem: Some(Ceiling::Infinite),
+        };
+        assert_eq!(
+            told("cpus:1;mem:64", limits, true),
+            "--cpu-shares=1024 --cpu-period=100000 --cpu-quota=200000 --memory-reservation=67108864"
+        );
+    }
+
+    #[test]
+    fn networks_are_docker_s() {
+        let port = PortMapping {
+            host: 31000,
+            container: 80,
+            transport: Transport::Tcp,
+        };
+        let network = |name: Option<&str>| Network {
+            name: name.map(Arc::from),
+            ports: vec![port],
+            labels: Vec::new(),
+        };
+        let told = |networks: Vec<Network>, has_none| {
+            let hostname = Demand::Hostname(Arc::from("h"));
+            let spec = spec(vec![Demand::Networks(networks), hostname]);
+            said(|options| options.network(&spec, has_none))
+        };
+        assert_eq!(told(Vec::new(), false).unwrap(), "--network=host");
+        assert_eq!(told(Vec::new(), true).unwrap(), "--network=none");
+        assert_eq!(
+            told(vec![network(None)], false).unwrap(),
+            "--network=bridge --publish=31000:80/tcp --hostname=h"
+        );
+        let named = told(vec![network(Some("web"))], false).unwrap();
+        assert!(named.starts_with("--network=web "), "{named}");
+        let two = vec![network(Some("a")), network(Some("b"))];
+        assert!(told(two, false).unwrap_err().contains("several"));
+        for bad in ["container:x", "name=x,ip=1", ""] {
+            assert!(told(vec![network(Some(bad))], false).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn who_is_not_root_becomes_nobody_else() {
+        let user = Identity {
+            uid: 5,
+            gid: 6,
+            groups: vec![6, 7],
+        };
+        let told = |demands, identity, capabilities, keeps_rights| {
+            let spec = spec(demands);
+            let told = said(|options| {
+                options.rights(&spec, identity, capabilities, keeps_rights);
+                Ok(())
+            });
+            told.unwrap()
+        };
+        assert_eq!(told(Vec::new(), None, None, false), "");
+        assert_eq!(
+            told(Vec::new(), Some(&user), None, false),
+            "--user=5:6 --group-add=7 --security-opt=no-new-privileges"
+        );
+        let (all, some) = (
+            vec![Demand::SystemCalls(SystemCalls::All)],
+            CapabilitySet::named("NET_RAW"),
+        );
+        assert_eq!(
+            told(all, None, some, true),
+            "--security-opt=no-new-privileges --cap-drop=ALL --cap-add=NET_RAW \
+             --security-opt=seccomp=unconfined"
+        );
+    }
+
+    #[test]
+    fn limits_have_docker_s_names() {
+        let limit = |resource: Resource| Limit {
+            resource: resource as u32,
+            soft: 7,
+            hard: u64::MAX,
+        };
+        let told = |resource| said(|options| options.limits(&[limit(resource)]));
+        let files = told(Resource::Nofile);
+        assert_eq!(files.unwrap(), "--ulimit=nofile=7:-1");
+        assert!(told(Resource::As).is_err());
+    }
+
+    #[test]
+    fn what_is_in_the_sandbox_is_in_that_of_the_container() {
+        let told = |fixture: &Fixture| said(|options| options.mount(fixture, Path::new("/s/1")));
+        let bind = |source: &str, target: &str, read_only| {
+            told(&Fixture::Bind {
+                source: source.to_owned(),
+                target: target.to_owned(),
+                read_only,
+            })
+        };
+        assert_eq!(
+            bind("/s/1", "/s/1", false).unwrap(),
+            "--mount=type=bind,source=/s/1,target=/mnt/mesos/sandbox"
+        );
+        assert_eq!(
+            bind("/a,readonly=false", "/s/1/d", true).unwrap(),
+            "--mount=type=bind,\"source=/a,readonly=false\",target=/mnt/mesos/sandbox/d,readonly"
+        );
+        let memory = |target: &str| {
+            told(&Fixture::Memory {
+                target: target.to_owned(),
+                options: vec![("size".to_owned(), "5".to_owned())],
+            })
+        };
+        assert_eq!(memory("/m").unwrap(), "--tmpfs=/m:size=5");
+        assert!(memory("/m:exec").is_err());
+    }
+
+    #[test]
+    fn parameters_are_options_and_no_way_out() {
+        let told = |name: &str, value: &str| {
+            let asked = DaemonOptions {
+                is_privileged: true,
+                parameters: vec![(Arc::from(name), Arc::from(value))],
+            };
+            said(|options| options.parameters(&asked))
+        };
+        let good = told("shm-size", "1g --rm=false").unwrap();
+        assert_eq!(good, "--privileged=true --shm-size=1g --rm=false");
+        for bad in ["name", "rm", "", "-", "--privileged", "a=b", "a b"] {
+            assert!(told(bad, "x").is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_image_runs_what_it_says_unless_the_task_does() {
+        let words = |command: &Command| {
+            let mut options = Options::default();
+            options.add("rm", true);
+            options.finish(&Image::named("a:1"), command).join(" ")
+        };
+        assert_eq!(
+            words(&Command::Shell(Arc::from("x y"))),
+            "create --entrypoint=/bin/sh --rm=true a:1 -c x y"
+        );
+        let arguments = vec![Arc::from("x"), Arc::from("--rm")];
+        assert_eq!(
+            words(&Command::Exec {
+                program: Arc::from("/bin/x"),
+                arguments: arguments.clone(),
+            }),
+            "create --entrypoint=/bin/x --rm=true a:1 --rm"
+        );
+        assert_eq!(
+            words(&Command::Image { arguments }),
+            "create --rm=true a:1 x --rm"
+        );
+    }
+
+    #[test]
+    fn secrets_are_never_among_the_words() {
+        let owned = |all: &[(&str, &str)]| -> Vec<(String, String)> {
+            let all = all.iter();
+            all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect()
+        };
+        let mut options = Options::default();
+        let plain = owned(&[("A", "1 = \"x\" "), ("B", "two\nlines"), ("C", "open")]);
+        let file = variables(&mut options, &plain, &owned(&[("C", "s3cret")])).unwrap();
+        assert_eq!(file, "A=1 = \"x\" \nC=s3cret\n");
+        assert_eq!(options.0, ["--env=B=two\nlines"]);
+        let why = variables(&mut options, &plain, &owned(&[("C", "s3cret\nx")])).unwrap_err();
+        assert!(
+            why.contains("variable C") && !why.contains("s3cret"),
+            "{why}"
+        );
+    }
+}

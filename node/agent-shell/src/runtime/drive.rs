@@ -1,0 +1,685 @@
+//! The loop around the agent machine: takes in what happened, does what the machine wants.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use shoal_agent::frames::Frames;
+use shoal_agent::{
+    Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Start, Ticket,
+};
+use shoal_api::check::{CheckKind, Probe};
+use shoal_api::session::FileError;
+use shoal_api::task::Assignment;
+use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
+use shoal_failpoint::{Point, pass};
+use shoal_host::clock;
+use shoal_host::stop::Stop;
+use shoal_keeper::protocol::Request;
+use shoal_peer::Stream;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::MissedTickBehavior;
+
+use super::callers::{Caller, Callers, Visit};
+use super::keeper::{self, KeeperNews, Life, Order};
+use super::prepare::Preparer;
+use super::probe::{self, Subject};
+use super::storage::{Caretaker, Running};
+use super::store::{Store, StoreEvent};
+use super::window::{Asks, Seen};
+use super::wire::Wires;
+use super::{ExecutorError, Status, command, oversubscription};
+use crate::limits;
+
+/// Turns for those who look at tasks.
+static PROBES: Semaphore = Semaphore::const_new(limits::PROBES);
+
+/// Everything that the loop holds.
+pub struct Driver {
+    pub agent: Agent,
+    pub wires: Wires,
+    pub store: Store,
+    pub preparer: Preparer,
+    pub status: watch::Sender<Status>,
+    /// The keeper's life in which the machine last heard of it.
+    pub life: Option<Life>,
+    /// Records that are not with the store yet.
+    pub unwritten: Unwritten,
+    /// The first process of each task that runs, for whoever looks; bounded by what the keeper has.
+    pub pids: BTreeMap<TaskKey, u32>,
+    /// The latest look at each task by each of its checks; of tasks that run.
+    pub looks: BTreeMap<(TaskKey, CheckKind), AbortHandle>,
+    /// Executors of frameworks that wait for an answer, or listen.
+    pub callers: Callers,
+    /// Whether the machine wants to know what tasks use.
+    pub measures: bool,
+    /// Looks after the disk.
+    pub caretaker: Caretaker,
+    /// Ends of containers about which their daemon is being asked; no more than there are tasks.
+    pub inquests: JoinSet<KeeperNews>,
+    /// Where connections go by which a master asks something.
+    pub tunnels: mpsc::Sender<Stream>,
+}
+
+/// What the loop listens to.
+pub struct Ears {
+    pub events: mpsc::Receiver<Input>,
+    pub keeper: mpsc::Receiver<KeeperNews>,
+    pub store: mpsc::Receiver<StoreEvent>,
+    pub masters: watch::Receiver<Vec<HostPort>>,
+    pub asks: Asks,
+    pub visits: mpsc::Receiver<Visit>,
+    pub stop: Stop,
+}
+
+/// Records that wait for the store: it takes one batch at a time, so that what comes meanwhile shares
+/// the next sync. While the disk is full they gather here; beyond a bound they are dropped, and the log is
+/// written anew from what the machine knows.
+#[derive(Debug, Default)]
+pub struct Unwritten {
+    frames: Frames,
+    /// Some were dropped.
+    dropped: bool,
+    last: Ticket,
+    /// Somebody waits for one of them.
+    urgent: bool,
+    /// When they are written though nobody does.
+    by: Option<tokio::time::Instant>,
+}
+
+impl Unwritten {
+    fn take(&mut self, ticket: Ticket, record: &Record) {
+        self.frames.push(record);
+        self.last = ticket;
+        self.urgent |= record.is_urgent();
+        if self.frames.len() > limits::UNWRITTEN_BYTES {
+            self.frames = Frames::default();
+            self.dropped = true;
+        }
+    }
+}
+
+/// What a round of the loop ends with.
+enum Round {
+    Again,
+    Stopped,
+}
+
+impl Driver {
+    /// Runs until the machine says that it has stopped.
+    pub async fn run(mut self, mut ears: Ears) -> Result<(), ExecutorError> {
+        let mut stopping = false;
+        let mut sweep = tokio::time::interval(limits::DISK_WATCH);
+        let mut logs = tokio::time::interval(limits::LOG_LOOK);
+        logs.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut measure = tokio::time::interval(limits::MEASURE);
+        measure.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.take(Input::Calendar(clock::calendar()));
+        let masters = ears.masters.borrow_and_update().clone();
+        self.take(Input::Masters(masters));
+        loop {
+            if let Round::Stopped = self.perform()? {
+                break;
+            }
+            self.show();
+            let now = tokio::time::Instant::now();
+            let deadline = self
+                .agent
+                .next_deadline()
+                .map(|at| now + at.since(clock::now()).min(limits::SWEEP));
+            let write_by = self.unwritten.by;
+            tokio::select! {
+                event = ears.events.recv() => {
+                    self.take(Input::Calendar(clock::calendar()));
+                    self.event(event.expect("the loop holds a sender itself"));
+                    self.more(&mut ears);
+                }
+                Some(news) = ears.keeper.recv() => {
+                    self.take(Input::Calendar(clock::calendar()));
+                    self.keeper_news(news);
+                    self.more(&mut ears);
+                }
+                Some(Ok(news)) = self.inquests.join_next() => self.inquired(news),
+                Some(event) = ears.store.recv() => self.stored(event)?,
+                Ok(()) = ears.masters.changed() => {
+                    let masters = ears.masters.borrow_and_update().clone();
+                    self.take(Input::Masters(masters));
+                }
+                Some(ask) = ears.asks.recv() => {
+                    // Whoever asked and is gone misses nothing.
+                    drop(ask.send(Seen {
+                        view: self.agent.view(),
+                        pids: self.pids.clone(),
+                    }));
+                }
+                Some(visit) = ears.visits.recv() => {
+                    self.take(Input::Calendar(clock::calendar()));
+                    self.visited(visit);
+                }
+                () = until(deadline) => {
+                    self.take(Input::Calendar(clock::calendar()));
+                    self.take(Input::Wake);
+                }
+                () = until(write_by) => self.hurry(),
+                _ = sweep.tick() => self.sweep(),
+                _ = logs.tick(), if !self.pids.is_empty() || self.caretaker.has_more() => {
+                    self.look_after_output();
+                }
+                _ = measure.tick(), if self.measures => self.measure(),
+                () = ears.stop.wanted(), if !stopping => {
+                    stopping = true;
+                    self.hurry();
+                    let restarting = Some(shoal_agent::limits::RESTART_MAX);
+                    self.take(Input::Shutdown { restarting });
+                }
+            }
+        }
+        self.wires.finish().await;
+        Ok(())
+    }
+
+    fn take(&mut self, input: Input) {
+        self.agent.step(clock::now(), input);
+    }
+
+    /// Takes what else has happened by now, so that it shares one sync and one write.
+    fn more(&mut self, ears: &mut Ears) {
+        for _ in 0..limits::EVENTS_AT_ONCE {
+            if let Ok(event) = ears.events.try_recv() {
+                self.event(event);
+            } else if let Ok(news) = ears.keeper.try_recv() {
+                self.keeper_news(news);
+            } else {
+                break;
+            }
+        }
+    }
+
+    fn event(&mut self, input: Input) {
+        if let Input::Disconnected { connection, .. } = &input {
+            self.wires.broken(*connection);
+        }
+        if self.begin_container(&input) {
+            self.take(input);
+        }
+    }
+
+    fn visited(&mut self, visit: Visit) {
+        match visit {
+            Visit::Call(caller) if !self.knows(&caller) => caller.refuse(),
+            visit => {
+                let input = self.callers.admit(visit);
+                self.take(input);
+            }
+        }
+    }
+
+    /// Whether somebody may speak for the executor that he names.
+    fn knows(&self, caller: &Caller) -> bool {
+        let (framework, executor) = (&caller.framework, &caller.executor);
+        let found = self.agent.find_executor(framework, executor);
+        let container = found.map(|(_, container)| container);
+        let tokens = &self.preparer.workshop.around.tokens;
+        let known = tokens.know(framework, executor, container, caller.token.as_ref());
+        if !known {
+            tracing::warn!(%framework, %executor, "a caller does not prove to be this executor");
+        }
+        known
+    }
+
+    fn keeper_news(&mut self, news: KeeperNews) {
+        if let Some(news) = self.inquire(news) {
+            self.hear_keeper(news);
+        }
+    }
+
+    /// The daemon has said why a container ended. A later life of the keeper has told of that end already.
+    fn inquired(&mut self, news: KeeperNews) {
+        if self.life == Some(news.life) {
+            self.take(Input::Calendar(clock::calendar()));
+            self.hear_keeper(news);
+        }
+    }
+
+    fn hear_keeper(&mut self, news: KeeperNews) {
+        let Some(news) = self.dock(news) else {
+            return;
+        };
+        self.tell_networks(&news.running);
+        let over = over(&news.event);
+        match &news.event {
+            shoal_agent::KeeperEvent::Lost => self.life = None,
+            shoal_agent::KeeperEvent::Listed(_) => {
+                self.life = Some(news.life);
+                self.pids.clear();
+            }
+            shoal_agent::KeeperEvent::Task(task) => {
+                self.pids.remove(&task.task);
+            }
+        }
+        for (task, pid) in &news.running {
+            if self.agent.borrows_cpus(task) {
+                oversubscription::stand_back(*pid);
+            }
+        }
+        self.pids.extend(news.running);
+        if let Over::Task(task) = &over {
+            self.leave_output(task);
+            if let Some(used) = news.used {
+                let task = task.clone();
+                self.take(Input::Used { task, used });
+            }
+        }
+        self.take(Input::Keeper(news.event));
+        match over {
+            Over::Nothing => {}
+            Over::Task(task) => {
+                self.leave_image(&task);
+                self.preparer.workshop.around.free(&task);
+                self.leave_networks(task);
+            }
+            Over::Others => self.sweep_networks(),
+        }
+    }
+
+    /// The machine hears where tasks are found before it hears that they run.
+    fn tell_networks(&mut self, running: &[(TaskKey, u32)]) {
+        let known = Arc::clone(&self.preparer.workshop.around.networks);
+        for (task, _) in running {
+            let networks = known.joined(task);
+            if !networks.is_empty() {
+                let task = task.clone();
+                self.take(Input::Joined { task, networks });
+            }
+        }
+    }
+
+    /// A task may have written something since its output was looked at.
+    fn leave_output(&self, task: &TaskKey) {
+        if let Some((task, container)) = self.agent.find_task(task) {
+            self.caretaker.leave(Running {
+                task: Arc::clone(task),
+                container,
+                holds: None,
+                pid: None,
+            });
+        }
+    }
+
+    /// Removes the files that a task had of an image, away from this loop. What an earlier life left is swept.
+    fn leave_image(&self, task: &TaskKey) {
+        if let Some(container) = self.agent.find_with_image(task) {
+            let (workshop, task, life) = (self.preparer.workshop.clone(), task.clone(), self.life);
+            tokio::task::spawn_blocking(move || workshop.leave_image(task, container, life));
+        }
+    }
+
+    /// Removes the networks that a task had, away from this loop.
+    fn leave_networks(&self, task: TaskKey) {
+        let networks = Arc::clone(&self.preparer.workshop.around.networks);
+        if networks.has(&task) {
+            tokio::task::spawn_blocking(move || networks.leave(&task));
+        }
+    }
+
+    /// The same of all tasks that are over, and whatever else they had for themselves.
+    fn sweep_networks(&self) {
+        let networks = Arc::clone(&self.preparer.workshop.around.networks);
+        let tasks = self.agent.tasks();
+        let living = tasks.filter(|(_, state, _)| !state.is_terminal());
+        let living: BTreeSet<&TaskKey> = living.map(|(task, ..)| task).collect();
+        self.preparer.workshop.around.free_others(&living);
+        let over = networks.others(&living);
+        tokio::task::spawn_blocking(move || networks.sweep(&over));
+    }
+
+    fn stored(&mut self, event: StoreEvent) -> Result<(), ExecutorError> {
+        match event {
+            StoreEvent::Written(ticket) => {
+                self.store.done();
+                self.take(Input::Checkpointed { ticket });
+                Ok(())
+            }
+            StoreEvent::Room(room) => {
+                self.take(Input::Room(room));
+                Ok(())
+            }
+            StoreEvent::Failed(error) => Err(ExecutorError::Disk(error)),
+        }
+    }
+
+    fn signal(&mut self, task: TaskKey, signal: Signal) {
+        if self.signal_container(&task, signal) {
+            return;
+        }
+        let signal = match signal {
+            Signal::Term => 15,
+            Signal::Kill => 9,
+        };
+        let key = keeper::key_text(&task);
+        self.order(task, Request::Signal { key, signal });
+    }
+
+    /// Does everything that the machine wants.
+    fn perform(&mut self) -> Result<Round, ExecutorError> {
+        let mut round = Round::Again;
+        let mut spawns = Vec::new();
+        while let Some(output) = self.agent.poll_output() {
+            match output {
+                Output::Dial { connection, to } => self.wires.dial(connection, to),
+                Output::Close { connection } => self.wires.close(connection),
+                Output::Send {
+                    connection,
+                    message,
+                } => {
+                    if let Some(broken) = self.wires.send(connection, &message) {
+                        self.take(broken);
+                    }
+                }
+                Output::Checkpoint { ticket, record } => self.unwritten.take(ticket, &record),
+                Output::Expect(spawn) => self.preparer.expect(spawn),
+                Output::Spawn(spawn) => spawns.push(spawn),
+                Output::Signal { task, signal } => self.signal(task, signal),
+                Output::Forget { task } => {
+                    let key = keeper::key_text(&task);
+                    self.order(task, Request::Forget { key });
+                }
+                Output::Answer { number, answer } => {
+                    let gone = self.callers.answer(number, answer);
+                    gone.into_iter().for_each(|gone| self.take(gone));
+                }
+                Output::ToExecutor { stream, event } => {
+                    let gone = self.callers.tell(stream, event);
+                    gone.into_iter().for_each(|gone| self.take(gone));
+                }
+                Output::HangUp { stream } => self.callers.hang_up(stream),
+                Output::Hold {
+                    executor,
+                    resources,
+                    limits,
+                } => (self.preparer.workshop).hold(&executor, &resources, limits),
+                Output::GiveUp { task } => self.give_up(&task),
+                Output::Probe {
+                    task,
+                    container,
+                    assignment,
+                    kind,
+                } => self.probe(task, container, assignment, kind),
+                Output::RemoveVolume { terms } => self.remove_volume(&terms),
+                Output::ReadFile {
+                    connection,
+                    read,
+                    complete,
+                } => self.read_file(connection, read, complete),
+                Output::OpenTunnel(tunnel) => self.wires.open_tunnel(tunnel, &self.tunnels),
+                Output::Session(change) => self.session(&change),
+                Output::Fatal(refusal) => return Err(ExecutorError::Refused(refusal)),
+                Output::Stopped => round = Round::Stopped,
+            }
+        }
+        if !spawns.is_empty() {
+            self.spawn(spawns);
+        }
+        if self.unwritten.urgent || self.unwritten.dropped || self.unwritten.frames.is_long() {
+            self.write();
+        } else if !self.unwritten.frames.is_empty() && self.unwritten.by.is_none() {
+            self.unwritten.by = Some(tokio::time::Instant::now() + limits::WRITE_LATE);
+        }
+        Ok(round)
+    }
+
+    fn session(&self, change: &SessionChange) {
+        if let SessionChange::Opened { cluster, .. } = change {
+            self.wires.belongs_to(*cluster);
+        }
+        report(change);
+    }
+
+    /// Has everything written as soon as the store can.
+    fn hurry(&mut self) {
+        self.unwritten.by = None;
+        self.unwritten.urgent = self.unwritten.dropped || !self.unwritten.frames.is_empty();
+    }
+
+    fn write(&mut self) {
+        if self.store.is_busy() {
+            return;
+        }
+        let Unwritten {
+            mut frames,
+            last,
+            dropped,
+            ..
+        } = std::mem::take(&mut self.unwritten);
+        if dropped || self.store.is_long() {
+            // The image has all that the machine ever gave out, these records too.
+            frames = Frames::default();
+            for record in self.agent.image() {
+                frames.push(&record);
+            }
+            self.store.rewrite(frames.take(), last);
+        } else {
+            self.store.append(frames.take(), last);
+        }
+    }
+
+    fn order(&self, task: TaskKey, request: Request) {
+        let Some(life) = self.life else {
+            return;
+        };
+        let order = Order {
+            life,
+            task,
+            request,
+        };
+        // The bound is above what one agent's tasks can ask for; were it reached, what is lost is
+        // asked again when the keeper is next listed.
+        if self.preparer.workshop.orders.try_send(order).is_err() {
+            tracing::error!("the keeper does not take orders");
+        }
+    }
+
+    fn spawn(&mut self, spawns: Vec<Spawn>) {
+        pass(Point::AgentSpawn);
+        for Spawn { task, .. } in spawns.iter().filter(|spawn| spawn.start == Start::Again) {
+            let why = self.agent.last_message(task);
+            tracing::info!(%task, why, "starts a task again, as no master has heard of its end");
+        }
+        if let Some(life) = self.life {
+            self.preparer.start(spawns, life);
+        }
+    }
+
+    fn give_up(&mut self, task: &TaskKey) {
+        self.preparer.give_up(task);
+        let all = (task.clone(), CheckKind::Health(0))..=(task.clone(), CheckKind::State);
+        let looks: Vec<_> = self.looks.range(all).map(|(key, _)| key.clone()).collect();
+        for key in looks {
+            if let Some(look) = self.looks.remove(&key) {
+                look.abort();
+            }
+        }
+    }
+
+    /// Looks at a task away from this loop.
+    fn probe(
+        &mut self,
+        task: TaskKey,
+        container: ContainerId,
+        assignment: Arc<Assignment>,
+        kind: CheckKind,
+    ) {
+        let (workshop, pid) = (
+            self.preparer.workshop.clone(),
+            self.pids.get(&task).copied(),
+        );
+        let sandbox = (workshop.sandboxes).path(assignment.agent, &task, container);
+        let key = (task.clone(), kind);
+        let look = tokio::spawn(async move {
+            let pid = workshop.around.first(&assignment, pid).await;
+            let _turn = PROBES.acquire().await;
+            let (probe, pace) = assignment.spec.probe(kind).expect("it has such a check");
+            let (whose, place) = (Arc::clone(&assignment), sandbox.clone());
+            let (http, events) = (workshop.around.http.clone(), workshop.events.clone());
+            let runs = matches!(probe, Probe::Command { .. });
+            let ready = tokio::task::spawn_blocking(move || {
+                let identity = command::identity(&whose, workshop.root)?;
+                let way = pid
+                    .filter(|_| runs)
+                    .map(|pid| workshop.way(&whose, pid, &place));
+                Ok::<_, String>((identity, way.transpose()?.flatten()))
+            });
+            let (found, why) = match ready.await {
+                Ok(Ok((identity, way))) => {
+                    let subject = Subject {
+                        assignment: &assignment,
+                        sandbox: &sandbox,
+                        agent: &http,
+                        identity: identity.as_ref(),
+                        pid,
+                        way: way.as_ref().map(|(program, entry)| (&**program, entry)),
+                    };
+                    probe::look(subject, probe, pace.timeout).await
+                }
+                Ok(Err(why)) => (probe.nothing(), why),
+                Err(error) => (probe.nothing(), error.to_string()),
+            };
+            let why = Arc::from(why);
+            let probed = Input::Probed {
+                task,
+                kind,
+                found,
+                why,
+            };
+            // An error means that the agent has stopped.
+            let _stopped = events.send(probed).await;
+        });
+        self.looks.insert(key, look.abort_handle());
+    }
+
+    fn remove_volume(&self, terms: &Arc<Terms>) {
+        let (sandboxes, terms) = (self.preparer.workshop.sandboxes.clone(), Arc::clone(terms));
+        tokio::task::spawn_blocking(move || match sandboxes.remove_volume(&terms) {
+            Ok(()) => tracing::info!(%terms, "removed a destroyed volume"),
+            Err(error) => tracing::error!(%terms, %error, "a destroyed volume cannot be removed"),
+        });
+    }
+
+    fn read_file(
+        &self,
+        connection: shoal_agent::ConnectionId,
+        read: shoal_api::session::FileRead,
+        complete: bool,
+    ) {
+        let (sandboxes, events) = (
+            self.preparer.workshop.sandboxes.clone(),
+            self.preparer.workshop.events.clone(),
+        );
+        let agent = self.agent.id();
+        tokio::task::spawn_blocking(move || {
+            let piece = sandboxes.read(agent, &read, complete);
+            // A task that has just begun may not have its files; one that never ran never will.
+            let piece = match piece {
+                Err(FileError::NoSuchTask(task)) if !complete => {
+                    tracing::debug!(%task, "a sandbox is asked for before it is made");
+                    Err(FileError::NoSuchFile(Arc::clone(&read.file)))
+                }
+                other => other,
+            };
+            let _stopped = events.blocking_send(Input::FileRead {
+                connection,
+                request: read.request,
+                piece,
+            });
+        });
+    }
+
+    /// Tells the machine what tasks use, measured away from this loop.
+    fn measure(&self) {
+        oversubscription::measure(self.pids.clone(), self.preparer.workshop.events.clone());
+    }
+
+    fn sweep(&self) {
+        let known: BTreeSet<ContainerId> = self.agent.tasks().map(|(_, _, c)| c).collect();
+        self.caretaker.sweep(known);
+        self.sweep_networks();
+    }
+
+    fn look_after_output(&self) {
+        let running = self.agent.running_tasks();
+        let running = running.map(|(task, container, holds)| Running {
+            task: Arc::clone(task),
+            container,
+            holds,
+            pid: self.pids.get(&task.key).copied(),
+        });
+        self.caretaker.look(running.collect());
+    }
+
+    /// Shows how the agent is, if that changed.
+    fn show(&self) {
+        let status = Status {
+            agent: self.agent.id(),
+            connected: self.agent.is_connected(),
+            keeper: self.life.is_some(),
+            room: self.agent.room(),
+            doubts_clock: !self.agent.trusts_clock(),
+            tasks: self.agent.tasks().len(),
+            running: self.agent.running(),
+            counters: self.agent.counters(),
+        };
+        self.status.send_if_modified(|old| {
+            let changed = *old != status;
+            match (old.doubts_clock, status.doubts_clock) {
+                (false, true) => tracing::warn!(
+                    hint = "let chrony or systemd-timesyncd keep it; `shoal doctor` compares it with others",
+                    "the clock is before the last time that this agent knew, or far from those of other members"
+                ),
+                (true, false) => tracing::info!("the clock is trusted again"),
+                (true, true) | (false, false) => {}
+            }
+            *old = status;
+            changed
+        });
+    }
+}
+
+/// What runs no more after what a keeper said.
+enum Over {
+    Nothing,
+    /// This task.
+    Task(TaskKey),
+    /// Whatever it did not name as running.
+    Others,
+}
+
+fn over(event: &KeeperEvent) -> Over {
+    match event {
+        KeeperEvent::Lost => Over::Nothing,
+        KeeperEvent::Listed(_) => Over::Others,
+        KeeperEvent::Task(task) => match task.process {
+            Process::Running { .. } => Over::Nothing,
+            Process::Ended { .. } | Process::NotStarted { .. } => Over::Task(task.task.clone()),
+        },
+    }
+}
+
+/// Waits until then; for ever without a time.
+async fn until(at: Option<tokio::time::Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}
+
+fn report(change: &SessionChange) {
+    match change {
+        SessionChange::Opened { master, agent, .. } => {
+            tracing::info!(%master, %agent, "the session with a master is open");
+        }
+        SessionChange::Closed { why } => tracing::info!(why = &**why, "the session is closed"),
+        SessionChange::Refused(refusal) => {
+            tracing::info!(%refusal, "a master does not open a session");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! What a command needs that is to run beside a task, in the same place and under the same limits.
+
+use std::fs;
+use std::path::Path;
+
+use shoal_api::task::Assignment;
+use shoal_client::exec::Wanted;
+use shoal_keeper::protocol::Place;
+
+use super::beside::Hold;
+use super::prepare::Surroundings;
+use super::private::View;
+use super::sandbox::Sandboxes;
+use super::{command, docker, image, sandboxing};
+use crate::exec::enter::Entry;
+
+/// How to enter a task with this first process.
+///
+/// # Errors
+/// For people: the machine does not have the task's user any more, or the agent would not start such a task.
+pub fn entry(
+    task: &Assignment,
+    pid: u32,
+    sandbox: &Path,
+    sandboxes: &Sandboxes,
+    around: &Surroundings,
+    wanted: Wanted,
+) -> Result<Entry, String> {
+    let daemon = around.docker.as_ref();
+    if daemon.is_some_and(|daemon| daemon.has(task.container())) {
+        return docker::entry(task, pid, around, wanted);
+    }
+    let root = rustix::process::getuid().is_root();
+    let folder = sandbox.display().to_string();
+    let mut environment = command::environment(task, &folder, &around.http);
+    let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
+    if let Some(kind) = kind.filter(|kind| !kind.is_empty()) {
+        environment.retain(|(name, _)| name != "TERM");
+        environment.push(("TERM".to_owned(), kind.clone()));
+    }
+    let hold = Hold::of(Some(pid));
+    let view = View {
+        data: &sandboxes.root,
+        sandbox,
+        volumes: sandboxes.folders(task),
+    };
+    let means = around.isolation.means(&task.spec)?.held_as(pid);
+    let own = command::identity(task, root)?;
+    let identity = means.owner(own.clone())?;
+    // They are mounted where the command goes; it only has to know where it may write.
+    let mut mounts = around
+        .isolation
+        .mounts(&task.spec, &view, identity.as_ref())?;
+    mounts.fixtures.clear();
+    let gpus = around.gpus.devices(&task.key);
+    mounts.writes.extend(gpus.into_iter().map(Place::File));
+    let seclusion = around
+        .isolation
+        .seclusion(&task.spec, &view, mounts, &means)?;
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let mut entry = Entry {
+        command: wanted.command,
+        environment,
+        folder,
+        task: pid,
+        groups: hold.groups,
+        identity,
+        no_new_privileges: hold.no_new_privileges,
+        limits: around.isolation.process_limits(&task.spec)?,
+        seclusion: sandboxing::as_held(seclusion, &status),
+        has_terminal: wanted.terminal.is_some(),
+        is_announced: false,
+        ends_with: None,
+        leaves: None,
+    };
+    image::visit(&mut entry, task, around, &means, own)?;
+    Ok(entry)
+}
+
+/// Whether a task has namespaces of its own, so that a command has to go there.
+pub fn is_apart(pid: u32) -> bool {
+    let space = |of: &str, kind: &str| fs::read_link(format!("/proc/{of}/ns/{kind}")).ok();
+    let theirs = pid.to_string();
+    ["mnt", "pid", "net"].iter().any(|kind| {
+        let theirs = space(&theirs, kind);
+        theirs.is_some() && theirs != space("self", kind)
+    })
+}

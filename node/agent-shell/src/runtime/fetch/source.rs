@@ -1,0 +1,259 @@
+//! Where files come from: HTTP, with or without TLS, and the agent's own disk.
+
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use http::header::{ETAG, HeaderName, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED, LOCATION};
+use http::{Request, StatusCode, Uri};
+use http_body_util::BodyExt as _;
+use shoal_http::web;
+use shoal_keeper::protocol::Identity;
+use tokio::runtime::Handle;
+
+use super::cache::Version;
+use super::{Budget, Counted, shown};
+use crate::limits;
+
+/// What came of a URI.
+#[derive(Debug)]
+pub enum Fetched {
+    /// All of it, of this version, whose sum is not known.
+    Whole(Version),
+    /// Nothing: the version that is known is still the newest.
+    Unchanged,
+}
+
+/// Whether a URI names something of another machine.
+pub fn is_remote(uri: &str) -> bool {
+    uri.starts_with("http://") || uri.starts_with("https://")
+}
+
+/// Copies what a URI names, unless its server has nothing newer than what is known.
+pub fn copy(
+    uri: &str,
+    owner: Option<&Identity>,
+    known: Option<&Version>,
+    to: &mut File,
+    budget: &mut Budget,
+) -> io::Result<Fetched> {
+    if is_remote(uri) {
+        return Handle::current().block_on(download(uri, known, to, budget));
+    }
+    let path = uri.strip_prefix("file://").unwrap_or(uri);
+    let copied = match owner {
+        None => copy_from(File::open(path)?, to, budget),
+        Some(owner) => copy_as(owner, path, to, budget),
+    };
+    copied.map(|()| Fetched::Whole(Version::default()))
+}
+
+fn copy_from(from: impl io::Read, to: &mut File, budget: &mut Budget) -> io::Result<()> {
+    let mut from = Counted {
+        inner: from,
+        budget,
+    };
+    io::copy(&mut from, to)?;
+    Ok(())
+}
+
+/// Copies a file that the task's user may read: the kernel decides, as a process of that user reads.
+fn copy_as(owner: &Identity, path: &str, to: &mut File, budget: &mut Budget) -> io::Result<()> {
+    let mut reader = Command::new("/bin/cat")
+        .args(["--", path])
+        .env_clear()
+        .current_dir("/")
+        .uid(owner.uid)
+        .gid(owner.gid)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let from = reader.stdout.take().expect("it is piped");
+    let copied = copy_from(from, to, budget);
+    if copied.is_err() {
+        // It may have ended by itself.
+        let _ended = reader.kill();
+    }
+    let mut why = String::new();
+    if let Some(errors) = reader.stderr.take() {
+        // What it says of an error is only for people.
+        let _cut = errors.take(1024).read_to_string(&mut why);
+    }
+    let status = reader.wait()?;
+    copied?;
+    match status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            why.trim().trim_start_matches("/bin/cat: ").to_owned(),
+        )),
+    }
+}
+
+/// What kept a file from coming.
+#[derive(Debug)]
+enum Fault {
+    /// Another try would come to the same.
+    Final(io::Error),
+    /// The transfer broke, or the server cannot answer at the moment.
+    Broken(io::Error),
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Fault {
+        Fault::Final(error)
+    }
+}
+
+/// Downloads a file; one whose transfer breaks is fetched again from its beginning, a few times.
+async fn download(
+    uri: &str,
+    known: Option<&Version>,
+    to: &mut File,
+    budget: &mut Budget,
+) -> io::Result<Fetched> {
+    let uri: Uri = uri.parse().map_err(io::Error::other)?;
+    let (mut tries, mut pause) = (1, limits::FETCH_AGAIN);
+    loop {
+        let error = match follow(&uri, known, to, budget).await {
+            Ok(fetched) => return Ok(fetched),
+            Err(Fault::Broken(error)) if tries < limits::FETCH_TRIES => error,
+            Err(Fault::Final(error) | Fault::Broken(error)) => return Err(error),
+        };
+        // What nobody wants any more is not fetched again.
+        budget.take(0)?;
+        tracing::info!(%error, tries, "a file for a task did not come, and is fetched again");
+        tokio::time::sleep(pause).await;
+        pause *= 2;
+        tries += 1;
+        budget.take_back(to)?;
+    }
+}
+
+/// Goes where the answers point to. Each step must make some progress in time, and nobody is led away from TLS.
+async fn follow(
+    uri: &Uri,
+    known: Option<&Version>,
+    to: &mut File,
+    budget: &mut Budget,
+) -> Result<Fetched, Fault> {
+    let mut uri = uri.clone();
+    for _ in 0..limits::REDIRECTS {
+        let next = match download_once(&uri, known, to, budget).await? {
+            Answer::Here(fetched) => return Ok(fetched),
+            Answer::There(next) => next,
+        };
+        if uri.scheme_str() == Some("https") && next.scheme_str() == Some("http") {
+            let why = format!(
+                "it points to {}, which is without TLS",
+                shown(&next.to_string())
+            );
+            return Err(io::Error::other(why).into());
+        }
+        uri = next;
+    }
+    Err(io::Error::other("it points on and on").into())
+}
+
+async fn in_time<T>(
+    step: impl Future<Output = Result<T, impl Into<Box<dyn std::error::Error + Send + Sync>>>>,
+) -> Result<T, Fault> {
+    let stall: Duration = limits::FETCH_STALL;
+    match tokio::time::timeout(stall, step).await {
+        Ok(done) => done.map_err(|error| Fault::Broken(io::Error::other(error))),
+        Err(_) => {
+            let why = format!("nothing came for {stall:?}");
+            Err(Fault::Broken(io::Error::other(why)))
+        }
+    }
+}
+
+/// What one server says.
+enum Answer {
+    Here(Fetched),
+    /// It points to another place.
+    There(Uri),
+}
+
+/// Writes the answer down, or gives the place that it points to.
+async fn download_once(
+    uri: &Uri,
+    known: Option<&Version>,
+    to: &mut File,
+    budget: &mut Budget,
+) -> Result<Answer, Fault> {
+    if !matches!(uri.scheme_str(), Some("http" | "https")) {
+        let why = format!("it points to {uri}, and files of other machines come by HTTP only");
+        return Err(io::Error::other(why).into());
+    }
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let mut request = Request::get(path);
+    let versions = [
+        (IF_NONE_MATCH, known.and_then(|known| known.etag.as_ref())),
+        (
+            IF_MODIFIED_SINCE,
+            known.and_then(|known| known.modified.as_ref()),
+        ),
+    ];
+    for (name, version) in versions {
+        if let Some(version) = version {
+            request = request.header(name, version);
+        }
+    }
+    let mut answer = in_time(web::ask(uri, request, Vec::new())).await?;
+    let status = answer.status();
+    if status.is_redirection()
+        && let Some(next) = answer.headers().get(LOCATION)
+    {
+        let next = next.to_str().map_err(io::Error::other)?;
+        return Ok(Answer::There(resolve(uri, next)?));
+    }
+    if status == StatusCode::NOT_MODIFIED && known.is_some() {
+        return Ok(Answer::Here(Fetched::Unchanged));
+    }
+    if status != StatusCode::OK {
+        let error = io::Error::other(format!("the server answers {status}"));
+        return Err(match status.is_server_error() {
+            true => Fault::Broken(error),
+            false => Fault::Final(error),
+        });
+    }
+    let header = |name: HeaderName| {
+        let value = answer.headers().get(name)?.to_str().ok()?;
+        Some(value.to_owned())
+    };
+    let version = Version {
+        sum: String::new(),
+        etag: header(ETAG),
+        modified: header(LAST_MODIFIED),
+    };
+    while let Some(frame) = in_time(async { answer.frame().await.transpose() }).await? {
+        if let Ok(bytes) = frame.into_data() {
+            budget.take(bytes.len() as u64)?;
+            to.write_all(&bytes)?;
+        }
+    }
+    Ok(Answer::Here(Fetched::Whole(version)))
+}
+
+/// Where an answer points to, seen from where it came.
+fn resolve(from: &Uri, next: &str) -> io::Result<Uri> {
+    let text = match next {
+        whole if whole.contains("://") => whole.to_owned(),
+        path if path.starts_with('/') => {
+            let scheme = from.scheme_str().unwrap_or("http");
+            let authority = from.authority().map_or("", |authority| authority.as_str());
+            format!("{scheme}://{authority}{path}")
+        }
+        other => return Err(io::Error::other(format!("it points to '{other}'"))),
+    };
+    let foreign = |_| {
+        io::Error::other(format!(
+            "it points to '{}', which is no address of HTTP",
+            shown(&text)
+        ))
+    };
+    text.parse().map_err(foreign)
+}

@@ -1,0 +1,456 @@
+//! What tasks write to standard output and error, sent on to the log of the machine.
+//!
+//! A task writes to its files, and what is sent is read there afterwards: a log that takes nothing holds up nobody.
+//! What it did not take is sent later, and what was cut meanwhile is told as a line.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt as _;
+use std::os::unix::net::UnixDatagram;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use shoal_api::ContainerId;
+
+use super::logs;
+use super::sandbox::Sandboxes;
+use super::storage::Running;
+use crate::limits;
+use crate::settings::storage::{LogKind, MachineLog};
+
+/// The files, what they are called in the log, and how grave their lines are there. Source: syslog(3).
+const STREAMS: [(&str, &str, u8); 2] = [("stdout", "STDOUT", 6), ("stderr", "STDERR", 3)];
+/// Where messages of programs belong in syslog. Source: syslog(3), LOG_USER.
+const FACILITY: u8 = 1 << 3;
+/// The folder in the agent's own that has a file for each task: how far its output was sent.
+const NOTES: &str = "forwarded";
+
+/// Sends it.
+#[derive(Debug)]
+pub struct Forwarder {
+    log: MachineLog,
+    sandboxes: Sandboxes,
+    notes: PathBuf,
+    tasks: BTreeMap<ContainerId, Output>,
+    /// Whose turn is first.
+    next: ContainerId,
+    /// Notes of tasks that ended in an earlier life of the agent are gone.
+    is_tidy: bool,
+    /// The log is not there, and that was said.
+    is_lost: bool,
+}
+
+/// That of one task.
+#[derive(Debug)]
+struct Output {
+    sandbox: PathBuf,
+    /// What each message of a stream begins with.
+    heads: [Vec<u8>; 2],
+    /// How far each stream was sent.
+    sent: [u64; 2],
+}
+
+/// Where messages go.
+#[derive(Clone, Copy)]
+struct Way<'a> {
+    socket: &'a UnixDatagram,
+    kind: LogKind,
+}
+
+impl Forwarder {
+    /// To this log, of tasks with these sandboxes.
+    pub fn new(log: MachineLog, sandboxes: Sandboxes) -> Forwarder {
+        Forwarder {
+            log,
+            notes: sandboxes.root.join(NOTES),
+            sandboxes,
+            tasks: BTreeMap::new(),
+            next: ContainerId(0),
+            is_tidy: false,
+            is_lost: false,
+        }
+    }
+
+    /// Sends on what tasks that run have written since the last look, and the rest of those that have ended since.
+    pub fn look(&mut self, running: &[Running], ended: &[Running]) {
+        for one in running.iter().chain(ended) {
+            if !self.tasks.contains_key(&one.container) {
+                let output = self.output(one);
+                self.tasks.insert(one.container, output);
+            }
+        }
+        if !self.is_tidy {
+            self.is_tidy = true;
+            self.tidy();
+        }
+        if self.tasks.is_empty() {
+            return;
+        }
+        let run: BTreeSet<ContainerId> = running.iter().map(|one| one.container).collect();
+        let sent = self
+            .connect()
+            .and_then(|socket| self.send_all(&socket, &run));
+        let was_lost = std::mem::replace(&mut self.is_lost, sent.is_err());
+        match sent {
+            Err(error) if !was_lost => {
+                tracing::warn!(log = %self.log, %error, "the output of tasks cannot be sent on");
+            }
+            Ok(()) if was_lost => tracing::info!(log = %self.log, "the output of tasks is sent on"),
+            Ok(()) | Err(_) => {}
+        }
+        self.forget(&run);
+    }
+
+    fn output(&self, one: &Running) -> Output {
+        let key = &one.task.key;
+        // It is missing for a task that is new.
+        let note = fs::read(self.note(one.container)).unwrap_or_default();
+        let number = |at: usize| {
+            let bytes = note.get(8 * at..8 * at + 8);
+            bytes.map_or(0, |bytes| {
+                u64::from_le_bytes(bytes.try_into().expect("there are eight"))
+            })
+        };
+        Output {
+            sandbox: (self.sandboxes).path(one.task.agent, key, one.container),
+            heads: STREAMS.map(|(_, stream, priority)| head(self.log.kind, one, stream, priority)),
+            sent: [number(0), number(1)],
+        }
+    }
+
+    fn note(&self, container: ContainerId) -> PathBuf {
+        self.notes.join(container.to_string())
+    }
+
+    /// Removes what is written down of tasks that nobody knows any more.
+    fn tidy(&self) {
+        let known: BTreeSet<PathBuf> = self.tasks.keys().map(|one| self.note(*one)).collect();
+        for file in fs::read_dir(&self.notes).into_iter().flatten().flatten() {
+            if !known.contains(&file.path()) {
+                let _stays = fs::remove_file(file.path());
+            }
+        }
+    }
+
+    fn connect(&self) -> io::Result<UnixDatagram> {
+        let socket = UnixDatagram::unbound()?;
+        socket.set_write_timeout(Some(limits::FORWARD_WAIT))?;
+        socket.connect(&self.log.socket)?;
+        Ok(socket)
+    }
+
+    /// Gives each task its turn, as long as there is time and the log has room.
+    fn send_all(&mut self, socket: &UnixDatagram, run: &BTreeSet<ContainerId>) -> io::Result<()> {
+        let kind = self.log.kind;
+        let begun = Instant::now();
+        let (before, after): (Vec<ContainerId>, Vec<ContainerId>) =
+            self.tasks.keys().partition(|one| **one < self.next);
+        for container in after.into_iter().chain(before) {
+            self.next = container;
+            if begun.elapsed() >= limits::FORWARD_TIME {
+                break;
+            }
+            let is_over = !run.contains(&container);
+            let task = self.tasks.get_mut(&container).expect("it is listed");
+            let earlier = task.sent;
+            let sent = task.send(Way { socket, kind }, is_over);
+            let now = task.sent;
+            if is_over && matches!(sent, Ok(true)) {
+                self.drop_task(container);
+            } else if now != earlier {
+                self.write_down(container, now);
+            }
+            match sent {
+                Ok(_) => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Should this not be written, the agent's next life sends some lines again.
+    fn write_down(&self, container: ContainerId, sent: [u64; 2]) {
+        let path = self.note(container);
+        let write = || {
+            // Written over, never cut: a crash leaves the old numbers or the new ones.
+            let mut options = OpenOptions::new();
+            let options = options.write(true).create(true).truncate(false);
+            let file = options.open(&path)?;
+            file.write_all_at(&sent.map(u64::to_le_bytes).concat(), 0)
+        };
+        let written = write().or_else(|_| {
+            fs::create_dir_all(&self.notes)?;
+            write()
+        });
+        if let Err(error) = written {
+            tracing::debug!(%error, "it is not written down how far output was sent on");
+        }
+    }
+
+    fn drop_task(&mut self, container: ContainerId) {
+        self.tasks.remove(&container);
+        let _missing = fs::remove_file(self.note(container));
+    }
+
+    /// Of tasks that have ended, some wait for a log that takes nothing: those that were launched last.
+    fn forget(&mut self, run: &BTreeSet<ContainerId>) {
+        let ended = self.tasks.keys().filter(|one| !run.contains(one)).copied();
+        let ended: Vec<ContainerId> = ended.collect();
+        let over = ended.len().saturating_sub(limits::LOGS_ENDED);
+        for container in &ended[..over] {
+            self.drop_task(*container);
+        }
+        if over > 0 {
+            tracing::warn!(
+                tasks = over,
+                "the last output of tasks that have ended is in their files only"
+            );
+        }
+    }
+}
+
+impl Output {
+    /// Sends what there is of both streams; whether that was all.
+    fn send(&mut self, way: Way<'_>, is_over: bool) -> io::Result<bool> {
+        let mut is_all = true;
+        for (stream, (name, ..)) in STREAMS.iter().enumerate() {
+            let path = self.sandbox.join(name);
+            let size = fs::symlink_metadata(&path).map(|found| found.len());
+            if size.is_ok_and(|size| size == self.sent[stream]) {
+                continue;
+            }
+            // A task may do with its files what it likes; those that are not there have nothing to say.
+            if let Ok(file) = logs::open(&self.sandbox, &path, OpenOptions::new().read(true)) {
+                is_all &= self.send_file(way, stream, &file, is_over)?;
+            }
+        }
+        Ok(is_all)
+    }
+
+    fn send_file(
+        &mut self,
+        way: Way<'_>,
+        stream: usize,
+        file: &File,
+        is_over: bool,
+    ) -> io::Result<bool> {
+        let size = file.metadata()?.len();
+        // One that is shorter than it was begins anew.
+        let from = Some(self.sent[stream]).filter(|sent| *sent <= size);
+        let from = from.unwrap_or(0);
+        let begin = logs::begins(file, from).min(size);
+        if begin > from {
+            let cut = format!(
+                "({} bytes of this output were cut before they were sent on)",
+                begin - from
+            );
+            way.say(&self.heads[stream], cut.as_bytes())?;
+        }
+        self.sent[stream] = begin;
+        let most = limits::FORWARDED_BYTES;
+        let mut bytes = vec![0; usize::try_from(size - begin).map_or(most, |left| left.min(most))];
+        let Ok(read) = file.read_at(&mut bytes, begin) else {
+            return Ok(true);
+        };
+        let is_end = begin + read as u64 >= size;
+        let mut rest = &bytes[..read];
+        while let Some(length) = line(rest, is_over && is_end) {
+            let (line, behind) = rest.split_at(length);
+            let text = line.strip_suffix(b"\n").unwrap_or(line);
+            if !text.is_empty() {
+                way.say(&self.heads[stream], text)?;
+            }
+            self.sent[stream] += length as u64;
+            rest = behind;
+        }
+        Ok(is_end)
+    }
+}
+
+impl Way<'_> {
+    fn say(self, head: &[u8], text: &[u8]) -> io::Result<()> {
+        let mut message = head.to_vec();
+        match self.kind {
+            LogKind::Journald => field(&mut message, "MESSAGE", text),
+            LogKind::Syslog => message.extend(text),
+        }
+        self.socket.send(&message).map(|_| ())
+    }
+}
+
+/// How long the first line is, with its end; none if that is still to come.
+fn line(bytes: &[u8], is_last: bool) -> Option<usize> {
+    let most = bytes.len().min(limits::FORWARDED_LINE);
+    match bytes[..most].iter().position(|byte| *byte == b'\n') {
+        Some(end) => Some(end + 1),
+        None if most == limits::FORWARDED_LINE || is_last && most > 0 => Some(most),
+        None => None,
+    }
+}
+
+fn head(kind: LogKind, one: &Running, stream: &str, priority: u8) -> Vec<u8> {
+    let key = &one.task.key;
+    let executor = key.task.executor().to_string();
+    if kind == LogKind::Syslog {
+        let plain = |letter: char| match letter {
+            letter if letter.is_ascii_alphanumeric() => letter,
+            '-' | '_' | '.' | '/' => letter,
+            _ => '_',
+        };
+        let tag: String = executor.chars().map(plain).collect();
+        return format!("<{}>{tag}: ", FACILITY + priority).into_bytes();
+    }
+    let mut head = Vec::new();
+    for (name, value) in [
+        ("SYSLOG_IDENTIFIER", executor.clone()),
+        ("PRIORITY", priority.to_string()),
+        ("AGENT_ID", one.task.agent.to_string()),
+        ("FRAMEWORK_ID", key.framework.to_string()),
+        ("EXECUTOR_ID", executor),
+        ("CONTAINER_ID", one.container.to_string()),
+        ("STREAM", stream.to_owned()),
+    ] {
+        field(&mut head, name, value.as_bytes());
+    }
+    head
+}
+
+/// A field whose value may hold anything. Source: systemd's native journal protocol.
+fn field(message: &mut Vec<u8>, name: &str, value: &[u8]) {
+    message.extend(name.as_bytes());
+    message.push(b'\n');
+    message.extend((value.len() as u64).to_le_bytes());
+    message.extend(value);
+    message.push(b'\n');
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use super::super::sample;
+    use super::*;
+
+    /// A log that a test reads, and what sends to it.
+    struct Place {
+        folder: tempfile::TempDir,
+        log: UnixDatagram,
+        forwarder: Forwarder,
+        task: Running,
+    }
+
+    impl Place {
+        fn new(kind: LogKind) -> Place {
+            let folder = tempfile::tempdir().unwrap();
+            let socket = folder.path().join("log");
+            let log = UnixDatagram::bind(&socket).unwrap();
+            log.set_nonblocking(true).unwrap();
+            let task = Running {
+                task: Arc::new(sample::assignment(None, &[])),
+                container: ContainerId(7),
+                holds: None,
+                pid: None,
+            };
+            let place = Place {
+                forwarder: Place::forwarder(folder.path(), kind),
+                folder,
+                log,
+                task,
+            };
+            fs::create_dir_all(place.sandbox()).unwrap();
+            place
+        }
+
+        fn forwarder(folder: &Path, kind: LogKind) -> Forwarder {
+            let socket = folder.join("log");
+            Forwarder::new(MachineLog { kind, socket }, Sandboxes::new(folder))
+        }
+
+        fn sandbox(&self) -> PathBuf {
+            let (task, container) = (&self.task.task, self.task.container);
+            (self.forwarder.sandboxes).path(task.agent, &task.key, container)
+        }
+
+        fn write(&self, file: &str, text: &str) {
+            let path = self.sandbox().join(file);
+            let mut file = OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(path)
+                .unwrap();
+            io::Write::write_all(&mut file, text.as_bytes()).unwrap();
+        }
+
+        fn look(&mut self) {
+            self.forwarder.look(std::slice::from_ref(&self.task), &[]);
+        }
+
+        fn heard(&self) -> Vec<String> {
+            let mut bytes = vec![0; 2 * limits::FORWARDED_LINE];
+            let next = std::iter::from_fn(|| {
+                let length = self.log.recv(&mut bytes).ok()?;
+                Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
+            });
+            next.collect()
+        }
+    }
+
+    #[test]
+    fn each_line_is_sent_once_and_the_last_at_the_end() {
+        let mut place = Place::new(LogKind::Syslog);
+        place.write("stdout", "one\n\ntwo\nthr");
+        place.write("stderr", "bad\n");
+        place.look();
+        assert_eq!(place.heard(), ["<14>t1: one", "<14>t1: two", "<11>t1: bad"]);
+        place.write("stdout", "ee\nfour");
+        // The agent's next life goes on where this one ends.
+        place.forwarder = Place::forwarder(place.folder.path(), LogKind::Syslog);
+        place.look();
+        assert_eq!(place.heard(), ["<14>t1: three"]);
+        place.forwarder.look(&[], std::slice::from_ref(&place.task));
+        assert_eq!(place.heard(), ["<14>t1: four"]);
+        assert!(place.forwarder.tasks.is_empty());
+        assert_eq!(fs::read_dir(&place.forwarder.notes).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn what_the_log_does_not_take_comes_later() {
+        let mut place = Place::new(LogKind::Syslog);
+        let socket = place.folder.path().join("log");
+        fs::rename(&socket, place.folder.path().join("away")).unwrap();
+        place.write("stdout", "early\n");
+        place.look();
+        assert!(place.forwarder.is_lost && place.heard().is_empty());
+        fs::rename(place.folder.path().join("away"), &socket).unwrap();
+        // More than the socket has room for, and nobody reads meanwhile.
+        let lines: String = (0..300).map(|number| format!("{number}\n")).collect();
+        place.write("stdout", &lines);
+        let mut heard = Vec::new();
+        while heard.len() < 301 {
+            place.look();
+            let more = place.heard();
+            assert!(!more.is_empty() && !place.forwarder.is_lost);
+            heard.extend(more);
+        }
+        assert_eq!(heard[0], "<14>t1: early");
+        assert_eq!((heard.len(), &*heard[300]), (301, "<14>t1: 299"));
+    }
+
+    #[test]
+    fn a_journal_gets_fields_and_long_lines_in_parts() {
+        let mut place = Place::new(LogKind::Journald);
+        place.write("stderr", &"x".repeat(limits::FORWARDED_LINE + 1));
+        place.write("stderr", "\n");
+        place.look();
+        let heard = place.heard();
+        let [first, second] = &heard[..] else {
+            panic!("{} messages", heard.len());
+        };
+        assert!(first.starts_with("SYSLOG_IDENTIFIER\n\u{2}\0\0\0\0\0\0\0t1\n"));
+        assert!(first.contains("STREAM\n\u{6}\0\0\0\0\0\0\0STDERR\n"));
+        assert!(second.ends_with("MESSAGE\n\u{1}\0\0\0\0\0\0\0x\n"));
+    }
+}

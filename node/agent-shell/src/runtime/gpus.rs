@@ -1,0 +1,218 @@
+//! GPUs that tasks have for themselves: each finds the devices of its own, and nothing at those of others.
+//!
+//! Which task has which is written down before that starts, so that the agent's next life gives none twice.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use shoal_api::{Resources, TaskKey};
+use shoal_keeper::protocol::{Fixture, Place};
+
+use super::isolation::Isolation;
+use super::isolators::has_right;
+use super::mounts::Mounts;
+use crate::settings::gpus::Gpu;
+
+/// The folder in the agent's own with a file for each GPU that a task has: which task.
+const NOTES: &str = "gpus";
+/// What a task finds at a device that is not for it.
+const NOTHING: &str = "/dev/null";
+
+/// Those of an agent.
+#[derive(Debug)]
+pub struct Gpus {
+    all: Vec<Gpu>,
+    notes: PathBuf,
+    /// The key of the task that has each of them, in their order.
+    holders: Mutex<Vec<Option<String>>>,
+}
+
+impl Isolation {
+    /// The same, whose tasks have these GPUs.
+    ///
+    /// # Errors
+    /// One is not there, or this agent cannot keep tasks from it.
+    pub fn equipping(mut self, gpus: &[Gpu]) -> Result<Isolation, String> {
+        if !gpus.is_empty() && !has_right("SYS_ADMIN") {
+            return Err("gpu_devices: only an agent that is root gives GPUs to tasks".to_owned());
+        }
+        for gpu in gpus {
+            let devices = gpu.devices.iter().map(|path| device(path));
+            let devices = devices.collect::<Result<_, _>>()?;
+            self.gpus.push(Gpu { devices });
+        }
+        Ok(self)
+    }
+}
+
+/// The path of a device, without links.
+fn device(path: &str) -> Result<String, String> {
+    let found = fs::canonicalize(path).and_then(|path| Ok((fs::metadata(&path)?, path)));
+    match found {
+        Ok((found, path)) if found.file_type().is_char_device() => Ok(path.display().to_string()),
+        Ok(_) => Err(format!("gpu_devices: {path} is no device")),
+        Err(error) => Err(format!("gpu_devices: {path}: {error}")),
+    }
+}
+
+impl Gpus {
+    /// Of an agent with this folder; with what its earlier life gave to whom.
+    pub fn of(data: &Path, all: Vec<Gpu>) -> Gpus {
+        let notes = data.join(NOTES);
+        let holder = |gpu: &Gpu| fs::read_to_string(note(&notes, gpu)).ok();
+        let holders = all.iter().map(holder).collect();
+        Gpus {
+            all,
+            notes,
+            holders: Mutex::new(holders),
+        }
+    }
+
+    /// Gives a task as many as are among its resources; what it finds at the devices of all of them.
+    ///
+    /// # Errors
+    /// For people: it cannot have so many, or the disk's.
+    pub fn give(&self, task: &TaskKey, has: &Resources, has_image: bool) -> Result<Mounts, String> {
+        let mut mounts = Mounts::default();
+        if self.all.is_empty() {
+            return Ok(mounts);
+        }
+        self.take(task, has)?;
+        let own = self.devices(task);
+        let all: BTreeSet<&String> = self.all.iter().flat_map(|gpu| &gpu.devices).collect();
+        for device in all {
+            // In an image there is nothing of the machine but what is put there.
+            let source = match (own.contains(device), has_image) {
+                (true, true) => device.as_str(),
+                (false, false) => NOTHING,
+                (true, false) | (false, true) => continue,
+            };
+            mounts.fixtures.push(Fixture::Bind {
+                source: source.to_owned(),
+                target: device.clone(),
+                read_only: false,
+            });
+        }
+        mounts.writes.extend(own.into_iter().map(Place::File));
+        Ok(mounts)
+    }
+
+    /// The devices of those that a task has.
+    pub fn devices(&self, task: &TaskKey) -> BTreeSet<String> {
+        let (key, holders) = (task.to_string(), self.holders());
+        let gpus = self.all.iter().zip(holders.iter());
+        gpus.filter(|(_, holder)| holder.as_ref() == Some(&key))
+            .flat_map(|(gpu, _)| gpu.devices.iter().cloned())
+            .collect()
+    }
+
+    fn take(&self, task: &TaskKey, has: &Resources) -> Result<(), String> {
+        let wanted = has.scalar("gpus");
+        if wanted.0 % 1000 != 0 {
+            return Err(format!(
+                "it asks for {wanted} gpus, and there are whole ones only"
+            ));
+        }
+        let count = usize::try_from(wanted.0 / 1000).unwrap_or(0);
+        let (key, mut holders) = (task.to_string(), self.holders());
+        // It has some already if the keeper was lost before it started.
+        let own = holders
+            .iter()
+            .filter(|holder| holder.as_ref() == Some(&key));
+        let missing = count.saturating_sub(own.count());
+        let free: Vec<usize> = (0..holders.len())
+            .filter(|at| holders[*at].is_none())
+            .collect();
+        if free.len() < missing {
+            return Err(format!(
+                "it asks for {wanted} gpus, and only {} of this agent's are free",
+                free.len()
+            ));
+        }
+        for at in free.into_iter().take(missing) {
+            let written = fs::create_dir_all(&self.notes)
+                .and_then(|()| fs::write(note(&self.notes, &self.all[at]), &key));
+            written.map_err(|error| format!("it cannot be written down who has a GPU: {error}"))?;
+            holders[at] = Some(key.clone());
+        }
+        Ok(())
+    }
+
+    /// A task is over: others may have what it had.
+    pub fn leave(&self, task: &TaskKey) {
+        if !self.all.is_empty() {
+            let key = task.to_string();
+            self.free(|holder| *holder == key);
+        }
+    }
+
+    /// All tasks but these are over.
+    pub fn keep(&self, living: &BTreeSet<&TaskKey>) {
+        if !self.all.is_empty() {
+            let living: BTreeSet<String> = living.iter().map(|task| task.to_string()).collect();
+            self.free(|holder| !living.contains(holder));
+        }
+    }
+
+    fn free(&self, is_over: impl Fn(&String) -> bool) {
+        for (gpu, holder) in self.all.iter().zip(self.holders().iter_mut()) {
+            if holder.as_ref().is_some_and(&is_over) {
+                *holder = None;
+                // Should it stay, the next life finds that its task is over.
+                let _stays = fs::remove_file(note(&self.notes, gpu));
+            }
+        }
+    }
+
+    fn holders(&self) -> MutexGuard<'_, Vec<Option<String>>> {
+        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Named by the devices: their order may be another one in the agent's next life.
+fn note(notes: &Path, gpu: &Gpu) -> PathBuf {
+    notes.join(gpu.devices.join("+").replace('/', "_"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sample;
+    use super::*;
+
+    #[test]
+    fn nobody_gets_what_another_task_has_also_after_a_restart() {
+        let data = tempfile::tempdir().unwrap();
+        let gpu = |names: &[&str]| Gpu {
+            devices: names.iter().map(|name| format!("/dev/{name}")).collect(),
+        };
+        let both = vec![gpu(&["a0", "ctl"]), gpu(&["a1", "ctl"])];
+        let gpus = Gpus::of(data.path(), both.clone());
+        let key = |launch| {
+            let mut key = sample::assignment(None, &[]).key;
+            key.launch = shoal_api::LaunchIndex(launch);
+            key
+        };
+        let ask = |gpus: &Gpus, launch, resources: &str| {
+            let resources = Resources::parse(resources).unwrap();
+            let mounts = gpus.give(&key(launch), &resources, false)?;
+            let hidden = mounts.fixtures.iter().filter_map(|fixture| match fixture {
+                Fixture::Bind { target, .. } => Some(target.clone()),
+                Fixture::Memory { .. } | Fixture::File { .. } => None,
+            });
+            Ok::<_, String>(hidden.collect::<Vec<String>>().join(" "))
+        };
+        assert_eq!(ask(&gpus, 1, "gpus:1").unwrap(), "/dev/a1");
+        assert_eq!(ask(&gpus, 1, "gpus:1").unwrap(), "/dev/a1");
+        assert_eq!(ask(&gpus, 2, "cpus:1").unwrap(), "/dev/a0 /dev/a1 /dev/ctl");
+        assert!(ask(&gpus, 3, "gpus:2").unwrap_err().contains("only 1"));
+        let gpus = Gpus::of(data.path(), both.into_iter().rev().collect());
+        assert_eq!(ask(&gpus, 3, "gpus:1").unwrap(), "/dev/a0");
+        gpus.keep(&BTreeSet::from([&key(3)]));
+        assert_eq!(ask(&gpus, 4, "gpus:1").unwrap(), "/dev/a1");
+        gpus.leave(&key(3));
+        assert_eq!(ask(&gpus, 5, "gpus:1").unwrap(), "/dev/a0");
+    }
+}

@@ -1,0 +1,404 @@
+//! Tasks with an image: what of the machine they find in its files, as whom they run there, and what the image says of
+//! how they start.
+//!
+//! What lives here: what the keeper is to put together. What deliberately does not: where images come from and where
+//! their files are; `crate::images` knows that.
+
+use std::fs;
+use std::path::Path;
+
+use rustix::mount::MountAttrFlags;
+use shoal_agent::{Spawn, Start};
+use shoal_api::Image;
+use shoal_api::image::DaemonOptions;
+use shoal_api::task::{Assignment, Command};
+use shoal_host::cancel::Cancel;
+use shoal_images;
+use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
+
+use super::isolators::Means;
+use super::prepare::{Surroundings, Workshop};
+use super::private::{self, View};
+use super::volumes::inside;
+use super::{docker, mounts};
+use crate::exec::enter::Entry;
+use crate::settings::isolation::Isolator;
+
+/// Where a task finds its sandbox. Source: Mesos, `--sandbox_directory`.
+pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
+/// What of the kernel's own files nobody changes there. Source: Mesos, as the next.
+const FIXED: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
+/// What of them tells too much of the machine.
+const HIDDEN: [&str; 11] = [
+    "proc/acpi",
+    "proc/asound",
+    "proc/kcore",
+    "proc/keys",
+    "proc/key-users",
+    "proc/latency_stats",
+    "proc/sched_debug",
+    "proc/scsi",
+    "proc/timer_list",
+    "proc/timer_stats",
+    "sys/firmware",
+];
+/// The devices that a program may need.
+const DEVICES: [&str; 6] = ["full", "null", "random", "tty", "urandom", "zero"];
+/// What programs expect beside them.
+const LINKS: [(&str, &str); 5] = [
+    ("dev/fd", "/proc/self/fd"),
+    ("dev/stdin", "/proc/self/fd/0"),
+    ("dev/stdout", "/proc/self/fd/1"),
+    ("dev/stderr", "/proc/self/fd/2"),
+    ("dev/ptmx", "pts/ptmx"),
+];
+/// The group of terminals, on every Linux.
+const TERMINALS: u32 = 5;
+
+/// Has the files of a task's image ready, if it has one, and pulls that if it is not here. One that a Docker daemon has
+/// is only pulled.
+///
+/// # Errors
+/// For people: why it cannot be had.
+pub fn provide(
+    workshop: &Workshop,
+    spawn: &Spawn,
+    means: &Means,
+    cancel: &Cancel,
+) -> Result<Option<shoal_images::Root>, String> {
+    let (around, spec) = (&workshop.around, &spawn.assignment.spec);
+    let Some(wanted) = spec.image() else {
+        return Ok(None);
+    };
+    let wanted = &Image {
+        // Where no master is reached a registry may not be either.
+        fresh: wanted.fresh && spawn.start == Start::First,
+        ..wanted.clone()
+    };
+    if let Some(daemon) = docker::of(around, &spawn.assignment) {
+        docker::provide(daemon, &around.isolation, wanted, means, cancel)?;
+        return Ok(None);
+    }
+    if wanted.daemon != DaemonOptions::default() {
+        return Err(
+            "it asks for a privileged container, or has parameters for Docker: only an agent with a Docker daemon \
+             (docker) runs that, and for tasks alone"
+                .to_owned(),
+        );
+    }
+    if !means.has(Isolator::Images) {
+        return Err(
+            "it has an image, and this agent runs none: that takes root, and filesystem/linux where isolation is named"
+                .to_owned(),
+        );
+    }
+    if around.isolation.images.is_none() {
+        return Err(
+            "it has an image, and this agent has none for tasks (image_providers)".to_owned(),
+        );
+    }
+    let root = (around.images).provide(wanted, spawn.container, means.users(), cancel);
+    root.map(Some)
+}
+
+/// Who a task is that would be `own` without an image. Who is root anyway, and did not ask for that, is whom the image
+/// names: nobody gets more by an image than by its framework's user.
+///
+/// # Errors
+/// For people: the image has no such user.
+pub fn identity(
+    own: Option<Identity>,
+    task: &Assignment,
+    around: &Surroundings,
+    root: Option<&shoal_images::Root>,
+) -> Result<Option<Identity>, String> {
+    let root = root.filter(|_| own.is_none() && task.spec.user.is_none());
+    let Some(root) = root else {
+        return Ok(own);
+    };
+    let owner = around.images.owner(root)?;
+    Ok(owner.map(|owner| Identity {
+        uid: owner.uid,
+        gid: owner.gid,
+        groups: owner.groups,
+    }))
+}
+
+/// Has a process start in the files of its image, as that says it.
+///
+/// # Errors
+/// For people: the image has nothing to run, or the disk's.
+pub fn enter(
+    workshop: &Workshop,
+    spawn: &Spawn,
+    root: &shoal_images::Root,
+    view: &View<'_>,
+    (spec, confinement, seclusion): (&mut Spec, &mut Confinement, &mut Seclusion),
+) -> Result<(), String> {
+    let assignment = &spawn.assignment;
+    if let (Some(Command::Image { arguments }), Some(image)) =
+        (&assignment.spec.command, assignment.spec.image())
+    {
+        let words = root.process.words(image.rules, arguments)?;
+        spec.program = words.first().cloned().unwrap_or_default();
+        spec.arguments = words;
+    }
+    complete(&mut spec.environment, assignment, root);
+    spec.directory = folder(root);
+    // It has all of these, and its own mounts instead of what others see of the machine.
+    confinement.private = Some(Vec::new());
+    seclusion.writes = None;
+    let first = seclusion.users.unwrap_or(0);
+    let mut parts = system(first);
+    let names = names(view, seclusion.network.is_some());
+    parts.extend(names.iter().map(|(target, source)| Part::Bind {
+        source: source.clone(),
+        target: target.clone(),
+        is_folder: false,
+        read_only: true,
+    }));
+    parts.push(Part::Bind {
+        source: text(view.sandbox)?,
+        target: SANDBOX.to_owned(),
+        is_folder: true,
+        read_only: false,
+    });
+    parts.push(Part::Folder {
+        path: spec.directory.clone(),
+        mode: 0o755,
+    });
+    // What is in the sandbox comes along with that; what is elsewhere is elsewhere in the image.
+    let mut fixtures = std::mem::take(&mut seclusion.fixtures);
+    // Where the machine has its names is nothing to an image.
+    fixtures.retain(|fixture| match fixture {
+        Fixture::Bind { source, .. } => !names.iter().any(|(_, own)| own == source),
+        Fixture::Memory { .. } | Fixture::File { .. } => true,
+    });
+    for fixture in fixtures {
+        match part(fixture, view.sandbox) {
+            Ok(part) => parts.push(part),
+            Err(within) => seclusion.fixtures.push(within),
+        }
+    }
+    volumes(
+        workshop,
+        spawn,
+        view,
+        spec.identity.as_ref(),
+        |volume| match part(volume, view.sandbox) {
+            Ok(part) => parts.push(part),
+            Err(within) => seclusion.fixtures.push(within),
+        },
+    )?;
+    seclusion.root = Some(Root {
+        folder: text(&workshop.around.images.folder(spawn.container))?,
+        layers: root.stacked,
+        owner: first,
+        parts,
+    });
+    Ok(())
+}
+
+/// The same for a command that enters a task which runs.
+///
+/// # Errors
+/// For people: the files of its image are gone.
+pub fn visit(
+    entry: &mut Entry,
+    task: &Assignment,
+    around: &Surroundings,
+    means: &Means,
+    own: Option<Identity>,
+) -> Result<(), String> {
+    if task.spec.image().is_none() {
+        return Ok(());
+    }
+    let root = around.images.root(task.container());
+    let root = root.ok_or("the files of its image are gone")?;
+    complete(&mut entry.environment, task, &root);
+    entry.folder = folder(&root);
+    entry.identity = means.owner(identity(own, task, around, Some(&root))?)?;
+    entry.seclusion.writes = None;
+    Ok(())
+}
+
+/// Where it begins.
+fn folder(root: &shoal_images::Root) -> String {
+    root.process.folder().unwrap_or(SANDBOX).to_owned()
+}
+
+/// Adds what its image says to its environment, and where it finds its sandbox.
+fn complete(environment: &mut Vec<(String, String)>, task: &Assignment, root: &shoal_images::Root) {
+    let own = &task.spec.environment;
+    root.process.join(environment, own);
+    let is_own = |name: &str| own.iter().any(|(known, _)| **known == *name);
+    for (name, value) in environment {
+        if name == "MESOS_SANDBOX" && !is_own(name) {
+            SANDBOX.clone_into(value);
+        }
+    }
+}
+
+/// The file systems of the kernel's own, for a root that is this user of the machine.
+fn system(first: u32) -> Vec<Part> {
+    let (read_only, no_owners) = (
+        MountAttrFlags::MOUNT_ATTR_RDONLY,
+        MountAttrFlags::MOUNT_ATTR_NOSUID,
+    );
+    let (no_devices, no_programs) = (
+        MountAttrFlags::MOUNT_ATTR_NODEV,
+        MountAttrFlags::MOUNT_ATTR_NOEXEC,
+    );
+    let plain = no_owners | no_devices;
+    let mount = |kind: &str, target: &str, options: &[(&str, String)], flags: MountAttrFlags| {
+        let options = options.iter();
+        Part::System {
+            kind: kind.to_owned(),
+            target: target.to_owned(),
+            options: options
+                .map(|(name, value)| ((*name).to_owned(), value.clone()))
+                .collect(),
+            flags: flags.bits(),
+        }
+    };
+    let mode = |mode: &str| {
+        let (uid, gid) = (first.to_string(), first.to_string());
+        [("mode", mode.to_owned()), ("uid", uid), ("gid", gid)]
+    };
+    let mut parts = vec![mount("proc", "proc", &[], plain | no_programs)];
+    parts.extend(FIXED.map(|name| Part::Fixed {
+        path: format!("proc/{name}"),
+    }));
+    parts.push(mount("sysfs", "sys", &[], read_only | plain | no_programs));
+    parts.extend(HIDDEN.map(|path| Part::Hidden {
+        path: path.to_owned(),
+    }));
+    parts.extend(groups());
+    parts.push(mount("tmpfs", "dev", &mode("755"), no_owners | no_programs));
+    let there = |name: &&str| Path::new("/dev").join(name).exists();
+    let devices = DEVICES.into_iter().filter(there);
+    parts.extend(devices.map(|name| Part::Bind {
+        source: format!("/dev/{name}"),
+        target: format!("dev/{name}"),
+        is_folder: false,
+        read_only: false,
+    }));
+    let terminals = [
+        ("ptmxmode", "0666".to_owned()),
+        ("mode", "0620".to_owned()),
+        ("gid", (first + TERMINALS).to_string()),
+    ];
+    parts.push(mount(
+        "devpts",
+        "dev/pts",
+        &terminals,
+        no_owners | no_programs,
+    ));
+    parts.push(mount("tmpfs", "dev/shm", &mode("1777"), plain));
+    parts.extend(LINKS.map(|(path, to)| Part::Link {
+        path: path.to_owned(),
+        to: to.to_owned(),
+    }));
+    parts.push(Part::Folder {
+        path: "tmp".to_owned(),
+        mode: 0o1777,
+    });
+    parts
+}
+
+/// The machine's control groups, by which programs find out how much they may use: Java sizes its heap so.
+fn groups() -> Option<Part> {
+    const FOLDER: &str = "/sys/fs/cgroup";
+    Path::new(FOLDER).is_dir().then(|| Part::Bind {
+        source: FOLDER.to_owned(),
+        target: FOLDER.to_owned(),
+        is_folder: true,
+        read_only: true,
+    })
+}
+
+/// Where a program looks for names, and where they are: those of a network of its own are in its sandbox.
+fn names(view: &View<'_>, has_network: bool) -> Vec<(String, String)> {
+    let own = view.sandbox.join(private::FOLDER);
+    let files = ["resolv.conf", "hosts", "hostname"].into_iter();
+    let files = files.filter_map(|name| {
+        let source = match has_network {
+            true => own.join(name),
+            false => Path::new("/etc").join(name),
+        };
+        let source = fs::canonicalize(source).ok()?;
+        Some((format!("etc/{name}"), source.to_str()?.to_owned()))
+    });
+    files.collect()
+}
+
+/// What is mounted outside of the sandbox, as a part of the image's files; gives back what is within.
+fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
+    let is_within = |path: &str| Path::new(path).starts_with(sandbox);
+    match fixture {
+        Fixture::Bind {
+            source,
+            target,
+            read_only,
+        } if !is_within(&target) => Ok(Part::Bind {
+            is_folder: Path::new(&source).is_dir(),
+            source,
+            target,
+            read_only,
+        }),
+        Fixture::Memory { target, options } if !is_within(&target) => {
+            let flags = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+            Ok(Part::System {
+                kind: "tmpfs".to_owned(),
+                target,
+                options,
+                flags: flags.bits(),
+            })
+        }
+        within => Err(within),
+    }
+}
+
+/// The persistent volumes of a task, and the folders that it shares: links would lead nowhere from its image.
+pub(super) fn volumes(
+    workshop: &Workshop,
+    spawn: &Spawn,
+    view: &View<'_>,
+    owner: Option<&Identity>,
+    mut add: impl FnMut(Fixture),
+) -> Result<(), String> {
+    let (sandboxes, task) = (&workshop.sandboxes, &spawn.assignment);
+    let failed = |error: std::io::Error| format!("a volume cannot be had: {error}");
+    let mut wanted = Vec::new();
+    for terms in (task.spec.resources.iter()).filter_map(|resource| resource.terms.as_ref()) {
+        if let (Some(volume), Some(folder)) = (terms.volume(), sandboxes.volume(terms)) {
+            wanted.push((volume.container_path.to_string(), folder));
+        }
+    }
+    for shared in sandboxes.shared(task).map_err(failed)? {
+        wanted.push((shared.at.to_string(), shared.folder));
+    }
+    for (at, folder) in wanted {
+        sandboxes.make_volume(&folder, owner).map_err(failed)?;
+        let source = fs::canonicalize(&folder).map_err(failed)?;
+        let target = match at.starts_with('/') {
+            true => at,
+            false => {
+                let inside = inside(&at).map_err(failed)?;
+                mounts::make(view.sandbox, &inside, true, owner)?;
+                text(&view.sandbox.join(inside))?
+            }
+        };
+        add(Fixture::Bind {
+            source: text(&source)?,
+            target,
+            read_only: false,
+        });
+    }
+    Ok(())
+}
+
+fn text(path: &Path) -> Result<String, String> {
+    let text = path.to_str().map(str::to_owned);
+    text.ok_or_else(|| format!("{} is not text", path.display()))
+}

@@ -1,0 +1,686 @@
+//! The agent's side of the keeper's socket: starts a keeper where none runs, and never loses one that
+//! does.
+//!
+//! Each connection is a *life*. Orders carry the life in which they were given, and those of an
+//! earlier one are dropped: after each connection the keeper lists what it knows, and the agent
+//! machine orders again what is missing.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::str::FromStr as _;
+use std::sync::Arc;
+use std::time::Instant;
+
+use shoal_agent::{End, Failure, KeeperEvent, KeeperTask, Process};
+use shoal_api::task::Exit;
+use shoal_api::usage::Used;
+use shoal_api::{FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
+use shoal_host::program;
+use shoal_keeper::protocol::{
+    self, ACCOUNTS, Answer, Body, Frames, Request, UPGRADES, VERSION, frame,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+use tokio::sync::mpsc;
+
+use super::{apart, gauge};
+use crate::limits;
+
+/// How a keeper is started.
+#[derive(Debug)]
+pub struct KeeperProgram {
+    /// The program.
+    pub program: PathBuf,
+    /// Its arguments before `--dir DIR`.
+    pub arguments: Vec<OsString>,
+    /// What becomes its standard input: it ends when that does.
+    pub lifeline: Option<OwnedFd>,
+}
+
+/// Why a task does not start under an old keeper: running it without its limits would be worse.
+const OLD: &str = "the keeper of this agent's tasks is of an older version, which cannot isolate them so: it is \
+                   replaced once none of them runs, or let the agent isolate nothing (isolation = \"posix\")";
+
+/// What is heard of the end of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ends {
+    /// How it came about.
+    Plain,
+    /// What the task has used, too.
+    Measured,
+}
+
+/// One connection to the keeper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Life(u64);
+
+/// What is told of the keeper.
+#[derive(Debug)]
+pub struct KeeperNews {
+    /// In which life; orders that follow from it carry this.
+    pub life: Life,
+    /// What.
+    pub event: KeeperEvent,
+    /// The tasks of the event that run, each with its first process.
+    pub running: Vec<(TaskKey, u32)>,
+    /// What the task of the event has used, if it has ended and was measured.
+    pub used: Option<Box<Used>>,
+}
+
+/// What the keeper is asked for.
+#[derive(Debug)]
+pub struct Order {
+    /// The life in which it was decided.
+    pub life: Life,
+    /// About which task.
+    pub task: TaskKey,
+    /// What to do with it.
+    pub request: Request,
+}
+
+/// A task's key as the keeper knows it.
+pub fn key_text(task: &TaskKey) -> String {
+    task.to_string()
+}
+
+/// The reverse of [`key_text`].
+fn key_of(text: &str) -> Option<TaskKey> {
+    // A framework's id has no slash, and the last `@` is ours.
+    let (framework, rest) = text.split_once('/')?;
+    let (task, launch) = rest.rsplit_once('@')?;
+    Some(TaskKey {
+        framework: FrameworkId::from_str(framework).ok()?,
+        task: TaskId::written(task).ok()?,
+        launch: LaunchIndex(launch.parse().ok()?),
+    })
+}
+
+/// Keeps a connection to the keeper of a folder for as long as somebody gives orders.
+pub async fn run(
+    dir: PathBuf,
+    program: KeeperProgram,
+    ends: Ends,
+    mut orders: mpsc::Receiver<Order>,
+    news: mpsc::Sender<KeeperNews>,
+) {
+    let mut starter = Starter {
+        dir,
+        program,
+        process: None,
+        upgraded: false,
+        replaced: false,
+    };
+    let mut life = Life(0);
+    loop {
+        let connected = tokio::select! {
+            connected = starter.connect() => connected,
+            () = drop_orders(&mut orders) => return,
+        };
+        life = Life(life.0 + 1);
+        let mut link = Link::new(connected, life, &news);
+        match link.serve(ends, &mut orders).await {
+            Ok(Over::Orders) => return,
+            Ok(Over::Keeper) => {
+                starter.replaced = true;
+                tracing::info!(
+                    "the keeper was of another build and had no task left: another one takes its place"
+                );
+            }
+            Err(error) => tracing::warn!(%error, "the connection to the keeper broke"),
+        }
+        let event = KeeperEvent::Lost;
+        let lost = KeeperNews {
+            life,
+            event,
+            running: Vec::new(),
+            used: None,
+        };
+        if news.send(lost).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Orders that come while there is no keeper are of an earlier life. Returns when no more can come.
+async fn drop_orders(orders: &mut mpsc::Receiver<Order>) {
+    while orders.recv().await.is_some() {}
+}
+
+/// Finds or starts a keeper.
+struct Starter {
+    dir: PathBuf,
+    program: KeeperProgram,
+    /// One that this agent started, as long as it is not known to have ended.
+    process: Option<Child>,
+    /// Whether it has asked a keeper to go on as its own program. Once is enough, whatever came of it.
+    upgraded: bool,
+    /// The same of a keeper that was told to end.
+    replaced: bool,
+}
+
+impl Starter {
+    /// A connection that has exchanged hellos; tries for as long as it takes.
+    async fn connect(&mut self) -> Connected {
+        let mut wait = limits::KEEPER_RETRY_MIN;
+        let mut complaint = Instant::now() + limits::KEEPER_WORD;
+        loop {
+            let error = match self.try_connect().await {
+                Ok(connected) => return connected,
+                Err(error) => error,
+            };
+            let started = self.start_if_none();
+            if Instant::now() >= complaint {
+                complaint = Instant::now() + limits::KEEPER_WORD;
+                let log = self.dir.join("keeper.log");
+                match started {
+                    Ok(()) => {
+                        tracing::error!(%error, log = %log.display(), "the keeper cannot be reached");
+                    }
+                    Err(error) => tracing::error!(%error, "no keeper can be started"),
+                }
+            }
+            tokio::time::sleep(wait).await;
+            wait = (wait * 2).min(limits::KEEPER_RETRY_MAX);
+        }
+    }
+
+    async fn try_connect(&mut self) -> io::Result<Connected> {
+        let mut connected = self.greet().await?;
+        if self.program.lifeline.is_none() {
+            // What is to end with this process may end with its unit, too.
+            apart::set_apart(connected.pid);
+        }
+        if !self.upgraded && self.is_of_another_build(connected.pid) {
+            self.upgraded = true;
+            connected = self.upgrade(connected).await?;
+        }
+        connected.is_outdated = !self.replaced && self.is_of_another_build(connected.pid);
+        Ok(connected)
+    }
+
+    /// Has a keeper go on as the program of this agent, if it can.
+    async fn upgrade(&self, connected: Connected) -> io::Result<Connected> {
+        let pid = connected.pid;
+        if connected.version < UPGRADES {
+            tracing::info!(
+                pid,
+                "the keeper is of an older build until none of its tasks runs"
+            );
+            return Ok(connected);
+        }
+        match upgrade(connected.socket, &self.program.program).await {
+            Ok(()) => tracing::info!(pid, "the keeper goes on as the program of this agent"),
+            Err(error) => {
+                tracing::warn!(%error, pid, "the keeper stays of another build until none of its tasks runs");
+            }
+        }
+        self.greet().await
+    }
+
+    async fn greet(&self) -> io::Result<Connected> {
+        let folder = File::open(&self.dir)?;
+        let mut socket = UnixStream::connect(shoal_keeper::socket_path(&folder)).await?;
+        let answer = ask(&mut socket, &Request::Hello { version: VERSION }).await?;
+        match answer {
+            Some(Body::Hello { stopping: true, .. }) => {
+                Err(io::Error::other("an earlier keeper is about to end"))
+            }
+            Some(Body::Hello { version, pid, .. }) => {
+                tracing::debug!(version, pid, "connected to the keeper");
+                Ok(Connected {
+                    socket,
+                    version,
+                    pid,
+                    is_outdated: false,
+                })
+            }
+            Some(other) => Err(io::Error::other(format!("no hello but {other:?}"))),
+            None => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
+    /// Whether a keeper runs another file than the one that this agent would start.
+    fn is_of_another_build(&self, keeper: u32) -> bool {
+        let file = |path: &Path| {
+            let file = fs::metadata(path).ok()?;
+            Some((file.dev(), file.ino()))
+        };
+        let runs = file(Path::new(&format!("/proc/{keeper}/exe")));
+        let own = file(&self.program.program);
+        runs.is_some() && own.is_some() && runs != own
+    }
+
+    /// Starts a keeper unless the one that this agent started still runs, or is still starting. One
+    /// that finds another keeper in its folder ends at once, so that starting too many does no harm.
+    fn start_if_none(&mut self) -> io::Result<()> {
+        if let Some(process) = &mut self.process {
+            match process.try_wait()? {
+                None => return Ok(()),
+                Some(status) => tracing::debug!(%status, "a keeper that was started has ended"),
+            }
+        }
+        let log = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(self.dir.join("keeper.log"))?;
+        let mut command = Command::new(&self.program.program);
+        command
+            .arg0(program::NAME)
+            .args(&self.program.arguments)
+            .arg("--dir")
+            .arg(&self.dir);
+        match &self.program.lifeline {
+            Some(lifeline) => {
+                command.arg("--lifeline");
+                command.stdin(Stdio::from(lifeline.try_clone()?));
+            }
+            None => {
+                command.stdin(Stdio::null());
+            }
+        }
+        command.stdout(Stdio::null()).stderr(Stdio::from(log));
+        // It outlives this process, which is its whole point.
+        command.kill_on_drop(false).current_dir("/");
+        let process = command.spawn()?;
+        if let Some(pid) = process.id() {
+            // Before it can be asked for a task.
+            shoal_host::descriptors::restore(pid);
+        }
+        self.process = Some(process);
+        Ok(())
+    }
+}
+
+/// Has a keeper go on as this program. It hangs up when it does.
+async fn upgrade(mut socket: UnixStream, program: &Path) -> io::Result<()> {
+    // It is another process to the keeper.
+    let program = match program.strip_prefix("/proc/self") {
+        Ok(rest) => Path::new("/proc")
+            .join(std::process::id().to_string())
+            .join(rest),
+        Err(_) => program.to_owned(),
+    };
+    let program = program.display().to_string();
+    match ask(&mut socket, &Request::Upgrade { program }).await? {
+        None => Ok(()),
+        Some(Body::Refused(why)) => Err(io::Error::other(why)),
+        Some(other) => Err(io::Error::other(format!("it says {other:?}"))),
+    }
+}
+
+/// The answer to the only request that waits for one; none if the keeper hangs up.
+async fn ask(socket: &mut UnixStream, request: &Request) -> io::Result<Option<Body>> {
+    socket.write_all(&encode(request)?).await?;
+    let mut frames = Frames::default();
+    let mut bytes = [0; 1024];
+    loop {
+        if let Some(answer) = frames.take::<Answer>().map_err(io::Error::other)? {
+            return Ok(Some(answer.body));
+        }
+        match socket.read(&mut bytes).await? {
+            0 => return Ok(None),
+            length => frames.push(&bytes[..length]),
+        }
+    }
+}
+
+/// A connection that has exchanged hellos.
+struct Connected {
+    socket: UnixStream,
+    /// What the keeper speaks.
+    version: u32,
+    /// Its process.
+    pid: u32,
+    /// It is to make room for one of this build once none of its tasks runs.
+    is_outdated: bool,
+}
+
+/// What a life ended with that did not break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Over {
+    /// No more orders can come.
+    Orders,
+    /// The keeper was told to end.
+    Keeper,
+}
+
+/// One life.
+struct Link<'a> {
+    socket: UnixStream,
+    version: u32,
+    life: Life,
+    news: &'a mpsc::Sender<KeeperNews>,
+    frames: Frames,
+    /// Requests that are not answered, in order: the hello was the first.
+    asked: u64,
+    waiting: VecDeque<Option<TaskKey>>,
+    /// Tasks that run, by their keys, if the keeper is to end once there are none.
+    last: Option<BTreeSet<String>>,
+}
+
+impl<'a> Link<'a> {
+    fn new(connected: Connected, life: Life, news: &'a mpsc::Sender<KeeperNews>) -> Link<'a> {
+        let Connected {
+            socket,
+            version,
+            is_outdated,
+            ..
+        } = connected;
+        Link {
+            socket,
+            version,
+            life,
+            news,
+            frames: Frames::default(),
+            asked: 1,
+            waiting: VecDeque::new(),
+            last: is_outdated.then(BTreeSet::new),
+        }
+    }
+
+    /// Carries orders and answers until the connection breaks, no more orders can come, or the keeper has to make
+    /// room for another one.
+    async fn serve(&mut self, ends: Ends, orders: &mut mpsc::Receiver<Order>) -> io::Result<Over> {
+        let mut out = Vec::new();
+        if ends == Ends::Measured && self.version >= ACCOUNTS {
+            let files = gauge::ACCOUNTED.map(str::to_owned).into();
+            out = encode(&Request::Account { files })?;
+            self.waiting.push_back(None);
+        }
+        out.extend(encode(&Request::Subscribe)?);
+        self.waiting.push_back(None);
+        let mut given = Vec::new();
+        let mut bytes = vec![0; 64 * 1024];
+        loop {
+            while let Some(answer) = self.frames.take::<Answer>().map_err(io::Error::other)? {
+                self.answered(answer).await?;
+            }
+            if self.is_idle() {
+                // An order that comes now is of a life that is over, and is given again to the next keeper.
+                let end = Request::Shutdown { grace_ms: 0 };
+                self.socket.write_all(&encode(&end)?).await?;
+                return Ok(Over::Keeper);
+            }
+            let (mut reader, mut writer) = self.socket.split();
+            tokio::select! {
+                count = orders.recv_many(&mut given, limits::ORDERS_AT_ONCE) => {
+                    if count == 0 {
+                        return Ok(Over::Orders);
+                    }
+                    for order in given.drain(..) {
+                        self.order(order, &mut out).await?;
+                    }
+                }
+                written = writer.write(&out), if !out.is_empty() => {
+                    out.drain(..written?);
+                }
+                read = reader.read(&mut bytes) => match read? {
+                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    length => self.frames.push(&bytes[..length]),
+                },
+            }
+        }
+    }
+
+    /// Adds an order to what the keeper is to hear, unless the order is of an earlier life, or cannot be carried out.
+    async fn order(&mut self, order: Order, out: &mut Vec<u8>) -> io::Result<()> {
+        if order.life != self.life {
+            return Ok(());
+        }
+        let is_hint = matches!(order.request, Request::Stack { .. });
+        let why = match frame(&order.request) {
+            _ if self.is_too_old_for(&order) && is_hint => return Ok(()),
+            _ if self.is_too_old_for(&order) => OLD.to_owned(),
+            Ok(bytes) => {
+                out.extend(bytes);
+                self.waiting.push_back(Some(order.task));
+                return Ok(());
+            }
+            // The keeper would hang up, on all tasks and each time that this one is tried again.
+            Err(error) => format!("what it is started with is too much: {error}"),
+        };
+        self.tell(not_started(order.task, &why), Vec::new(), None)
+            .await
+    }
+
+    /// Whether the keeper is to make room for another one, and nothing keeps it: it answered all that it was asked, and
+    /// none of its tasks runs.
+    fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.last.as_ref().is_some_and(BTreeSet::is_empty)
+    }
+
+    /// Takes note of whether a task runs, if that matters.
+    fn note(&mut self, task: &protocol::Task) {
+        let Some(last) = &mut self.last else {
+            return;
+        };
+        match task.state {
+            protocol::State::Running { .. } => {
+                last.insert(task.key.clone());
+            }
+            protocol::State::Ended { .. } | protocol::State::NotStarted { .. } => {
+                last.remove(&task.key);
+            }
+        }
+    }
+
+    async fn answered(&mut self, answer: Answer) -> io::Result<()> {
+        let asked = if answer.request == 0 {
+            None
+        } else {
+            self.asked += 1;
+            if answer.request != self.asked {
+                return Err(io::Error::other("the keeper answers out of order"));
+            }
+            let unasked = || io::Error::other("the keeper answers what was not asked");
+            self.waiting.pop_front().ok_or_else(unasked)?
+        };
+        let mut running = Vec::new();
+        let mut used = None;
+        if let Body::Accounted(_, account) = &answer.body {
+            used = Some(Box::new(gauge::used(account)));
+        }
+        let event = match answer.body {
+            Body::Task(task) | Body::Accounted(task, _) => {
+                self.note(&task);
+                running.extend(process(&task));
+                keeper_task(&task).map(KeeperEvent::Task)
+            }
+            Body::Tasks(tasks) => {
+                tasks.iter().for_each(|task| self.note(task));
+                running.extend(tasks.iter().filter_map(process));
+                let tasks = tasks.iter().filter_map(keeper_task).collect();
+                Some(KeeperEvent::Listed(tasks))
+            }
+            Body::Refused(why) => asked.map(|task| not_started(task, &why)),
+            // It ends, and this connection with it; the next keeper is asked again.
+            Body::Ending => None,
+            Body::Hello { .. } | Body::Done | Body::NoSuchTask => None,
+        };
+        match event {
+            Some(event) => self.tell(event, running, used).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn tell(
+        &self,
+        event: KeeperEvent,
+        running: Vec<(TaskKey, u32)>,
+        used: Option<Box<Used>>,
+    ) -> io::Result<()> {
+        let news = KeeperNews {
+            life: self.life,
+            event,
+            running,
+            used,
+        };
+        let stopped = |_| io::Error::other("the agent has stopped");
+        self.news.send(news).await.map_err(stopped)
+    }
+
+    /// Whether the keeper was started by an agent that could not isolate tasks so.
+    fn is_too_old_for(&self, order: &Order) -> bool {
+        self.version < order.request.since()
+    }
+}
+
+/// That a task could not be started, as far as this agent is concerned.
+pub fn not_started(task: TaskKey, why: &str) -> KeeperEvent {
+    KeeperEvent::Task(KeeperTask {
+        task,
+        process: Process::NotStarted {
+            failure: Failure::Setup(Arc::from(why)),
+            at: shoal_host::clock::calendar(),
+        },
+    })
+}
+
+fn encode(request: &Request) -> io::Result<Vec<u8>> {
+    frame(request).map_err(io::Error::other)
+}
+
+/// The first process of a task, while it runs.
+fn process(task: &protocol::Task) -> Option<(TaskKey, u32)> {
+    match task.state {
+        protocol::State::Running { pid, .. } => Some((key_of(&task.key)?, pid)),
+        protocol::State::Ended { .. } | protocol::State::NotStarted { .. } => None,
+    }
+}
+
+fn keeper_task(task: &protocol::Task) -> Option<KeeperTask> {
+    let Some(key) = key_of(&task.key) else {
+        tracing::warn!(
+            key = task.key,
+            "the keeper knows a task that is none of ours"
+        );
+        return None;
+    };
+    let time = Timestamp::from_nanos;
+    let process = match &task.state {
+        protocol::State::Running { since, .. } => Process::Running {
+            since: time(*since),
+        },
+        protocol::State::Ended { end, at } => Process::Ended {
+            end: match end {
+                protocol::End::Code(code) => End::Exit(Exit::Code(*code)),
+                protocol::End::Signal(signal) => End::Exit(Exit::Signal(*signal)),
+                protocol::End::Unknown => End::Unknown,
+                protocol::End::OutOfMemory { limit, used } => End::OutOfMemory {
+                    limit: *limit,
+                    used: *used,
+                },
+                protocol::End::OutOfProcesses { limit, exit } => End::OutOfProcesses {
+                    limit: *limit,
+                    exit: match exit {
+                        protocol::Exit::Code(code) => Exit::Code(*code),
+                        protocol::Exit::Signal(signal) => Exit::Signal(*signal),
+                    },
+                },
+            },
+            at: time(*at),
+        },
+        protocol::State::NotStarted { failure, at } => Process::NotStarted {
+            failure: match failure {
+                protocol::Failure::Exec(why) => Failure::Exec(Arc::from(why.as_str())),
+                protocol::Failure::Setup(why) => Failure::Setup(Arc::from(why.as_str())),
+            },
+            at: time(*at),
+        },
+    };
+    Some(KeeperTask { task: key, process })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_survive_the_way() {
+        for task in ["t", "a@b", "a@1", "x y", "…"] {
+            let key = TaskKey {
+                framework: FrameworkId::new("d57482ac-0001@x").unwrap(),
+                task: TaskId::new(task).unwrap(),
+                launch: LaunchIndex(u64::MAX),
+            };
+            assert_eq!(key_of(&key_text(&key)), Some(key));
+        }
+        assert_eq!(key_of("nothing"), None);
+        assert_eq!(key_of("f/t@x"), None);
+    }
+
+    async fn hear(socket: &mut UnixStream, frames: &mut Frames) -> Request {
+        let mut bytes = [0; 1024];
+        loop {
+            if let Some(request) = frames.take().unwrap() {
+                return request;
+            }
+            let length = socket.read(&mut bytes).await.unwrap();
+            assert!(length > 0, "the agent hung up");
+            frames.push(&bytes[..length]);
+        }
+    }
+
+    async fn say(socket: &mut UnixStream, request: u64, body: Body) {
+        let bytes = frame(&Answer { request, body }).unwrap();
+        socket.write_all(&bytes).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_keeper_of_an_earlier_version_is_told_to_end_after_its_last_task() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join(protocol::SOCKET);
+        let listener = tokio::net::UnixListener::bind(socket).unwrap();
+        let program = KeeperProgram {
+            program: PathBuf::from("/bin/true"),
+            arguments: Vec::new(),
+            lifeline: Some(File::open("/dev/null").unwrap().into()),
+        };
+        let (orders, ears) = mpsc::channel(8);
+        let (news, mut told) = mpsc::channel(8);
+        tokio::spawn(run(dir.path().to_owned(), program, Ends::Plain, ears, news));
+        let (mut agent, _) = listener.accept().await.unwrap();
+        let mut frames = Frames::default();
+        let key = "f/t@1".to_owned();
+        let task = |state| protocol::Task {
+            key: key.clone(),
+            state,
+        };
+        hear(&mut agent, &mut frames).await;
+        let hello = Body::Hello {
+            version: UPGRADES - 1,
+            pid: std::process::id(),
+            stopping: false,
+        };
+        say(&mut agent, 1, hello).await;
+        assert_eq!(hear(&mut agent, &mut frames).await, Request::Subscribe);
+        let runs = protocol::State::Running { pid: 7, since: 0 };
+        say(&mut agent, 2, Body::Tasks(vec![task(runs)])).await;
+        let life = told.recv().await.unwrap().life;
+        // It is asked for whatever else there is, and only that.
+        let signal = Request::Signal {
+            key: key.clone(),
+            signal: 15,
+        };
+        let order = Order {
+            life,
+            task: key_of(&key).unwrap(),
+            request: signal.clone(),
+        };
+        orders.send(order).await.unwrap();
+        assert_eq!(hear(&mut agent, &mut frames).await, signal);
+        let end = protocol::End::Signal(15);
+        say(&mut agent, 3, Body::Done).await;
+        let ended = protocol::State::Ended { end, at: 1 };
+        say(&mut agent, 0, Body::Task(task(ended))).await;
+        let end = Request::Shutdown { grace_ms: 0 };
+        assert_eq!(hear(&mut agent, &mut frames).await, end);
+    }
+}

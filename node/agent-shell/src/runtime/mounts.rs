@@ -1,0 +1,309 @@
+//! What a task finds at paths of its own: folders and files of the machine that its operator allows, folders of its
+//! sandbox, memory, and secrets.
+//!
+//! What lives here: what may be had, and places in the sandbox for it. The keeper mounts it, in the task's own
+//! namespace, so that it is gone with the task.
+
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rustix::fs::{CWD, FileType, Gid, Mode, OFlags, Uid};
+use rustix::io::Errno;
+use shoal_api::TaskSpec;
+use shoal_api::isolation::{Mount, Mounted};
+use shoal_keeper::protocol::{Fixture, Identity, Place};
+
+use super::isolation::Isolation;
+use super::isolators::has_right;
+use super::private::{self, View};
+use super::volumes::inside;
+use super::weigh::bytes_of;
+use crate::settings::isolation::HostPath;
+
+/// What a task has mounted, and which of it may be written to.
+#[derive(Debug, Default)]
+pub struct Mounts {
+    pub fixtures: Vec<Fixture>,
+    pub writes: Vec<Place>,
+}
+
+/// A place that is there, as the kernel names it, and whether that is a folder.
+struct Found {
+    path: PathBuf,
+    is_folder: bool,
+}
+
+/// Where secrets are before each is put where its task wants it: a folder in memory.
+const SECRETS: &str = "secrets";
+
+impl Isolation {
+    /// What a task finds at paths of its own, with places made for it in its sandbox.
+    ///
+    /// # Errors
+    /// For people: which of it cannot be had, and why.
+    pub fn mounts(
+        &self,
+        spec: &TaskSpec,
+        view: &View<'_>,
+        owner: Option<&Identity>,
+    ) -> Result<Mounts, String> {
+        let mut mounts = Mounts::default();
+        if spec.mounts().is_empty() {
+            return Ok(mounts);
+        }
+        if !has_right("SYS_ADMIN") {
+            return Err("it has volumes, and only an agent that is root mounts any".to_owned());
+        }
+        for (number, mounted) in spec.mounts().iter().enumerate() {
+            let target = self.mount(spec, mounted, number, view, owner, &mut mounts.fixtures);
+            let target = target.map_err(|why| format!("its volume at '{}': {why}", mounted.at))?;
+            if !mounted.read_only {
+                mounts.writes.push(match target.is_folder {
+                    true => Place::Folder(text(&target.path)?),
+                    false => Place::File(text(&target.path)?),
+                });
+            }
+        }
+        Ok(mounts)
+    }
+
+    /// Adds what it takes to mount one of them, and says where it will be.
+    fn mount(
+        &self,
+        spec: &TaskSpec,
+        mounted: &Mounted,
+        number: usize,
+        view: &View<'_>,
+        owner: Option<&Identity>,
+        fixtures: &mut Vec<Fixture>,
+    ) -> Result<Found, String> {
+        let place = |is_folder| match spec.image() {
+            // It is made there, if the image has nothing that it could cover.
+            Some(_) if mounted.at.starts_with('/') => Ok(Found {
+                path: PathBuf::from(&*mounted.at),
+                is_folder,
+            }),
+            _ => place(&mounted.at, is_folder, view.sandbox, owner),
+        };
+        let (source, target) = match &mounted.what {
+            Mount::Host(path) => {
+                let source = self.allowed(path, mounted.read_only)?;
+                let target = place(source.is_folder)?;
+                (source.path, target)
+            }
+            Mount::Sandbox(path) => {
+                let path = inside(path).map_err(|error| error.to_string())?;
+                make(view.sandbox, &path, true, owner)?;
+                (view.sandbox.join(path), place(true)?)
+            }
+            Mount::Memory(bytes) => {
+                let target = place(true)?;
+                let own = bytes_of(spec.resources.scalar("mem"));
+                let options = options(bytes.unwrap_or(own), owner);
+                fixtures.push(Fixture::Memory {
+                    target: text(&target.path)?,
+                    options,
+                });
+                return Ok(target);
+            }
+            Mount::Secret(bytes) => {
+                let folder = secrets(view.sandbox, fixtures)?;
+                let path = folder.join(number.to_string());
+                fixtures.push(Fixture::File {
+                    path: text(&path)?,
+                    bytes: bytes.to_vec(),
+                    owner: owner.map(|owner| (owner.uid, owner.gid)),
+                });
+                (path, place(false)?)
+            }
+        };
+        fixtures.push(Fixture::Bind {
+            source: text(&source)?,
+            target: text(&target.path)?,
+            read_only: mounted.read_only,
+        });
+        Ok(target)
+    }
+
+    /// A path of the machine, if tasks may have it so.
+    fn allowed(&self, path: &str, read_only: bool) -> Result<Found, String> {
+        let found = find(Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
+        let is_within = |host: &&HostPath| {
+            fs::canonicalize(&host.path).is_ok_and(|allowed| found.path.starts_with(allowed))
+        };
+        let allowed: Vec<&HostPath> = self.host_paths.iter().filter(is_within).collect();
+        if allowed.is_empty() {
+            return Err(format!(
+                "{path} is not among the host_paths that tasks of this agent may have"
+            ));
+        }
+        match read_only || allowed.iter().any(|host| !host.read_only) {
+            true => Ok(found),
+            false => Err(format!("tasks of this agent may only read {path}")),
+        }
+    }
+}
+
+fn text(path: &Path) -> Result<String, String> {
+    let text = path.to_str().map(str::to_owned);
+    text.ok_or_else(|| format!("{} is not text", path.display()))
+}
+
+/// Over all links, so that the keeper has none to follow.
+fn find(path: &Path) -> io::Result<Found> {
+    let path = fs::canonicalize(path)?;
+    let is_folder = fs::metadata(&path)?.is_dir();
+    Ok(Found { path, is_folder })
+}
+
+/// Where something is to be seen: made in the sandbox, found on the machine.
+fn place(
+    at: &str,
+    is_folder: bool,
+    sandbox: &Path,
+    owner: Option<&Identity>,
+) -> Result<Found, String> {
+    if !at.starts_with('/') {
+        let inside = inside(at).map_err(|error| error.to_string())?;
+        make(sandbox, &inside, is_folder, owner)?;
+        let path = sandbox.join(inside);
+        return Ok(Found { path, is_folder });
+    }
+    let found = find(Path::new(at)).map_err(|_| {
+        "there is nothing on this machine that it could cover; a relative path is made in the sandbox"
+            .to_owned()
+    })?;
+    match found.is_folder == is_folder {
+        true => Ok(found),
+        false => Err("a folder cannot cover a file, nor a file a folder".to_owned()),
+    }
+}
+
+/// Makes a folder or an empty file in a sandbox, with the folders around it, or finds it made. Nobody can lead this
+/// elsewhere by a link, though the task's user may own the sandbox by now.
+pub(super) fn make(
+    sandbox: &Path,
+    inside: &Path,
+    is_folder: bool,
+    owner: Option<&Identity>,
+) -> Result<(), String> {
+    let made = || -> Result<(), Errno> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mut folder = rustix::fs::openat(CWD, sandbox, flags, Mode::empty())?;
+        let parts: Vec<_> = inside.iter().collect();
+        for (at, part) in parts.iter().enumerate() {
+            if at + 1 == parts.len() && !is_folder {
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                let flags = flags | OFlags::NONBLOCK;
+                let file = rustix::fs::openat(&folder, *part, flags, Mode::from_raw_mode(0o600))?;
+                let found = rustix::fs::fstat(&file)?;
+                return match FileType::from_raw_mode(found.st_mode) {
+                    // Its other name may be anywhere. It is covered, whosever it is.
+                    FileType::RegularFile if found.st_nlink > 1 => Ok(()),
+                    FileType::RegularFile => own(&file, owner),
+                    _ => Err(Errno::EXIST),
+                };
+            }
+            let new = match rustix::fs::mkdirat(&folder, *part, Mode::from_raw_mode(0o755)) {
+                Ok(()) => true,
+                Err(Errno::EXIST) => false,
+                Err(error) => return Err(error),
+            };
+            let next = rustix::fs::openat(&folder, *part, flags, Mode::empty())?;
+            if new {
+                own(&next, owner)?;
+            }
+            folder = next;
+        }
+        Ok(())
+    };
+    made().map_err(|error| format!("there is no place for it in the sandbox: {error}"))
+}
+
+fn own(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
+    let Some(owner) = owner else {
+        return Ok(());
+    };
+    let (uid, gid) = (Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
+    rustix::fs::fchown(file, Some(uid), Some(gid))
+}
+
+/// Of a folder in memory.
+fn options(bytes: u64, owner: Option<&Identity>) -> Vec<(String, String)> {
+    let option = |name: &str, value: String| (name.to_owned(), value);
+    // The kernel takes none for no limit.
+    let mut all = vec![
+        option("size", bytes.max(1).to_string()),
+        option("mode", "0755".to_owned()),
+    ];
+    if let Some(owner) = owner {
+        all.push(option("uid", owner.uid.to_string()));
+        all.push(option("gid", owner.gid.to_string()));
+    }
+    all
+}
+
+/// The folder for secrets, made with the first of them.
+fn secrets(sandbox: &Path, fixtures: &mut Vec<Fixture>) -> Result<PathBuf, String> {
+    let folder = sandbox.join(private::FOLDER).join(SECRETS);
+    let target = text(&folder)?;
+    let is_it = |one: &Fixture| matches!(one, Fixture::Memory { target: at, .. } if *at == target);
+    if !fixtures.iter().any(is_it) {
+        let made = private::folder(&sandbox.join(private::FOLDER), 0o755)
+            .and_then(|()| private::folder(&folder, 0o755));
+        made.map_err(|error| error.to_string())?;
+        let options = options(SECRET_BYTES, None);
+        fixtures.push(Fixture::Memory { target, options });
+    }
+    Ok(folder)
+}
+
+/// All secrets of a task together. Ours: what a task is has a bound that is much lower.
+const SECRET_BYTES: u64 = 16 * 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_in_a_sandbox_lead_nowhere() {
+        let (sandbox, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::os::unix::fs::symlink(outside.path(), sandbox.path().join("link")).unwrap();
+        for (path, is_folder) in [("link", false), ("link/a", true), ("link/a", false)] {
+            let made = make(sandbox.path(), Path::new(path), is_folder, None);
+            assert!(made.is_err(), "{path}");
+        }
+        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+        make(sandbox.path(), Path::new("a/b"), false, None).unwrap();
+        make(sandbox.path(), Path::new("a/c"), true, None).unwrap();
+        assert!(sandbox.path().join("a/b").is_file() && sandbox.path().join("a/c").is_dir());
+    }
+
+    #[test]
+    fn only_what_is_allowed_can_be_had() {
+        let machine = tempfile::tempdir().unwrap();
+        let path = |name: &str| machine.path().join(name).display().to_string();
+        for name in ["some", "some/deep", "read", "other"] {
+            fs::create_dir(path(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(path("other"), path("some/link")).unwrap();
+        let allow = |name: &str, read_only| HostPath {
+            path: machine.path().join(name),
+            read_only,
+        };
+        let isolation =
+            Isolation::default().allowing(vec![allow("some", false), allow("read", true)]);
+        let may = |name: &str, read_only| isolation.allowed(&path(name), read_only).is_ok();
+        assert!(may("some", false) && may("some/deep", false) && may("read", true));
+        for (name, read_only) in [
+            ("read", false),
+            ("other", true),
+            ("some/link", true),
+            ("some/../other", true),
+            ("none", true),
+        ] {
+            assert!(!may(name, read_only), "{name}");
+        }
+    }
+}

@@ -1,0 +1,429 @@
+//! The agent's own network: a bridge with private addresses, and ports of the machine that lead there.
+//!
+//! Tasks reach each other and, by the machine's address, everything else. Others reach them by the ports only. Several
+//! agents on one machine have a bridge each.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use rustix::fs::FlockOperation;
+use serde::{Deserialize, Serialize};
+use shoal_api::network::{PortMapping, Transport};
+
+use super::tools::run;
+use crate::limits;
+use crate::settings::network::Subnet;
+
+/// One bridge, as it is known on disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bridge {
+    /// The kernel's name for it, which the firewall's table has, too.
+    pub device: String,
+    /// By which it is told from one of another agent that has the name by now.
+    pub hardware: String,
+    /// Its own address, which is the way out for the tasks.
+    pub gateway: Ipv4Addr,
+    /// How many bits of all addresses are the same.
+    pub prefix: u8,
+    /// Whether another firewall was told to let its packets through.
+    opens: bool,
+    /// The place of the address that was given last: one that was free a moment ago may still be spoken to.
+    last: u32,
+}
+
+/// Where the kernel shows devices.
+const DEVICES: &str = "/sys/class/net";
+/// Whoever holds it looks for room for a bridge. Nobody but root can open it, and so lock it.
+const TURN: &str = "/run/shoal-bridges.lock";
+
+impl Bridge {
+    /// Makes one whose addresses are part of a subnet, and lead nowhere else; `note` writes it down before it is there.
+    ///
+    /// # Errors
+    /// For people.
+    pub fn make(
+        pool: Subnet,
+        hardware: &str,
+        note: impl Fn(&Bridge) -> Result<(), String>,
+    ) -> Result<Bridge, String> {
+        let mut turn = File::options();
+        let turn = turn.create(true).truncate(false).write(true).mode(0o600);
+        let turn = turn.open(TURN);
+        let turn = turn.map_err(|error| format!("{TURN} cannot be opened: {error}"))?;
+        // Another agent of this machine may be looking for its own.
+        rustix::fs::flock(&turn, FlockOperation::LockExclusive)
+            .map_err(|error| format!("{TURN} cannot be locked: {error}"))?;
+        let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
+        let taken = subnets(&routes);
+        let mut parts = pool.parts(limits::BRIDGE_PREFIX);
+        let free = parts.find(|part| !taken.iter().any(|route| route.overlaps(*part)));
+        let free = free.ok_or_else(|| {
+            format!(
+                "the machine has routes into all of {pool}, so that tasks get no addresses there: choose another \
+                 network_bridge_subnet"
+            )
+        })?;
+        let gateway = free.address(1).expect("a subnet has addresses");
+        let mut numbers = 0..limits::BRIDGES;
+        let device = numbers.find_map(|number| {
+            let device = format!("shoal{number}");
+            (!is_device(&device)).then_some(device)
+        });
+        let mut bridge = Bridge {
+            device: device.ok_or("this machine has too many bridges of agents")?,
+            hardware: hardware.to_owned(),
+            gateway,
+            prefix: free.prefix(),
+            opens: false,
+            last: 1,
+        };
+        bridge.opens = is_closed();
+        note(&bridge)?;
+        bridge.set_up(&routes).inspect_err(|_| bridge.remove())?;
+        Ok(bridge)
+    }
+
+    fn set_up(&self, routes: &str) -> Result<(), String> {
+        let Bridge {
+            device,
+            hardware,
+            gateway,
+            prefix,
+            ..
+        } = self;
+        let size = way_out(routes).and_then(|way| size_of(&way));
+        let size = size.map_or_else(String::new, |size| format!("mtu {size} "));
+        let orders = format!(
+            "link add name {device} {size}address {hardware} type bridge\n\
+             address add {gateway}/{prefix} dev {device}\n\
+             link set {device} up\n"
+        );
+        run("ip", &["-batch", "-"], &orders)?;
+        for (file, why) in [
+            ("ip_forward".to_owned(), "packets of tasks go nowhere"),
+            (
+                format!("conf/{device}/route_localnet"),
+                "tasks are not found by 127.0.0.1",
+            ),
+        ] {
+            let path = Path::new("/proc/sys/net/ipv4").join(file);
+            if fs::read_to_string(&path).is_ok_and(|value| value.trim() == "1") {
+                continue;
+            }
+            fs::write(&path, "1").map_err(|error| {
+                format!("{} cannot be set, so that {why}: {error}", path.display())
+            })?;
+        }
+        if self.opens {
+            for way in ["-i", "-o"] {
+                run(
+                    "iptables",
+                    &["-w", "-I", "FORWARD", way, device, "-j", "ACCEPT"],
+                    "",
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether it is there, and not one of somebody else.
+    pub fn is_there(&self) -> bool {
+        let address = Path::new(DEVICES).join(&self.device).join("address");
+        fs::read_to_string(address).is_ok_and(|address| address.trim() == self.hardware)
+    }
+
+    /// Removes it with all that leads to it, as far as it is there.
+    pub fn remove(&self) {
+        let (device, is_there) = (&self.device, self.is_there());
+        if !is_there && is_device(device) {
+            // Of another agent.
+            return;
+        }
+        let mut done = vec![run("nft", &["-f", "-"], &cleared(device))];
+        if self.opens {
+            for way in ["-i", "-o"] {
+                let rule = ["-w", "-D", "FORWARD", way, device, "-j", "ACCEPT"];
+                done.push(run("iptables", &rule, ""));
+            }
+        }
+        if is_there {
+            done.push(run("ip", &["link", "delete", device], ""));
+        }
+        for why in done.into_iter().filter_map(Result::err) {
+            tracing::warn!(why, "the bridge of tasks is not removed as a whole");
+        }
+    }
+
+    fn subnet(&self) -> Subnet {
+        Subnet::around(self.gateway, self.prefix)
+    }
+
+    /// An address that nobody has.
+    pub fn give(&mut self, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
+        let (subnet, count) = (self.subnet(), 1_u32 << (32 - self.prefix));
+        let places = (1..=count).map(|step| (self.last + step) % count);
+        let mut free = places.filter_map(|place| Some((place, subnet.address(place)?)));
+        let found = free.find(|(_, address)| *address != self.gateway && !taken.contains(address));
+        found.map(|(place, address)| {
+            self.last = place;
+            address
+        })
+    }
+
+    /// Puts a namespace into it, with this address; `is_way_out` if the namespace has no other.
+    ///
+    /// # Errors
+    /// For people.
+    pub fn join(
+        &self,
+        space: &str,
+        interface: &str,
+        address: Ipv4Addr,
+        is_way_out: bool,
+    ) -> Result<(), String> {
+        let Bridge {
+            device,
+            gateway,
+            prefix,
+            ..
+        } = self;
+        let place = address.to_bits() & !Subnet::mask(*prefix);
+        let port = format!("{device}-{place}");
+        if is_device(&port) {
+            // Somebody had this address who is about to be gone.
+            run("ip", &["link", "delete", &port], "")?;
+        }
+        let size = size_of(device).map_or_else(String::new, |size| format!("mtu {size} "));
+        let orders = format!(
+            "link add name {port} {size}type veth peer name {interface} {size}netns {space}\n\
+             link set {port} master {device}\n\
+             link set {port} type bridge_slave hairpin on\n\
+             link set {port} up\n"
+        );
+        run("ip", &["-batch", "-"], &orders)?;
+        let mut orders = format!(
+            "address add {address}/{prefix} dev {interface}\n\
+             link set {interface} up\n"
+        );
+        if is_way_out {
+            let _infallible = writeln!(orders, "route add default via {gateway}");
+        }
+        run("ip", &["-n", space, "-batch", "-"], &orders).map(drop)
+    }
+
+    /// Has these ports of the machine, and no others, lead to tasks.
+    ///
+    /// # Errors
+    /// For people.
+    pub fn lead(&self, ports: &[(PortMapping, Ipv4Addr)]) -> Result<(), String> {
+        run("nft", &["-f", "-"], &self.rules(ports)).map(drop)
+    }
+
+    /// All that the firewall has to do, in one piece: whatever it had of this before is gone with it.
+    fn rules(&self, ports: &[(PortMapping, Ipv4Addr)]) -> String {
+        let (device, subnet) = (&self.device, self.subnet());
+        let mut rules = cleared(device);
+        let _infallible = write!(
+            rules,
+            r#"table ip {device} {{
+  map tcp_ports {{ type inet_service : ipv4_addr . inet_service; {tcp}}}
+  map udp_ports {{ type inet_service : ipv4_addr . inet_service; {udp}}}
+  chain strangers {{
+    type filter hook prerouting priority raw;
+    iifname "{device}" ip daddr 127.0.0.0/8 drop
+  }}
+  chain incoming {{
+    type nat hook prerouting priority dstnat;
+    fib daddr type local dnat ip to tcp dport map @tcp_ports
+    fib daddr type local dnat ip to udp dport map @udp_ports
+  }}
+  chain own {{
+    type nat hook output priority -100;
+    fib daddr type local dnat ip to tcp dport map @tcp_ports
+    fib daddr type local dnat ip to udp dport map @udp_ports
+  }}
+  chain outgoing {{
+    type nat hook postrouting priority srcnat;
+    oifname "{device}" ip saddr 127.0.0.0/8 masquerade
+    oifname "{device}" ip saddr {subnet} ct status dnat masquerade
+    oifname != "{device}" ip saddr {subnet} masquerade
+  }}
+  chain passing {{
+    type filter hook forward priority filter;
+    oifname "{device}" ct state established,related accept
+    oifname "{device}" ct status dnat accept
+    iifname != "{device}" oifname "{device}" drop
+  }}
+}}
+"#,
+            tcp = elements(ports, Transport::Tcp),
+            udp = elements(ports, Transport::Udp),
+        );
+        rules
+    }
+}
+
+/// Whether no program of the machine listens on these ports, which would hear nothing any more.
+///
+/// # Errors
+/// For people: which port is taken.
+pub fn check_free(ports: &[PortMapping]) -> Result<(), String> {
+    for port in ports {
+        let place = (Ipv4Addr::UNSPECIFIED, port.host);
+        let (bound, kind) = match port.transport {
+            Transport::Tcp => (TcpListener::bind(place).map(drop), "TCP"),
+            Transport::Udp => (UdpSocket::bind(place).map(drop), "UDP"),
+        };
+        if bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+            return Err(format!(
+                "port {} ({kind}) of the machine is in use by a program outside: end that, or take the port out of \
+                 the agent's resources",
+                port.host
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Takes away what the firewall has of a bridge, which has to be there for that.
+fn cleared(device: &str) -> String {
+    format!("add table ip {device}\ndelete table ip {device}\n")
+}
+
+fn elements(ports: &[(PortMapping, Ipv4Addr)], transport: Transport) -> String {
+    let own = ports.iter().filter(|(port, _)| port.transport == transport);
+    let own = own.map(|(port, to)| format!("{} : {to} . {}", port.host, port.container));
+    let own: Vec<String> = own.collect();
+    match own.is_empty() {
+        true => String::new(),
+        false => format!("elements = {{ {} }}; ", own.join(", ")),
+    }
+}
+
+fn is_device(name: &str) -> bool {
+    Path::new(DEVICES).join(name).exists()
+}
+
+/// Whether another firewall forwards nothing that it was not told to, as Docker's does.
+fn is_closed() -> bool {
+    let rules = run("iptables", &["-w", "-S", "FORWARD"], "");
+    rules.is_ok_and(|rules| rules.lines().any(|rule| rule == "-P FORWARD DROP"))
+}
+
+/// The bytes of the largest packet of a device.
+fn size_of(device: &str) -> Option<u32> {
+    let size = fs::read_to_string(Path::new(DEVICES).join(device).join("mtu"));
+    size.ok()?.trim().parse().ok()
+}
+
+/// The columns of a route: its device, its destination and its mask. Source: `/proc/net/route`, whose numbers are in
+/// the order of the machine.
+fn route(line: &str) -> Option<(&str, u32, u32)> {
+    let columns: Vec<&str> = line.split_whitespace().collect();
+    let number = |at: usize| {
+        let number = u32::from_str_radix(columns.get(at)?, 16).ok()?;
+        Some(u32::from_be_bytes(number.to_ne_bytes()))
+    };
+    let device = *columns.first()?;
+    Some((device, number(1)?, number(7)?))
+}
+
+/// Where the routes of a machine lead that are not for everything. Some tunnels have that in halves.
+fn subnets(routes: &str) -> Vec<Subnet> {
+    let routes = routes.lines().filter_map(route);
+    let routes = routes.filter(|(_, _, mask)| mask.count_ones() >= 8);
+    routes
+        .map(|(_, to, mask)| Subnet::around(Ipv4Addr::from(to), mask.count_ones() as u8))
+        .collect()
+}
+
+/// The device by which everything else is reached.
+fn way_out(routes: &str) -> Option<String> {
+    let mut routes = routes.lines().filter_map(route);
+    let found = routes.find(|(_, _, mask)| *mask == 0);
+    found.map(|(device, ..)| device.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROUTES: &str = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n\
+        eth0\t00000000\t0100A8C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n\
+        eth0\t0000A8C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n\
+        tun0\t00000080\t0100A8C0\t0003\t0\t0\t0\t00000080\t0\t0\t0\n";
+
+    fn bridge() -> Bridge {
+        Bridge {
+            device: "shoal0".to_owned(),
+            hardware: "02:00:00:00:00:01".to_owned(),
+            gateway: Ipv4Addr::new(10, 0, 0, 1),
+            prefix: 29,
+            opens: false,
+            last: 1,
+        }
+    }
+
+    #[test]
+    fn routes_are_read_as_the_kernel_writes_them() {
+        if cfg!(target_endian = "big") {
+            return;
+        }
+        let known = subnets(ROUTES);
+        let shown: Vec<String> = known.iter().map(ToString::to_string).collect();
+        assert_eq!(shown, ["192.168.0.0/24"]);
+        assert_eq!(way_out(ROUTES).as_deref(), Some("eth0"));
+    }
+
+    #[test]
+    fn an_address_is_given_once() {
+        let (mut bridge, mut taken) = (bridge(), BTreeSet::new());
+        while let Some(address) = bridge.give(&taken) {
+            assert!(taken.insert(address), "{address} is given twice");
+        }
+        assert_eq!(taken.len(), 5, "the others are the bridge's and nobody's");
+        let free = Ipv4Addr::new(10, 0, 0, 3);
+        taken.remove(&free);
+        assert_eq!(bridge.give(&taken), Some(free));
+        // What comes next goes before what was free first.
+        let (low, high) = (Ipv4Addr::new(10, 0, 0, 2), Ipv4Addr::new(10, 0, 0, 5));
+        taken.remove(&low);
+        taken.remove(&high);
+        assert_eq!(bridge.give(&taken), Some(high));
+    }
+
+    #[test]
+    fn a_port_that_a_program_has_is_not_free() {
+        let program = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = PortMapping {
+            host: program.local_addr().unwrap().port(),
+            container: 80,
+            transport: Transport::Tcp,
+        };
+        let why = check_free(&[port]).unwrap_err();
+        assert!(why.contains(&port.host.to_string()), "{why}");
+    }
+
+    #[test]
+    fn ports_lead_to_their_tasks() {
+        let port = |host, container, transport| PortMapping {
+            host,
+            container,
+            transport,
+        };
+        let to = Ipv4Addr::new(10, 0, 0, 2);
+        let rules = bridge().rules(&[
+            (port(31000, 80, Transport::Tcp), to),
+            (port(31001, 81, Transport::Tcp), to),
+        ]);
+        let expected = "elements = { 31000 : 10.0.0.2 . 80, 31001 : 10.0.0.2 . 81 }";
+        assert!(rules.contains(expected), "{rules}");
+        assert_eq!(rules.matches("elements").count(), 1);
+        assert!(rules.starts_with("add table ip shoal0\ndelete table ip shoal0\n"));
+    }
+}

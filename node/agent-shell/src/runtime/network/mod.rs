@@ -1,0 +1,597 @@
+//! Networks of tasks' own: made before a task starts, known after the agent's restart, and gone with the task.
+//!
+//! A task's networks are in a namespace of the kernel that the agent makes and its keeper's child enters. What was made
+//! is a *lease* on disk, written before it is made, so that all of it is found again by whoever has to remove it: a
+//! later life of the agent, or that of a machine that was switched off. Tasks of one executor share a lease.
+//!
+//! What deliberately does not live here: who may have which ports, which is the ledger's to say.
+
+mod bridge;
+mod names;
+mod plugins;
+mod space;
+mod tools;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::{fs, io};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shoal_api::network::{Joined, Network, PortMapping, Transport};
+use shoal_api::task::Assignment;
+use shoal_api::{ContainerId, NodeId, TaskKey};
+use shoal_disk::atomic_write;
+use shoal_keeper::protocol::OwnNetwork;
+
+use super::isolators::has_right;
+use crate::settings::network::Networking;
+use bridge::Bridge;
+use plugins::{End, Plan};
+
+pub use names::{NameFile, fixtures};
+pub use tools::missing;
+pub(super) use tools::{finish_within, path as search_path};
+
+/// All that an agent made.
+#[derive(Debug)]
+pub struct Networks {
+    leases: Leases,
+    told: Networking,
+    /// The address of the bridge's device, which tells it from those of others.
+    hardware: String,
+    /// Whoever makes or removes a lease has its turn.
+    turns: Mutex<BTreeMap<ContainerId, Arc<Mutex<()>>>>,
+    /// Held by whoever sweeps.
+    sweep: Mutex<()>,
+}
+
+/// What was made, in memory and on disk. A folder that is not there has none.
+#[derive(Debug)]
+struct Leases {
+    folder: PathBuf,
+    all: Mutex<BTreeMap<ContainerId, Lease>>,
+    /// There while a task is in it.
+    bridge: Mutex<Option<Bridge>>,
+}
+
+/// The networks of a task, or of the tasks of one executor.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Lease {
+    container: ContainerId,
+    /// Those that are in it and have not ended.
+    tasks: Vec<TaskKey>,
+    /// The name of the namespace.
+    space: String,
+    hostname: String,
+    /// In the order of the task's networks, each written down before it is made.
+    parts: Vec<Part>,
+    /// Whether all of it was made.
+    is_whole: bool,
+}
+
+/// One network of a lease.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Part {
+    /// The agent's own bridge.
+    Bridge {
+        name: String,
+        address: Ipv4Addr,
+        ports: Vec<PortMapping>,
+    },
+    /// Made by plugins, with what came of it.
+    Plugins {
+        plan: Box<Plan>,
+        interface: String,
+        result: Value,
+    },
+}
+
+/// What a task is started with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// For the keeper.
+    pub network: OwnNetwork,
+    /// What it finds in the place of the machine's.
+    pub files: Vec<NameFile>,
+}
+
+const BRIDGE: &str = "bridge.json";
+
+impl Networks {
+    /// What the agent with this folder made in its earlier lives.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn of(data: &Path, node: NodeId, told: Networking) -> io::Result<Networks> {
+        let [.., a, b, c, d, e] = (node.0 ^ node.0 >> 64).to_be_bytes();
+        Ok(Networks {
+            leases: Leases::read(&folder(data))?,
+            told,
+            // An address that somebody chose, of one device.
+            hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}"),
+            turns: Mutex::default(),
+            sweep: Mutex::default(),
+        })
+    }
+
+    /// Makes the networks that a task asks for, or finds them made; nothing if that of its machine will do.
+    ///
+    /// # Errors
+    /// For people: which cannot be had, and why. Nothing is left of any.
+    pub fn attach(&self, task: &Assignment) -> Result<Option<Place>, String> {
+        let wanted = task.spec.networks();
+        if wanted.is_empty() {
+            return Ok(None);
+        }
+        for right in ["NET_ADMIN", "SYS_ADMIN"] {
+            if !has_right(right) {
+                return Err(format!(
+                    "it asks for a network of its own, which only an agent that is root can make (CAP_{right})"
+                ));
+            }
+        }
+        let container = owner(task);
+        let turn = self.turn(container);
+        let _held = lock(&turn);
+        if let Some(mut lease) = self.leases.get(container) {
+            if lease.is_whole && space::path(&lease.space).exists() {
+                if !lease.tasks.contains(&task.key) {
+                    lease.tasks.push(task.key.clone());
+                    self.leases.keep(&lease)?;
+                }
+                return Ok(Some(lease.place()));
+            }
+            // It was being made when the agent was killed, or the machine started anew.
+            self.leases.remove(&lease)?;
+        }
+        let hostname = task.spec.hostname();
+        let mut lease = Lease {
+            container,
+            tasks: vec![task.key.clone()],
+            space: format!("shoal-{container}"),
+            hostname: hostname.map_or_else(|| container.to_string(), ToString::to_string),
+            parts: Vec::new(),
+            is_whole: false,
+        };
+        if let Err(why) = self.make(&mut lease, wanted) {
+            if let Err(left) = self.leases.remove(&lease) {
+                tracing::warn!(%container, why = left, "a network is not removed as a whole, which is tried again");
+            }
+            return Err(format!("its network cannot be made: {why}"));
+        }
+        Ok(Some(lease.place()))
+    }
+
+    fn make(&self, lease: &mut Lease, wanted: &[Network]) -> Result<(), String> {
+        self.leases.keep(lease)?;
+        space::make(&lease.space)?;
+        for (at, network) in wanted.iter().enumerate() {
+            let interface = format!("eth{at}");
+            let name = network.name.as_deref();
+            if name.is_none_or(|name| name == self.told.bridge.0) {
+                self.join_bridge(lease, network, &interface)?;
+            } else {
+                let joined = self.join_other(lease, network, &interface);
+                let name = name.unwrap_or_default();
+                joined.map_err(|why| format!("the network '{name}': {why}"))?;
+            }
+        }
+        lease.is_whole = true;
+        self.leases.keep(lease)
+    }
+
+    fn join_bridge(
+        &self,
+        lease: &mut Lease,
+        network: &Network,
+        interface: &str,
+    ) -> Result<(), String> {
+        bridge::check_free(&network.ports)?;
+        let is_way_out = lease.parts.is_empty();
+        let (bridge, address) = {
+            let mut held = lock(&self.leases.bridge);
+            let known = held.take().filter(Bridge::is_there);
+            let mut bridge = match known {
+                Some(bridge) => bridge,
+                None => {
+                    let note = |bridge: &Bridge| self.leases.note(bridge);
+                    Bridge::make(self.told.subnet, &self.hardware, note)?
+                }
+            };
+            let address = bridge.give(&self.leases.addresses());
+            if let Some(address) = address {
+                lease.parts.push(Part::Bridge {
+                    name: self.told.bridge.0.clone(),
+                    address,
+                    ports: network.ports.clone(),
+                });
+            }
+            *held = Some(bridge.clone());
+            // Before anybody else looks for an address.
+            self.leases.take_over(&network.ports);
+            self.leases.keep(lease)?;
+            (bridge, address)
+        };
+        let address = address.ok_or("all addresses of the agent's bridge are in use")?;
+        bridge.join(&lease.space, interface, address, is_way_out)?;
+        self.leases.lead()
+    }
+
+    fn join_other(
+        &self,
+        lease: &mut Lease,
+        network: &Network,
+        interface: &str,
+    ) -> Result<(), String> {
+        let configs = self.told.configs.as_deref().ok_or_else(|| {
+            format!(
+                "this agent has only '{}', as network_cni_config_dir is not set",
+                self.told.bridge.0
+            )
+        })?;
+        let plan = Plan::find(configs, &self.told.plugins.0, network)?;
+        let at = lease.parts.len();
+        lease.parts.push(Part::Plugins {
+            plan: Box::new(plan.clone()),
+            interface: interface.to_owned(),
+            result: Value::Null,
+        });
+        self.leases.keep(lease)?;
+        let (container, space) = (lease.container.to_string(), space::path(&lease.space));
+        let end = End {
+            container: &container,
+            space: Some(&space),
+            interface,
+        };
+        let made = plan.add(end)?;
+        if let Some(Part::Plugins { result, .. }) = lease.parts.get_mut(at) {
+            *result = made;
+        }
+        self.leases.keep(lease)
+    }
+
+    /// Where a task is found; nothing if it is in the network of its machine.
+    pub fn joined(&self, task: &TaskKey) -> Vec<Joined> {
+        let lease = self.leases.of_task(task).filter(|lease| lease.is_whole);
+        lease.map_or_else(Vec::new, |lease| lease.joined())
+    }
+
+    /// Whether something was made for a task.
+    pub fn has(&self, task: &TaskKey) -> bool {
+        self.leases.of_task(task).is_some()
+    }
+
+    /// A task has ended, or never began: what was made for it alone is removed.
+    pub fn leave(&self, task: &TaskKey) {
+        let Some(Lease { container, .. }) = self.leases.of_task(task) else {
+            self.forget_turns();
+            return;
+        };
+        let turn = self.turn(container);
+        let held = lock(&turn);
+        if let Some(mut lease) = self.leases.get(container) {
+            lease.tasks.retain(|other| other != task);
+            let done = match lease.tasks.is_empty() {
+                true => self.leases.remove(&lease),
+                false => self.leases.keep(&lease),
+            };
+            if let Err(why) = done {
+                tracing::warn!(%task, why, "a network is not removed as a whole, which is tried again");
+            }
+        }
+        drop(held);
+        drop(turn);
+        self.forget_turns();
+    }
+
+    /// The tasks that have networks and are not among these.
+    pub fn others(&self, living: &BTreeSet<&TaskKey>) -> Vec<TaskKey> {
+        let all = lock(&self.leases.all);
+        let tasks = all.values().flat_map(|lease| &lease.tasks);
+        tasks
+            .filter(|task| !living.contains(task))
+            .cloned()
+            .collect()
+    }
+
+    /// Removes what is left of tasks that are over, and mends what somebody took away from the firewall.
+    pub fn sweep(&self, over: &[TaskKey]) {
+        let _turn = match self.sweep.try_lock() {
+            // A plugin that hangs takes its time for each of many. What is left is swept the next time.
+            Err(TryLockError::WouldBlock) => return,
+            turn => turn,
+        };
+        over.iter().for_each(|task| self.leave(task));
+        for container in self.leases.abandoned() {
+            let turn = self.turn(container);
+            let _held = lock(&turn);
+            // Somebody else may have removed it meanwhile.
+            let left = self.leases.get(container);
+            let Some(lease) = left.filter(|lease| lease.tasks.is_empty()) else {
+                continue;
+            };
+            if let Err(why) = self.leases.remove(&lease) {
+                tracing::warn!(%container, why, "a network is not removed as a whole");
+            }
+        }
+        if let Err(why) = self.leases.lead() {
+            tracing::warn!(why, "ports of the machine do not lead to tasks");
+        }
+    }
+
+    fn turn(&self, container: ContainerId) -> Arc<Mutex<()>> {
+        Arc::clone(lock(&self.turns).entry(container).or_default())
+    }
+
+    /// Those that nobody has, of containers that have nothing.
+    fn forget_turns(&self) {
+        let mut turns = lock(&self.turns);
+        turns.retain(|container, turn| {
+            Arc::strong_count(turn) > 1 || self.leases.get(*container).is_some()
+        });
+    }
+}
+
+/// Removes all networks that an agent with this folder made. It does not run, and neither do its tasks.
+pub fn clean_up(data: &Path) {
+    let leases = match Leases::read(&folder(data)) {
+        Ok(leases) => leases,
+        Err(error) => {
+            tracing::warn!(%error, "networks of tasks cannot be looked for");
+            return;
+        }
+    };
+    let all: Vec<Lease> = lock(&leases.all).values().cloned().collect();
+    for lease in &all {
+        if let Err(why) = leases.remove(lease) {
+            tracing::warn!(container = %lease.container, why, "a network of a task is not removed as a whole");
+        }
+    }
+    leases.settle();
+}
+
+fn folder(data: &Path) -> PathBuf {
+    data.join("networks")
+}
+
+/// Whose networks a task has: its own, or those of its executor.
+fn owner(task: &Assignment) -> ContainerId {
+    let host = task.spec.host();
+    let launch = host.map_or(task.key.launch, |host| host.launch);
+    ContainerId::of(task.agent, launch)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Leases {
+    fn read(folder: &Path) -> io::Result<Leases> {
+        let entries = match fs::read_dir(folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries?.collect::<io::Result<Vec<_>>>()?,
+        };
+        let mut all = BTreeMap::new();
+        for entry in entries {
+            let path = entry.path();
+            let is_lease = path.extension().is_some_and(|kind| kind == "json");
+            if !is_lease || entry.file_name() == BRIDGE {
+                continue;
+            }
+            match parse::<Lease>(&path) {
+                Ok(lease) => drop(all.insert(lease.container, lease)),
+                Err(error) => tracing::error!(%error, "nobody knows what to remove of a network"),
+            }
+        }
+        // One of before the machine was switched off is gone.
+        let bridge = parse::<Bridge>(&folder.join(BRIDGE)).ok();
+        let bridge = bridge.filter(Bridge::is_there);
+        let leases = Leases {
+            folder: folder.to_owned(),
+            all: Mutex::new(all),
+            bridge: Mutex::new(bridge),
+        };
+        // The agent may have been killed between the last task's end and that of the bridge.
+        leases.settle();
+        Ok(leases)
+    }
+
+    fn get(&self, container: ContainerId) -> Option<Lease> {
+        lock(&self.all).get(&container).cloned()
+    }
+
+    fn of_task(&self, task: &TaskKey) -> Option<Lease> {
+        let all = lock(&self.all);
+        let mut leases = all.values();
+        // Numbers are compared sooner than names, and this is asked of each task that starts or ends.
+        let is_it = |other: &TaskKey| other.launch == task.launch && other == task;
+        leases.find(|lease| lease.tasks.iter().any(is_it)).cloned()
+    }
+
+    /// Those that could not be removed when their last task ended.
+    fn abandoned(&self) -> Vec<ContainerId> {
+        let all = lock(&self.all);
+        let left = all.values().filter(|lease| lease.tasks.is_empty());
+        left.map(|lease| lease.container).collect()
+    }
+
+    /// Writes a lease down, and knows it from then on.
+    fn keep(&self, lease: &Lease) -> Result<(), String> {
+        let file = self.folder.join(format!("{}.json", lease.container));
+        self.write(&file, lease)?;
+        lock(&self.all).insert(lease.container, lease.clone());
+        Ok(())
+    }
+
+    fn note(&self, bridge: &Bridge) -> Result<(), String> {
+        self.write(&self.folder.join(BRIDGE), bridge)
+    }
+
+    fn write(&self, file: &Path, what: &impl Serialize) -> Result<(), String> {
+        let text = serde_json::to_vec(what).map_err(|error| error.to_string())?;
+        fs::create_dir_all(&self.folder)
+            .and_then(|()| atomic_write(file, &text))
+            .map_err(|error| format!("{} cannot be written: {error}", file.display()))
+    }
+
+    /// All addresses of the bridge that are in use.
+    fn addresses(&self) -> BTreeSet<Ipv4Addr> {
+        let all = lock(&self.all);
+        let parts = all.values().flat_map(|lease| &lease.parts);
+        let addresses = parts.filter_map(|part| match part {
+            Part::Bridge { address, .. } => Some(*address),
+            Part::Plugins { .. } => None,
+        });
+        addresses.collect()
+    }
+
+    /// Whoever had these ports of the machine has ended, though his network may not be removed so far.
+    fn take_over(&self, ports: &[PortMapping]) {
+        let outside: BTreeSet<(u16, Transport)> = ports
+            .iter()
+            .map(|port| (port.host, port.transport))
+            .collect();
+        for lease in lock(&self.all).values_mut() {
+            for part in &mut lease.parts {
+                if let Part::Bridge { ports, .. } = part {
+                    ports.retain(|port| !outside.contains(&(port.host, port.transport)));
+                }
+            }
+        }
+    }
+
+    /// Has the ports of the machine lead to tasks, if there is a bridge.
+    fn lead(&self) -> Result<(), String> {
+        let bridge = lock(&self.bridge);
+        let Some(bridge) = bridge.as_ref() else {
+            return Ok(());
+        };
+        // After a crash one may be known of two tasks for a moment, of which one has ended.
+        let mut ports = BTreeMap::new();
+        for part in lock(&self.all).values().flat_map(|lease| &lease.parts) {
+            if let Part::Bridge {
+                address,
+                ports: own,
+                ..
+            } = part
+            {
+                let own = own
+                    .iter()
+                    .map(|port| ((port.host, port.transport), (*port, *address)));
+                ports.extend(own);
+            }
+        }
+        let ports: Vec<(PortMapping, Ipv4Addr)> = ports.into_values().collect();
+        bridge.lead(&ports)
+    }
+
+    /// Removes a lease with all that it is of.
+    fn remove(&self, lease: &Lease) -> Result<(), String> {
+        let (container, space) = (lease.container.to_string(), space::path(&lease.space));
+        let mut outcome = Ok(());
+        for part in lease.parts.iter().rev() {
+            if let Part::Plugins {
+                plan,
+                interface,
+                result,
+            } = part
+            {
+                let end = End {
+                    container: &container,
+                    space: space.exists().then_some(&*space),
+                    interface,
+                };
+                outcome = outcome.and(plan.remove(end, result));
+            }
+        }
+        if let Err(why) = outcome {
+            // As long as it is known, it is tried again, and nobody is in it.
+            let left = Lease {
+                tasks: Vec::new(),
+                is_whole: false,
+                ..lease.clone()
+            };
+            self.keep(&left)?;
+            return Err(why);
+        }
+        space::remove(&lease.space)?;
+        lock(&self.all).remove(&lease.container);
+        self.settle();
+        let file = self.folder.join(format!("{container}.json"));
+        match fs::remove_file(&file) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(format!("{} cannot be removed: {error}", file.display()))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The bridge goes with its last task, and ports lead to those only that are there.
+    fn settle(&self) {
+        let mut held = lock(&self.bridge);
+        if self.addresses().is_empty() {
+            if let Some(bridge) = held.take() {
+                bridge.remove();
+            }
+            let _gone = fs::remove_file(self.folder.join(BRIDGE));
+            return;
+        }
+        drop(held);
+        if let Err(why) = self.lead() {
+            tracing::warn!(why, "ports of the machine do not lead to tasks");
+        }
+    }
+}
+
+fn parse<T: DeserializeOwned>(file: &Path) -> io::Result<T> {
+    let text = fs::read(file)?;
+    serde_json::from_slice(&text)
+        .map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
+}
+
+impl Lease {
+    fn place(&self) -> Place {
+        let joined = self.joined();
+        let addresses: Vec<IpAddr> = joined
+            .iter()
+            .flat_map(|one| one.addresses.clone())
+            .collect();
+        let resolver = self.parts.iter().find_map(|part| match part {
+            Part::Bridge { .. } => None,
+            Part::Plugins { result, .. } => plugins::resolver(result),
+        });
+        Place {
+            network: OwnNetwork {
+                space: space::path(&self.space).display().to_string(),
+                hostname: self.hostname.clone(),
+            },
+            files: names::files(&self.hostname, &addresses, resolver),
+        }
+    }
+
+    fn joined(&self) -> Vec<Joined> {
+        let joined = self.parts.iter().map(|part| match part {
+            Part::Bridge {
+                name,
+                address,
+                ports,
+            } => Joined {
+                name: Arc::from(name.as_str()),
+                addresses: vec![IpAddr::V4(*address)],
+                ports: ports.clone(),
+                is_local: true,
+            },
+            Part::Plugins { plan, result, .. } => Joined {
+                name: Arc::from(plan.name.as_str()),
+                addresses: plugins::addresses(result),
+                ports: plan.ports.clone(),
+                is_local: false,
+            },
+        });
+        joined.collect()
+    }
+}

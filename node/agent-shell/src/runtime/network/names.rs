@@ -1,0 +1,137 @@
+//! What a task in a network of its own finds where programs look for names: `hosts`, `hostname` and `resolv.conf`.
+//!
+//! They are in its sandbox, and are seen in the place of the machine's.
+
+use std::fs::{self, OpenOptions, Permissions};
+use std::io::{self, Write as _};
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use shoal_keeper::protocol::Fixture;
+
+use crate::runtime::private;
+
+/// What a name server on the machine itself writes for others, as its own address means nothing to them.
+const OTHERS: &str = "/run/systemd/resolve/resolv.conf";
+
+/// A file of names: where programs look for it, and what is in it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NameFile {
+    /// Absolute.
+    pub path: &'static str,
+    /// All of it.
+    pub text: String,
+}
+
+/// Those of a task of this name with these addresses, which has a resolver of its own or the machine's.
+pub fn files(hostname: &str, addresses: &[IpAddr], resolver: Option<String>) -> Vec<NameFile> {
+    let mut hosts = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n".to_owned();
+    for address in addresses {
+        hosts.push_str(&format!("{address} {hostname}\n"));
+    }
+    let read = |path: &str| fs::read_to_string(path).ok();
+    let resolver = resolver.or_else(|| {
+        let known = [read("/etc/resolv.conf"), read(OTHERS)];
+        let known: Vec<String> = known.into_iter().flatten().collect();
+        reachable(&known)
+    });
+    let file = |path, text| NameFile { path, text };
+    vec![
+        file("/etc/hosts", hosts),
+        file("/etc/hostname", format!("{hostname}\n")),
+        file("/etc/resolv.conf", resolver.unwrap_or_default()),
+    ]
+}
+
+/// The first of these texts that names a server which is not on the machine itself, without those that are.
+fn reachable(texts: &[String]) -> Option<String> {
+    let server = |line: &str| {
+        let address = line.strip_prefix("nameserver")?.trim();
+        // A zone may stand behind it.
+        address.split('%').next()?.parse::<IpAddr>().ok()
+    };
+    texts.iter().find_map(|text| {
+        let lines = text.lines();
+        let lines = lines.filter(|line| server(line).is_none_or(|address| !address.is_loopback()));
+        let lines: Vec<&str> = lines.collect();
+        let is_of_use = lines.iter().any(|line| server(line).is_some());
+        is_of_use.then(|| lines.join("\n") + "\n")
+    })
+}
+
+/// Puts the files into a sandbox, and says how the task sees them where the machine has its own.
+///
+/// # Errors
+/// The disk's, or something else stands in their place.
+pub fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
+    let own = sandbox.join(private::FOLDER);
+    private::folder(&own, 0o755)?;
+    let mut fixtures = Vec::new();
+    for NameFile { path, text } in files {
+        let name = Path::new(path).file_name().expect("it has a name");
+        let source = own.join(name);
+        match fs::remove_file(&source) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        // What was fetched may have put a link there.
+        let mut new = OpenOptions::new();
+        let mut file = new.write(true).create_new(true).open(&source)?;
+        file.write_all(text.as_bytes())?;
+        // Whatever the agent's files are like, a task reads these.
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        // Nothing can be seen where the machine has nothing; an image has places of its own.
+        let Ok(target) = fs::canonicalize(path) else {
+            continue;
+        };
+        let (source, target) = (source.display().to_string(), target.display().to_string());
+        fixtures.push(Fixture::Bind {
+            source,
+            target,
+            read_only: true,
+        });
+    }
+    Ok(fixtures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_of_the_machine_itself_are_left_out() {
+        let stub = "nameserver 127.0.0.53\noptions edns0\nsearch lan\n".to_owned();
+        let real = "nameserver 192.0.2.1\nnameserver ::1\nsearch lan\n".to_owned();
+        let expected = "nameserver 192.0.2.1\nsearch lan\n";
+        assert_eq!(reachable(&[stub.clone(), real]).as_deref(), Some(expected));
+        assert_eq!(reachable(&[stub]), None);
+    }
+
+    #[test]
+    fn a_task_finds_itself() {
+        let files = files(
+            "web-1",
+            &[[10, 0, 0, 2].into()],
+            Some("nameserver 10.0.0.1\n".into()),
+        );
+        assert!(files[0].text.ends_with("10.0.0.2 web-1\n"));
+        assert_eq!(
+            (files[1].path, &*files[1].text),
+            ("/etc/hostname", "web-1\n")
+        );
+        let sandbox = tempfile::tempdir().unwrap();
+        let own = sandbox.path().join(private::FOLDER);
+        fs::create_dir(&own).unwrap();
+        let precious = sandbox.path().join("precious");
+        fs::write(&precious, "x").unwrap();
+        std::os::unix::fs::symlink(&precious, own.join("hosts")).unwrap();
+        let found = fixtures(&files, sandbox.path()).unwrap();
+        assert!(
+            found
+                .iter()
+                .any(|one| matches!(one, Fixture::Bind { target, .. } if target == "/etc/hosts"))
+        );
+        assert_eq!(fs::read_to_string(precious).unwrap(), "x");
+    }
+}

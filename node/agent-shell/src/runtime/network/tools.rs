@@ -1,0 +1,159 @@
+//! Programs of the machine that make networks: `ip`, `nft`, and plugins; and how any program is run to its end.
+//!
+//! Links and addresses could be had from the kernel without `ip`, but what leads ports to tasks could not without a
+//! second protocol of its own: as long as that takes a program, another one costs nothing more.
+
+use std::io::{self, Read, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, Output, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
+use shoal_host::cancel::Cancel;
+
+use crate::limits;
+
+/// Where such programs are, wherever else the agent looks.
+const FOLDERS: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
+
+/// Where each comes from that is not a plugin.
+const PACKAGES: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
+
+/// The programs that are missing, each with the package that has it.
+pub fn missing() -> Vec<(&'static str, &'static str)> {
+    let path = path();
+    let is_there =
+        |program: &str| std::env::split_paths(&path).any(|folder| folder.join(program).is_file());
+    let missing = PACKAGES
+        .into_iter()
+        .filter(|(program, _)| !is_there(program));
+    missing.collect()
+}
+
+/// Where the agent looks, and where such programs are.
+pub fn path() -> String {
+    let own = std::env::var("PATH").unwrap_or_default();
+    format!("{own}:{FOLDERS}")
+}
+
+/// Runs a program with this input, and gives back what it wrote.
+///
+/// # Errors
+/// For people: it is not there, or what it complained about.
+pub fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
+    let mut command = Command::new(program);
+    let output = finish(command.args(arguments), input.as_bytes()).map_err(|error| {
+        let known = PACKAGES.iter().find(|(name, _)| *name == program);
+        match (error.kind(), known) {
+            (io::ErrorKind::NotFound, Some((_, package))) => format!(
+                "the program '{program}' is missing, without which no task has a network of its own: install {package}"
+            ),
+            _ => format!("'{program}' cannot be run: {error}"),
+        }
+    })?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => {
+            let said = String::from_utf8_lossy(&output.stderr);
+            let line = said.lines().find(|line| !line.trim().is_empty());
+            let why = line.unwrap_or("it does not say why").trim();
+            Err(format!("'{program} {}' failed: {why}", arguments.join(" ")))
+        }
+    }
+}
+
+/// Runs a command to its end, which comes soon: one that hangs is killed. What it leaves behind ends with it.
+///
+/// # Errors
+/// It cannot be started.
+pub fn finish(command: &mut Command, input: &[u8]) -> io::Result<Output> {
+    finish_within(command, input, limits::TOOL_TIME, &Cancel::default())
+}
+
+/// The same of one that may take this long, unless nobody wants it any more.
+///
+/// # Errors
+/// It cannot be started.
+pub fn finish_within(
+    command: &mut Command,
+    input: &[u8],
+    time: Duration,
+    cancel: &Cancel,
+) -> io::Result<Output> {
+    command
+        .env("PATH", path())
+        .current_dir("/")
+        .process_group(0)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn()?;
+    let (stdout, stderr) = (read(child.stdout.take()), read(child.stderr.take()));
+    if let Some(mut stdin) = child.stdin.take() {
+        // Whoever does not want it has ended, or will say why.
+        let _unread = stdin.write_all(input);
+    }
+    let watched = wait(&child, time, cancel);
+    let _gone = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    let status = child.wait()?;
+    watched?;
+    let all = |reader: thread::JoinHandle<Vec<u8>>| reader.join().unwrap_or_default();
+    Ok(Output {
+        status,
+        stdout: all(stdout),
+        stderr: all(stderr),
+    })
+}
+
+/// Takes in what a program writes, up to a bound, while it runs.
+fn read(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<Vec<u8>> {
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        if let Some(pipe) = pipe {
+            let _broken = pipe.take(limits::TOOL_BYTES).read_to_end(&mut bytes);
+        }
+        bytes
+    })
+}
+
+/// Waits until a child has ended, or has taken too long. It stays to be reaped, so that its number stays its own.
+fn wait(child: &Child, time: Duration, cancel: &Cancel) -> io::Result<()> {
+    let watch = pidfd_open(Pid::from_child(child), PidfdFlags::empty())?;
+    let end = Instant::now() + time;
+    loop {
+        let left = end.saturating_duration_since(Instant::now());
+        if left.is_zero() || cancel.is_cancelled() {
+            return Ok(());
+        }
+        let pause = Timespec::try_from(left.min(limits::TOOL_LOOK)).expect("it is short");
+        match poll(&mut [PollFd::new(&watch, PollFlags::IN)], Some(&pause)) {
+            Ok(0) | Err(rustix::io::Errno::INTR) => {}
+            done => return done.map(drop).map_err(io::Error::from),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_fails_says_why() {
+        assert_eq!(run("cat", &[], "a"), Ok("a".to_owned()));
+        let told = run("sh", &["-c", "echo; echo why >&2; sleep 1000 & exit 3"], "");
+        assert!(told.unwrap_err().ends_with("failed: why"));
+        let told = run("no-such-program", &[], "").unwrap_err();
+        assert!(told.contains("cannot be run"), "{told}");
+    }
+
+    #[test]
+    fn what_nobody_wants_is_ended() {
+        let cancel = Cancel::default();
+        cancel.cancel();
+        let mut command = Command::new("sleep");
+        let output = finish_within(command.arg("1000"), b"", Duration::from_secs(1000), &cancel);
+        assert!(!output.unwrap().status.success());
+    }
+}

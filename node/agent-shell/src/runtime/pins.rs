@@ -1,0 +1,268 @@
+//! On which processors tasks run that are not to wander: as many as each may use, near each other, and those that
+//! others use least.
+//!
+//! What deliberately does not live here: which memory they have. The kernel takes what is near as long as there is
+//! some, and a task that could have nothing else would end while there is plenty.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use shoal_api::isolation::{Ceiling, ResourceLimits};
+use shoal_api::{LaunchIndex, NodeId, Resources};
+use shoal_host::cgroups::Hierarchy;
+use shoal_keeper::protocol::Group;
+
+use super::controllers;
+
+/// The controller that keeps a process to processors.
+const CONTROLLER: &str = "cpuset";
+/// Where the kernel tells which processors share memory.
+const NEAR: &str = "/sys/devices/system/node";
+/// A whole processor.
+const WHOLE: u64 = 1000;
+
+/// Who runs where.
+#[derive(Debug)]
+pub struct Pins {
+    /// The group around those of all tasks.
+    parent: PathBuf,
+    unified: bool,
+    /// The processors that the agent may use; those of one list are near each other.
+    near: Vec<Vec<u32>>,
+    /// The memory that it may use, as the kernel writes that.
+    memory: String,
+    pinned: Mutex<BTreeMap<LaunchIndex, Pin>>,
+}
+
+/// The place of one task.
+#[derive(Clone, Debug)]
+struct Pin {
+    processors: Vec<u32>,
+    /// Thousandths that it may use of each of them.
+    load: u64,
+}
+
+impl Pins {
+    /// Of this machine.
+    ///
+    /// # Errors
+    /// It has no such control groups.
+    pub fn find(mounted: &[Hierarchy]) -> Result<Pins, String> {
+        let (parent, unified) = controllers::parent(CONTROLLER, mounted)?;
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let allowed = |name: &str| {
+            let found = status.lines().find_map(|line| line.strip_prefix(name));
+            found.unwrap_or_default().trim().to_owned()
+        };
+        let pins = Pins {
+            parent,
+            unified,
+            near: near(&list(&allowed("Cpus_allowed_list:")), Path::new(NEAR)),
+            memory: allowed("Mems_allowed_list:"),
+            pinned: Mutex::default(),
+        };
+        let folder = pins.parent.join(format!("trial.{}", std::process::id()));
+        let trial = pins.group_at(folder.display().to_string(), &pins.all());
+        shoal_keeper::try_out(&trial).map(|()| pins)
+    }
+
+    fn all(&self) -> Vec<u32> {
+        self.near.concat()
+    }
+
+    /// The group of a task with these resources and limits, which keeps its place as long as it may use as much.
+    pub fn group(
+        &self,
+        node: NodeId,
+        launch: LaunchIndex,
+        resources: &Resources,
+        limits: ResourceLimits,
+    ) -> Group {
+        let own = resources.scalar("cpus");
+        let wanted = match limits.cpus {
+            Some(Ceiling::Amount(most)) => Some(most.max(own)),
+            Some(Ceiling::Infinite) => None,
+            None => Some(own),
+        };
+        let all = self.all();
+        let thousandths = |amount: i64| u64::try_from(amount).unwrap_or(0);
+        let count = wanted.map_or(all.len(), |cpus| {
+            let count = thousandths(cpus.0).div_ceil(WHOLE);
+            usize::try_from(count).map_or(all.len(), |count| count.clamp(1, all.len().max(1)))
+        });
+        let mut pinned = self.pinned();
+        let known = pinned.get(&launch).map(|pin| pin.processors.clone());
+        let processors = match known.filter(|known| known.len() == count) {
+            Some(known) => known,
+            None => {
+                pinned.remove(&launch);
+                self.choose(&pinned, count)
+            }
+        };
+        let pin = Pin {
+            processors: processors.clone(),
+            load: thousandths(own.0) / (count as u64).max(1),
+        };
+        pinned.insert(launch, pin);
+        self.group_at(self.folder(node, launch).display().to_string(), &processors)
+    }
+
+    fn folder(&self, node: NodeId, launch: LaunchIndex) -> PathBuf {
+        self.parent.join(controllers::group_name(node, launch))
+    }
+
+    /// So many that are used least: near each other, if so many are.
+    fn choose(&self, pinned: &BTreeMap<LaunchIndex, Pin>, count: usize) -> Vec<u32> {
+        let mut loads: BTreeMap<u32, u64> = BTreeMap::new();
+        for pin in pinned.values() {
+            for processor in &pin.processors {
+                *loads.entry(*processor).or_default() += pin.load;
+            }
+        }
+        let load = |processor: &u32| loads.get(processor).copied().unwrap_or(0);
+        let least = |from: &[u32]| {
+            let mut from = from.to_vec();
+            from.sort_by_key(|processor| (load(processor), *processor));
+            from.truncate(count);
+            from.sort_unstable();
+            from
+        };
+        let near = self.near.iter().filter(|near| near.len() >= count);
+        let near = near.map(|near| least(near));
+        near.min_by_key(|some| some.iter().map(load).sum::<u64>())
+            .unwrap_or_else(|| least(&self.all()))
+    }
+
+    fn group_at(&self, folder: String, processors: &[u32]) -> Group {
+        let text = |some: &[u32]| {
+            let some: Vec<String> = some.iter().map(u32::to_string).collect();
+            some.join(",")
+        };
+        let value = |file: &str, value: String| (file.to_owned(), value);
+        let mut values = vec![value("cpuset.cpus", text(processors))];
+        let around = match self.unified {
+            true => vec![value("cgroup.subtree_control", format!("+{CONTROLLER}"))],
+            false => {
+                // Version 1 lets nobody in before both are said, and gives nothing that the group around lacks.
+                values.push(value("cpuset.mems", self.memory.clone()));
+                vec![
+                    value("cpuset.cpus", text(&self.all())),
+                    value("cpuset.mems", self.memory.clone()),
+                ]
+            }
+        };
+        Group {
+            folder,
+            around,
+            values,
+            later: Vec::new(),
+        }
+    }
+
+    /// A task is over.
+    pub fn leave(&self, launch: LaunchIndex) {
+        self.pinned().remove(&launch);
+    }
+
+    /// All tasks of this node but these are over. Where those run that an earlier life of the agent started, their
+    /// groups say; they count as if they used all of it.
+    pub fn keep(&self, node: NodeId, living: &BTreeSet<LaunchIndex>) {
+        let mut pinned = self.pinned();
+        pinned.retain(|launch, _| living.contains(launch));
+        for launch in living {
+            if pinned.contains_key(launch) {
+                continue;
+            }
+            let file = self.folder(node, *launch).join("cpuset.cpus");
+            if let Ok(text) = fs::read_to_string(file) {
+                let processors = list(text.trim());
+                let load = WHOLE;
+                pinned.insert(*launch, Pin { processors, load });
+            }
+        }
+    }
+
+    fn pinned(&self) -> MutexGuard<'_, BTreeMap<LaunchIndex, Pin>> {
+        self.pinned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The numbers of a list such as `0-3,8`. Source: cpuset(7).
+fn list(text: &str) -> Vec<u32> {
+    let range = |part: &str| {
+        let (begin, end) = part.split_once('-').unwrap_or((part, part));
+        Some(begin.parse().ok()?..=end.parse::<u32>().ok()?)
+    };
+    text.split(',').filter_map(range).flatten().collect()
+}
+
+/// These processors, those together that share memory.
+fn near(allowed: &[u32], nodes: &Path) -> Vec<Vec<u32>> {
+    let mut left: BTreeSet<u32> = allowed.iter().copied().collect();
+    let mut near: Vec<Vec<u32>> = Vec::new();
+    for node in fs::read_dir(nodes).into_iter().flatten().flatten() {
+        let text = fs::read_to_string(node.path().join("cpulist")).unwrap_or_default();
+        let some = list(text.trim()).into_iter();
+        near.push(some.filter(|processor| left.remove(processor)).collect());
+    }
+    near.push(left.into_iter().collect());
+    near.retain(|some| !some.is_empty());
+    near.sort();
+    near
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pins(near: &[&[u32]]) -> Pins {
+        Pins {
+            parent: PathBuf::from("/groups/shoal"),
+            unified: false,
+            near: near.iter().map(|some| some.to_vec()).collect(),
+            memory: "0-1".to_owned(),
+            pinned: Mutex::default(),
+        }
+    }
+
+    #[test]
+    fn tasks_run_where_others_do_not_and_near_each_other() {
+        let pins = pins(&[&[0, 1, 2], &[3, 4, 5]]);
+        let place = |launch, cpus: &str, limit: Option<Ceiling>| {
+            let resources = Resources::parse(&format!("cpus:{cpus}")).unwrap();
+            let limits = ResourceLimits {
+                cpus: limit,
+                mem: None,
+            };
+            let group = pins.group(NodeId(1), LaunchIndex(launch), &resources, limits);
+            group.values[0].1.clone()
+        };
+        assert_eq!(place(1, "2", None), "0,1");
+        assert_eq!(place(2, "1.5", None), "3,4");
+        assert_eq!(place(3, "1", None), "2");
+        assert_eq!(place(4, "0.1", None), "5");
+        assert_eq!(place(1, "2", None), "0,1");
+        assert_eq!(place(5, "4", None).split(',').count(), 4);
+        pins.leave(LaunchIndex(5));
+        pins.keep(NodeId(1), &BTreeSet::from([LaunchIndex(2)]));
+        assert_eq!(place(6, "3", None), "0,1,2");
+        assert_eq!(place(7, "1", Some(Ceiling::Infinite)), "0,1,2,3,4,5");
+    }
+
+    #[test]
+    fn processors_are_near_that_share_memory() {
+        assert_eq!(list("0-2,7"), [0, 1, 2, 7]);
+        assert!(list("").is_empty());
+        let nodes = tempfile::tempdir().unwrap();
+        for (name, text) in [("node0", "0-3\n"), ("node1", "4-7\n")] {
+            fs::create_dir(nodes.path().join(name)).unwrap();
+            fs::write(nodes.path().join(name).join("cpulist"), text).unwrap();
+        }
+        fs::write(nodes.path().join("online"), "0-1\n").unwrap();
+        let found = near(&[1, 2, 5, 9], nodes.path());
+        assert_eq!(found, [vec![1, 2], vec![5], vec![9]]);
+        assert_eq!(near(&[1, 2], Path::new("/nowhere")), [vec![1, 2]]);
+    }
+}

@@ -1,0 +1,651 @@
+//! What stands between the decision to start a task and its process: its sandbox, its files, its volumes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use shoal_agent::{Input, Spawn, Start};
+use shoal_api::isolation::ResourceLimits;
+use shoal_api::task::Assignment;
+use shoal_api::{ContainerId, HostPort, LaunchIndex, NodeId, Resources, TaskKey};
+use shoal_client::exec::Wanted;
+use shoal_failpoint::{Point, pass};
+use shoal_host::cancel::Cancel;
+use shoal_images::{Images, Root};
+use shoal_keeper::protocol::{Confinement, Group, Identity, Request, Seclusion};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::docker::{self, Docker};
+use super::fetch::{self, Cache};
+use super::gpus::Gpus;
+use super::isolation::Isolation;
+use super::isolators::Means;
+use super::keeper::{self, Life, Order};
+use super::network::{self, Networks, Place};
+use super::private::View;
+use super::sandbox::{self, Sandboxes};
+use super::tokens::Tokens;
+use super::turns::Turns;
+use super::{ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, weigh};
+use crate::exec::enter::Entry;
+use crate::limits;
+
+/// Prepares tasks and orders their processes.
+#[derive(Debug)]
+pub struct Preparer {
+    pub workshop: Workshop,
+    /// Tasks whose files are being fetched, and some for which that is over.
+    fetches: BTreeMap<TaskKey, Fetch>,
+    turns: Arc<Turns>,
+}
+
+/// What it takes to prepare a task.
+#[derive(Clone, Debug)]
+pub struct Workshop {
+    pub sandboxes: Sandboxes,
+    pub orders: mpsc::Sender<Order>,
+    pub events: mpsc::Sender<Input>,
+    pub around: Surroundings,
+    pub root: bool,
+    limits: Arc<Limits>,
+}
+
+/// What executors may use, as it is to be from now on. Only the newest word counts: an older one that is written
+/// later would hold an executor to less than its tasks were given.
+#[derive(Debug, Default)]
+struct Limits {
+    wanted: Mutex<BTreeMap<LaunchIndex, Vec<Group>>>,
+    /// Whoever writes has it.
+    turn: Mutex<()>,
+}
+
+impl Limits {
+    fn want(&self, executor: LaunchIndex, groups: Vec<Group>) {
+        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        wanted.insert(executor, groups);
+    }
+
+    fn write(&self, executor: LaunchIndex) {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = wanted.remove(&executor);
+        drop(wanted);
+        if let Some(groups) = newest {
+            controllers::adjust(&groups);
+        }
+    }
+}
+
+/// What a task finds on its agent.
+#[derive(Clone, Debug)]
+pub struct Surroundings {
+    /// The agent's HTTP address, as its tasks see it.
+    pub http: HostPort,
+    pub node: NodeId,
+    pub isolation: Arc<Isolation>,
+    /// By which executors prove who they are.
+    pub tokens: Arc<Tokens>,
+    /// This program, as a command goes by it to where a task is.
+    pub(super) program: Arc<Path>,
+    /// Whether a task fails that takes more of the disk than it has.
+    enforces_quota: bool,
+    /// What was fetched for earlier tasks.
+    cache: Arc<Cache>,
+    /// The images of tasks.
+    pub images: Arc<Images>,
+    /// Those that tasks have for themselves.
+    pub networks: Arc<Networks>,
+    /// The same.
+    pub gpus: Arc<Gpus>,
+    /// Who runs containers of type DOCKER, if the agent does not.
+    pub(super) docker: Option<Arc<Docker>>,
+}
+
+impl Surroundings {
+    /// On an agent with this folder.
+    ///
+    /// # Errors
+    /// The folder cannot be used.
+    pub fn of(config: &ExecutorConfig, data: &Path) -> Result<Surroundings, ExecutorError> {
+        let kept = Cache::new(data.join("fetched"), config.storage.fetched_bytes);
+        let tokens = Tokens::of(data, config.asks_executors);
+        let images = config.isolation.images.clone();
+        let told = config.isolation.networks.clone();
+        let networks = Networks::of(data, config.info.node, told);
+        let docker = Docker::of(data, config.info.node, config.isolation.daemon.as_ref());
+        Ok(Surroundings {
+            http: config.info.http.clone(),
+            node: config.info.node,
+            isolation: Arc::clone(&config.isolation),
+            tokens: Arc::new(tokens.map_err(|error| folder(data, error))?),
+            program: Arc::from(config.keeper.program.as_path()),
+            enforces_quota: config.storage.enforces_quota,
+            cache: Arc::new(kept),
+            images: Arc::new(Images::new(data, images.unwrap_or_default())),
+            networks: Arc::new(networks.map_err(|error| folder(data, error))?),
+            gpus: Arc::new(Gpus::of(data, config.isolation.gpus.clone())),
+            docker: docker.map_err(|error| folder(data, error))?.map(Arc::new),
+        })
+    }
+}
+
+impl Surroundings {
+    /// A task is over: others may have the GPUs and processors that were its.
+    pub fn free(&self, task: &TaskKey) {
+        self.gpus.leave(task);
+        if let Some(pins) = &self.isolation.pins {
+            pins.leave(task.launch);
+        }
+        if let Some(docker) = &self.docker {
+            docker.leave(task);
+        }
+    }
+
+    /// All tasks but these are over.
+    pub fn free_others(&self, living: &BTreeSet<&TaskKey>) {
+        self.gpus.keep(living);
+        if let Some(pins) = &self.isolation.pins {
+            pins.keep(self.node, &living.iter().map(|task| task.launch).collect());
+        }
+        if let Some(docker) = &self.docker {
+            docker.keep(living);
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Fetch {
+    cancel: Cancel,
+    work: JoinHandle<()>,
+    /// There while it waits for the word that its task may start.
+    go: Option<oneshot::Sender<(Spawn, Life)>>,
+}
+
+/// What the keeper is to be asked for, or why a task cannot start.
+type Prepared = Result<Request, String>;
+
+impl Preparer {
+    pub fn new(
+        data: &Path,
+        orders: mpsc::Sender<Order>,
+        events: mpsc::Sender<Input>,
+        around: Surroundings,
+    ) -> Preparer {
+        let workshop = Workshop {
+            sandboxes: Sandboxes::new(data),
+            orders,
+            events,
+            around,
+            root: rustix::process::getuid().is_root(),
+            limits: Arc::default(),
+        };
+        Preparer {
+            workshop,
+            fetches: BTreeMap::new(),
+            turns: Arc::new(Turns::new(limits::FETCHES, limits::SLOW_FETCHES)),
+        }
+    }
+
+    /// Makes the sandboxes away from the agent's loop, and orders each process as soon as its own is
+    /// there. One after the other on one thread: they would only wait for each other's folders. Those
+    /// that fetch files have threads of their own.
+    pub fn start(&mut self, spawns: Vec<Spawn>, life: Life) {
+        let fetches = |spawn: &Spawn| {
+            let spec = &spawn.assignment.spec;
+            !spec.uris().is_empty() || !spec.networks().is_empty() || spec.image().is_some()
+        };
+        let (slow, quick): (Vec<Spawn>, Vec<Spawn>) = spawns.into_iter().partition(fetches);
+        if !quick.is_empty() {
+            let workshop = self.workshop.clone();
+            spawn_blocking(move || {
+                let (runtime, cancel) = (Handle::current(), Cancel::default());
+                for spawn in quick {
+                    let prepared = workshop.prepare(&spawn, &cancel);
+                    runtime.block_on(workshop.start(spawn.task, prepared, life, &cancel));
+                }
+            });
+        }
+        self.fetches.retain(|_, fetch| !fetch.work.is_finished());
+        for spawn in slow {
+            self.fetch(spawn, life);
+        }
+    }
+
+    /// Has all of a task ready but its process while its launch is being written, unless it takes what others may have.
+    /// Nothing of it outlasts the launch if that is lost: it is collected as what an ended task had.
+    pub fn expect(&mut self, spawn: Spawn) {
+        let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
+        let (task, cancel) = (spawn.task.clone(), Cancel::default());
+        let earlier = self.fetches.remove(&task);
+        let earlier = earlier.map(|earlier| (earlier.cancel, earlier.work));
+        let (go, word) = oneshot::channel();
+        let wanted = cancel.clone();
+        let work = tokio::spawn(async move {
+            // One of an earlier life of the keeper would write to the same sandbox.
+            if let Some((cancel, work)) = earlier {
+                cancel.supersede();
+                let _ended = work.await;
+            }
+            workshop.await_start(spawn, word, &turns, &wanted).await;
+        });
+        let go = Some(go);
+        self.fetches.insert(task, Fetch { cancel, work, go });
+    }
+
+    fn fetch(&mut self, spawn: Spawn, life: Life) {
+        let waiting = self.fetches.get(&spawn.task);
+        let go = waiting.and_then(|fetch| fetch.go.as_ref());
+        if go.is_none_or(oneshot::Sender::is_closed) {
+            self.expect(spawn.clone());
+        }
+        let waiting = self.fetches.get_mut(&spawn.task);
+        if let Some(go) = waiting.and_then(|fetch| fetch.go.take()) {
+            // An error means that the agent stops.
+            let _stops = go.send((spawn, life));
+        }
+    }
+
+    /// Nobody wants this task any more: what is being fetched for it fails.
+    pub fn give_up(&mut self, task: &TaskKey) {
+        if let Some(fetch) = self.fetches.get_mut(task) {
+            fetch.cancel.cancel();
+            fetch.go = None;
+        }
+    }
+}
+
+impl Workshop {
+    /// What an executor's processes may use changed. Who runs without limits goes on without.
+    pub fn hold(&self, executor: &TaskKey, resources: &Resources, limits: ResourceLimits) {
+        let around = &self.around;
+        let groups = (around.isolation).groups(around.node, executor.launch, resources, limits);
+        if !groups.is_empty() {
+            let (limits, launch) = (Arc::clone(&self.limits), executor.launch);
+            limits.want(launch, groups);
+            spawn_blocking(move || limits.write(launch));
+        }
+    }
+
+    /// How a command gets to a task with this first process, and the program that takes it there; none if it can run
+    /// beside it.
+    pub fn way(
+        &self,
+        task: &Assignment,
+        pid: u32,
+        sandbox: &Path,
+    ) -> Result<Option<(Arc<Path>, Entry)>, String> {
+        let wanted = Wanted {
+            command: Vec::new(),
+            terminal: None,
+        };
+        let entry = entry::entry(task, pid, sandbox, &self.sandboxes, &self.around, wanted)?;
+        let goes = entry.seclusion != Seclusion::default() || entry::is_apart(pid);
+        Ok(goes.then(|| (Arc::clone(&self.around.program), entry)))
+    }
+
+    /// Removes the files that a task had of an image, and has ready for the next such task what takes the disk longest.
+    pub fn leave_image(&self, task: TaskKey, container: ContainerId, life: Option<Life>) {
+        let Some((folder, layers)) = self.around.images.leave(container) else {
+            return;
+        };
+        self.sandboxes.make_spare();
+        if let (Some(life), Some(folder)) = (life, folder.to_str()) {
+            let folder = folder.to_owned();
+            let order = Order {
+                life,
+                task,
+                request: Request::Stack { folder, layers },
+            };
+            // An error means that the agent has stopped.
+            let _stopped = self.orders.blocking_send(order);
+        }
+    }
+
+    /// Prepares a task on a thread of its own, once it is its turn, and orders its process at the word.
+    async fn await_start(
+        &self,
+        expected: Spawn,
+        word: oneshot::Receiver<(Spawn, Life)>,
+        turns: &Turns,
+        cancel: &Cancel,
+    ) {
+        let prepare = |spawn: &Spawn| {
+            let (workshop, spawn, cancel) = (self.clone(), spawn.clone(), cancel.clone());
+            turns.take(async { spawn_blocking(move || workshop.prepare(&spawn, &cancel)).await })
+        };
+        let early = match self.takes_nothing(&expected) {
+            true => Some(prepare(&expected).await),
+            false => None,
+        };
+        let Ok((spawn, life)) = word.await else {
+            if early.is_some() {
+                let workshop = self.clone();
+                let _ended = spawn_blocking(move || workshop.release(&expected)).await;
+            }
+            return;
+        };
+        let prepared = match early.filter(|_| spawn == expected) {
+            Some(prepared) => prepared,
+            None => prepare(&spawn).await,
+        };
+        // An error means that the agent stops.
+        if let Ok(prepared) = prepared {
+            self.start(spawn.task, prepared, life, cancel).await;
+        }
+    }
+
+    /// Whether all that is made for a task is its own. One that is killed before its launch is written is over at once:
+    /// its ports, devices and volumes may be another's while it is still being prepared.
+    fn takes_nothing(&self, spawn: &Spawn) -> bool {
+        let (spec, isolation) = (&spawn.assignment.spec, &self.around.isolation);
+        let has_devices = !isolation.gpus.is_empty() || isolation.pins.is_some();
+        let volumes = [&spec.resources, &spawn.host_volumes].map(|all| self.sandboxes.volumes(all));
+        !has_devices
+            && volumes.iter().all(Vec::is_empty)
+            && spec.networks().is_empty()
+            && spec.uris().is_empty()
+            && docker::of(&self.around, &spawn.assignment).is_none()
+    }
+
+    /// Orders the process of a task, or tells why there will be none.
+    async fn start(&self, task: TaskKey, prepared: Prepared, life: Life, cancel: &Cancel) {
+        match prepared {
+            Ok(request) => {
+                pass(Point::AgentOrder);
+                let order = Order {
+                    life,
+                    task,
+                    request,
+                };
+                // An error means that the agent has stopped.
+                let _stopped = self.orders.send(order).await;
+            }
+            Err(_) if cancel.is_superseded() => {}
+            Err(why) => {
+                tracing::warn!(%task, why, "a task cannot be started");
+                let event = keeper::not_started(task, &why);
+                let _stopped = self.events.send(Input::Keeper(event)).await;
+            }
+        }
+    }
+
+    /// Makes all that a task has for itself. Only its sandbox is left if it cannot start.
+    fn prepare(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
+        let prepared = self.make(spawn, cancel);
+        prepared.inspect_err(|_| self.release(spawn))
+    }
+
+    /// Takes away what was made for a task that does not start, its sandbox apart.
+    fn release(&self, spawn: &Spawn) {
+        self.around.networks.leave(&spawn.task);
+        self.around.free(&spawn.task);
+        if spawn.assignment.spec.image().is_some() {
+            self.around.images.leave(spawn.container);
+        }
+    }
+
+    fn make(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
+        let assignment = &spawn.assignment;
+        let means = self.around.isolation.means(&assignment.spec)?;
+        let root = image::provide(self, spawn, &means, cancel)?;
+        if cancel.is_cancelled() {
+            return Err("nobody wants it any more".to_owned());
+        }
+        let own = command::identity(assignment, self.root)?;
+        let own = image::identity(own, assignment, &self.around, root.as_ref())?;
+        let identity = means.owner(own)?;
+        let with = (&means, root.as_ref(), cancel);
+        // Other processes of its user may run, or what its last one left behind: the sandbox is the agent's until all is
+        // in place.
+        let failed = |error| format!("the sandbox cannot be made: {error}");
+        let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+        // Also a first start may have been prepared before, for a keeper that never heard of it.
+        sandbox::take_back(&sandbox).map_err(failed)?;
+        let request = self.furnish(spawn, identity.clone(), with)?;
+        sandbox::make_output(&sandbox);
+        if let Some(owner) = identity {
+            chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
+        }
+        Ok(request)
+    }
+
+    /// Puts into a task's sandbox what it finds there, and makes what else it has for itself.
+    fn furnish(
+        &self,
+        spawn: &Spawn,
+        identity: Option<Identity>,
+        (means, root, cancel): (&Means, Option<&Root>, &Cancel),
+    ) -> Result<Request, String> {
+        let (assignment, is_first) = (&spawn.assignment, spawn.start == Start::First);
+        let make = || {
+            let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container);
+            made.map_err(|error| format!("the sandbox cannot be made: {error}"))
+        };
+        (self.sandboxes)
+            .link_host_volumes(assignment, &spawn.host_volumes, identity.as_ref())
+            .map_err(|error| format!("a volume of its executor cannot be had: {error}"))?;
+        let shared = self.sandboxes.shared(assignment);
+        let shared = shared.map_err(|error| format!("no folder can be shared: {error}"))?;
+        let link = |sandbox: &Path| {
+            if assignment.spec.image().is_some() {
+                // They are mounted: no link of the machine leads anywhere in an image.
+                return Ok(());
+            }
+            let (resources, owner) = (&assignment.spec.resources, identity.as_ref());
+            (self.sandboxes)
+                .link_volumes(sandbox, resources, &shared, owner)
+                .map_err(|error| format!("a volume cannot be had: {error}"))
+        };
+        let uris = assignment.spec.uris();
+        if is_first && !uris.is_empty() {
+            let failed = |error| format!("the sandbox cannot be made: {error}");
+            let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+            fetch::empty(&sandbox).map_err(failed)?;
+            // Nobody but the agent may look into it, or change it, before all is there.
+            let only = |mode| fs::set_permissions(&sandbox, fs::Permissions::from_mode(mode));
+            make()?;
+            only(0o700).map_err(failed)?;
+            // First: a volume is not linked where something stands.
+            link(&sandbox)?;
+            if let Err(why) = self.fetch(spawn, &sandbox, identity.as_ref(), cancel) {
+                // What has come of it may be much, and no process will use it.
+                fetch::empty(&sandbox).map_err(failed)?;
+                make()?;
+                return Err(why);
+            }
+            only(0o755).map_err(failed)?;
+        }
+        let sandbox = make()?;
+        link(&sandbox)?;
+        let mut volumes = self.sandboxes.volumes(&assignment.spec.resources);
+        volumes.extend(shared.into_iter().map(|shared| shared.folder));
+        let view = View {
+            data: &self.sandboxes.root,
+            sandbox: &sandbox,
+            volumes,
+        };
+        if let Some(daemon) = docker::of(&self.around, assignment) {
+            let owner = identity.as_ref();
+            return docker::request(daemon, self, spawn, owner, &view, means, cancel);
+        }
+        let place = self.network(assignment)?;
+        let places = (place.as_ref(), root);
+        self.request(spawn, identity, &view, means, places)
+    }
+
+    /// Brings what a task's URIs name into its sandbox.
+    fn fetch(
+        &self,
+        spawn: &Spawn,
+        sandbox: &Path,
+        owner: Option<&Identity>,
+        cancel: &Cancel,
+    ) -> Result<(), String> {
+        let spec = &spawn.assignment.spec;
+        let resources = spawn.holds.as_ref().unwrap_or(&spec.resources);
+        let (quota, _) = weigh::quotas(&self.sandboxes, resources);
+        let order = fetch::Order {
+            owner,
+            cache: Some(&self.around.cache),
+            kept: spec.kept_uris(),
+            quota: quota
+                .filter(|_| self.around.enforces_quota)
+                .map(weigh::bytes_of),
+        };
+        fetch::fetch(spec.uris(), sandbox, order, cancel.clone())
+    }
+
+    /// The networks of its own that a task asks for.
+    fn network(&self, assignment: &Assignment) -> Result<Option<Place>, String> {
+        let is_executor = assignment.key.task.is_executor();
+        let agent = self.around.http.ip();
+        if is_executor
+            && !assignment.spec.networks().is_empty()
+            && agent.is_some_and(|ip| ip.is_loopback())
+        {
+            return Err(
+                "an executor with a network of its own does not reach this agent, which others find by a loopback \
+                 address: set advertise_agent_http"
+                    .to_owned(),
+            );
+        }
+        self.around.networks.attach(assignment)
+    }
+
+    /// What the keeper is to be asked for.
+    fn request(
+        &self,
+        spawn: &Spawn,
+        identity: Option<Identity>,
+        view: &View<'_>,
+        means: &Means,
+        (place, root): (Option<&Place>, Option<&Root>),
+    ) -> Result<Request, String> {
+        let (assignment, around) = (&spawn.assignment, &self.around);
+        let (key, isolation) = (keeper::key_text(&spawn.task), &around.isolation);
+        let mut confinement = isolation.confinement(around.node, spawn, view, means)?;
+        let (task, secrets) = isolation.reveal(&assignment.spec, identity.as_ref())?;
+        let mut mounts = isolation.mounts(&task, view, identity.as_ref())?;
+        if confinement.private.is_some() {
+            view.check(&mounts.fixtures)?;
+        }
+        let resources = spawn.holds.as_ref().unwrap_or(&assignment.spec.resources);
+        let gpus = (around.gpus).give(&spawn.task, resources, root.is_some())?;
+        mounts.fixtures.extend(gpus.fixtures);
+        mounts.writes.extend(gpus.writes);
+        if let Some(place) = place {
+            let names = network::fixtures(&place.files, view.sandbox);
+            let names = names.map_err(|error| format!("its network has no names: {error}"))?;
+            mounts.fixtures.extend(names);
+        }
+        let mut seclusion = isolation.seclusion(&task, view, mounts, means)?;
+        seclusion.network = place.map(|place| place.network.clone());
+        let mut spec = command::spec(assignment, view.sandbox, &around.http, identity);
+        if let Some(root) = root {
+            let all = (&mut spec, &mut confinement, &mut seclusion);
+            image::enter(self, spawn, root, view, all)?;
+        }
+        for (name, value) in secrets {
+            spec.environment.retain(|(known, _)| *known != name);
+            spec.environment.push((name, value));
+        }
+        if spawn.task.task.is_executor() {
+            let environment = &mut spec.environment;
+            (around.tokens).give(&spawn.task, spawn.container, environment);
+        }
+        let spec = Box::new(spec);
+        if seclusion != Seclusion::default() {
+            return Ok(Request::Seclude {
+                key,
+                spec,
+                confinement,
+                seclusion: Box::new(seclusion),
+            });
+        }
+        Ok(match confinement == Confinement::default() {
+            true => Request::Spawn { key, spec },
+            false => Request::Confine {
+                key,
+                spec,
+                confinement,
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::TaskSpec;
+    use shoal_api::network::Network;
+    use shoal_api::task::{Command, Demand, Uri};
+
+    use super::super::{sample, volumes};
+    use super::*;
+
+    fn workshop(data: &Path) -> Workshop {
+        let (isolation, node) = (Arc::<Isolation>::default(), NodeId(1));
+        let around = Surroundings {
+            http: HostPort::new("127.0.0.1", 5051),
+            node,
+            tokens: Arc::new(Tokens::of(data, false).unwrap()),
+            program: Arc::from(data),
+            enforces_quota: false,
+            cache: Arc::new(Cache::new(data.join("fetched"), 0)),
+            images: Arc::new(Images::new(data, shoal_images::Sources::default())),
+            networks: Arc::new(Networks::of(data, node, isolation.networks.clone()).unwrap()),
+            gpus: Arc::new(Gpus::of(data, isolation.gpus.clone())),
+            docker: None,
+            isolation,
+        };
+        Preparer::new(data, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop
+    }
+
+    fn spawn(change: impl FnOnce(&mut TaskSpec)) -> Spawn {
+        let mut assignment = sample::assignment(Some(Command::Shell(Arc::from("true"))), &[]);
+        assignment.framework_user = Arc::from("");
+        change(Arc::make_mut(&mut assignment.spec));
+        Spawn {
+            task: assignment.key.clone(),
+            container: ContainerId(1),
+            assignment: Arc::new(assignment),
+            holds: None,
+            limits: ResourceLimits::default(),
+            host_volumes: Resources::new(),
+            start: Start::First,
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_made_ahead_for_a_task_that_takes_what_others_may_have() {
+        let uri = Uri {
+            value: Arc::from("/dev/null"),
+            file: Arc::from("null"),
+            executable: false,
+            extract: false,
+        };
+        let demanding = |demand| spawn(|spec| spec.demands.push(demand));
+        let volume = || volumes::tests::volume("data", 1);
+        let mut hosted = spawn(|_| {});
+        hosted.host_volumes = volume();
+        for (spawn, is_early) in [
+            (spawn(|_| {}), true),
+            (demanding(Demand::Uris(vec![uri])), false),
+            (demanding(Demand::Networks(vec![Network::default()])), false),
+            (spawn(|spec| spec.resources = volume()), false),
+            (hosted, false),
+        ] {
+            let data = tempfile::tempdir().unwrap();
+            let workshop = workshop(data.path());
+            assert_eq!(workshop.takes_nothing(&spawn), is_early, "{spawn:?}");
+            // It is killed before its launch is written.
+            let (_, word) = oneshot::channel();
+            let (turns, cancel) = (Turns::new(1, 1), Cancel::default());
+            workshop.await_start(spawn, word, &turns, &cancel).await;
+            assert_eq!(data.path().join("slaves").exists(), is_early);
+        }
+    }
+}

@@ -1,0 +1,553 @@
+//! Where tasks live on disk, in the layout that Mesos' tools know:
+//! `slaves/AGENT/frameworks/FRAMEWORK/executors/TASK/runs/CONTAINER`, with a link `runs/latest`.
+//!
+//! The container's id follows from the launch, so that the files of a task are found long after the agent has
+//! forgotten it.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, symlink,
+};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use rustix::fs::{Access, CWD, FileType, Mode, OFlags, RenameFlags, mknodat, renameat_with};
+use rustix::io::Errno;
+use shoal_api::session::{FileError, FilePiece, FileRead};
+use shoal_api::{AgentId, ContainerId, TaskKey};
+use shoal_images::remove_tree;
+
+use super::files::read_at;
+use super::{logs, private};
+
+/// The folder of an executor that is yet to come, beside `slaves`.
+const SPARE: &str = "spare";
+/// Its sandbox, within it.
+const NEXT: &str = "runs/next";
+
+/// All sandboxes of an agent.
+#[derive(Clone, Debug)]
+pub struct Sandboxes {
+    pub(super) root: PathBuf,
+    /// Held while folders are made one in the other, and while empty ones are removed.
+    pub(super) folders: Arc<Mutex<()>>,
+    /// Whether [`SPARE`] is there.
+    has_spare: Arc<AtomicBool>,
+}
+
+impl Sandboxes {
+    /// Those under this folder.
+    pub fn new(root: &Path) -> Sandboxes {
+        Sandboxes {
+            root: root.to_owned(),
+            folders: Arc::default(),
+            has_spare: Arc::default(),
+        }
+    }
+
+    fn executor(&self, agent: &str, task: &TaskKey) -> PathBuf {
+        self.root
+            .join("slaves")
+            .join(agent)
+            .join("frameworks")
+            .join(component(task.framework.as_str()))
+            .join("executors")
+            .join(component(task.task.executor().as_str()))
+    }
+
+    /// Where a task's sandbox is, if it was made.
+    pub fn path(&self, agent: AgentId, task: &TaskKey, container: ContainerId) -> PathBuf {
+        let executor = self.executor(&agent.to_string(), task);
+        executor.join("runs").join(container.to_string())
+    }
+
+    /// Makes a task's sandbox, or finds it made, and points the link to it.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn make(
+        &self,
+        agent: AgentId,
+        task: &TaskKey,
+        container: ContainerId,
+    ) -> io::Result<PathBuf> {
+        let executor = self.executor(&agent.to_string(), task);
+        let sandbox = self.path(agent, task, container);
+        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_spare = self.has_spare.swap(false, Ordering::Relaxed);
+        if !has_spare || self.take_spare(&executor, &sandbox).is_err() {
+            make_folders(&executor, &sandbox)?;
+        }
+        point(&executor.join("runs/latest"), &container.to_string())?;
+        Ok(sandbox)
+    }
+
+    /// Makes the next sandbox, for a task that then only has to give its folders their names.
+    pub fn make_spare(&self) {
+        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.has_spare.load(Ordering::Relaxed) {
+            let spare = self.root.join(SPARE);
+            // Without them that task makes its own, and says why if it cannot.
+            let sandbox = spare.join(NEXT);
+            let made = make_folders(&spare, &sandbox).map(|()| make_output(&sandbox));
+            self.has_spare.store(made.is_ok(), Ordering::Relaxed);
+        }
+    }
+
+    /// Fails for an executor that has a folder, and for the first one of its framework.
+    fn take_spare(&self, executor: &Path, sandbox: &Path) -> io::Result<()> {
+        let spare = self.root.join(SPARE);
+        // Sandboxes are swept by their age.
+        File::open(spare.join(NEXT))?.set_modified(SystemTime::now())?;
+        renameat_with(CWD, &spare, CWD, executor, RenameFlags::NOREPLACE)?;
+        fs::rename(executor.join(NEXT), sandbox)
+    }
+
+    /// Reads a piece of `stdout` or `stderr`.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn read(
+        &self,
+        agent: Option<AgentId>,
+        read: &FileRead,
+        complete: bool,
+    ) -> Result<FilePiece, FileError> {
+        let sandbox = self
+            .find(agent, &read.task)
+            .ok_or_else(|| FileError::NoSuchTask(read.task.clone()))?;
+        let path = sandbox.join(component(&read.file));
+        let unreadable = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => FileError::NoSuchFile(Arc::clone(&read.file)),
+            _ => FileError::Unreadable(Arc::from(error.to_string())),
+        };
+        // The task owns the folder: what stands there may be a link or a FIFO by now.
+        let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
+        let flags = i32::try_from(flags.bits()).expect("flags fit");
+        let file = OpenOptions::new()
+            .read(true)
+            .custom_flags(flags)
+            .open(&path);
+        let file = match file {
+            // Who follows the log of a task that never ran would wait for ever.
+            Err(error) if complete && error.kind() == io::ErrorKind::NotFound => {
+                return Ok(FilePiece {
+                    bytes: Bytes::new(),
+                    offset: 0,
+                    size: 0,
+                    complete,
+                });
+            }
+            file => file.map_err(unreadable)?,
+        };
+        let metadata = file.metadata().map_err(unreadable)?;
+        if !metadata.is_file() {
+            return Err(FileError::Unreadable(Arc::from("it is not a plain file")));
+        }
+        // What was cut off for its length is not there any more.
+        let offset = logs::begins(&file, read.offset);
+        let left = metadata.len().saturating_sub(offset);
+        let length = usize::try_from(left.min(u64::from(read.length))).expect("a piece is small");
+        let mut bytes = vec![0; length];
+        let length = read_at(&file, &mut bytes, offset).map_err(unreadable)?;
+        bytes.truncate(length);
+        Ok(FilePiece {
+            bytes: Bytes::from(bytes),
+            offset,
+            size: metadata.len(),
+            complete,
+        })
+    }
+
+    /// A task's sandbox, by its launch; also of an earlier id of this agent.
+    fn find(&self, agent: Option<AgentId>, task: &TaskKey) -> Option<PathBuf> {
+        let of = |agent: AgentId| {
+            let sandbox = self.path(agent, task, ContainerId::of(agent, task.launch));
+            sandbox.is_dir().then_some(sandbox)
+        };
+        if let Some(found) = agent.and_then(of) {
+            return Some(found);
+        }
+        fs::read_dir(self.root.join("slaves"))
+            .ok()?
+            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<AgentId>().ok())
+            .find_map(of)
+    }
+
+    /// Removes the sandboxes of tasks that are not among `known` and did not change for `age`.
+    /// What cannot be removed stays for the next time; gives back how many are gone.
+    pub fn sweep(&self, known: &BTreeSet<ContainerId>, age: Duration) -> usize {
+        let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
+        let old = SystemTime::now().checked_sub(age);
+        let mut removed = 0;
+        for agent in folders(&self.root.join("slaves")) {
+            for framework in folders(&agent.join("frameworks")) {
+                for executor in folders(&framework.join("executors")) {
+                    removed += sweep_executor(&executor, &known, old);
+                    // Each only if nothing is left in it, and nothing is about to be made in it.
+                    let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+                    for empty in ["runs", ""] {
+                        let _kept = fs::remove_dir(executor.join(empty));
+                    }
+                }
+                let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+                let _kept = fs::remove_dir(framework.join("executors"));
+                let _kept = fs::remove_dir(&framework);
+            }
+        }
+        removed
+    }
+}
+
+fn make_folders(executor: &Path, sandbox: &Path) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    builder.recursive(true).mode(0o755);
+    // From the outside in: as a rule the first is new, and the others could not be made before it.
+    builder.create(executor)?;
+    builder.create(executor.join("runs"))?;
+    builder.create(sandbox)
+}
+
+/// Makes the files for a task's output, so that the keeper only has to open them: it starts one process after the other,
+/// and all wait for what it does. Where something stands already nothing is done.
+pub(super) fn make_output(sandbox: &Path) {
+    for name in ["stdout", "stderr"] {
+        let (kind, mode) = (FileType::RegularFile, Mode::from_raw_mode(0o644));
+        // The keeper tries again, and says why it cannot.
+        let _later = mknodat(CWD, sandbox.join(name), kind, mode, 0);
+    }
+}
+
+/// Makes a sandbox the agent's, and fit for a further process of its task. The last one owned it, and may have put
+/// anything in the place of what the agent and its keeper write to.
+///
+/// # Errors
+/// The disk's.
+pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
+    match chown(sandbox, Some(rustix::process::geteuid().as_raw()), None) {
+        // The machine may have lost its power before that was on disk.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        owned => owned?,
+    }
+    fs::set_permissions(sandbox, fs::Permissions::from_mode(0o755))?;
+    for name in [private::FOLDER, "stdout", "stderr"] {
+        let path = sandbox.join(name);
+        match fs::symlink_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+            Ok(found) if found.is_dir() => remove_tree(&path)?,
+            Ok(found) if found.is_file() && found.nlink() == 1 && name != private::FOLDER => {}
+            Ok(_) => fs::remove_file(&path)?,
+        }
+    }
+    Ok(())
+}
+
+/// Whether no sandbox can be made below an agent's folder, for want of rights. The kernel is asked first, as a
+/// try would keep an idle disk busy; its no is about the user only, who may be allowed more, so that then a
+/// try has the last word.
+pub(super) fn is_closed(root: &Path) -> bool {
+    let closed = |folder: &Path| {
+        let asked = rustix::fs::access(folder, Access::WRITE_OK | Access::EXEC_OK);
+        if !matches!(asked, Err(Errno::ACCESS | Errno::PERM | Errno::ROFS)) {
+            return false;
+        }
+        let tried = folder.join(".room");
+        let (made, removed) = (fs::create_dir(&tried), fs::remove_dir(&tried));
+        made.is_err() && removed.is_err()
+    };
+    closed(root) || closed(&root.join("slaves"))
+}
+
+fn sweep_executor(executor: &Path, known: &BTreeSet<String>, old: Option<SystemTime>) -> usize {
+    let mut removed = 0;
+    for run in folders(&executor.join("runs")) {
+        let name = run.file_name().and_then(|name| name.to_str());
+        let kept = name.is_none_or(|name| known.contains(name));
+        let changed = fs::metadata(&run).and_then(|metadata| metadata.modified());
+        let is_old = matches!((changed, old), (Ok(changed), Some(old)) if changed < old);
+        if !kept && is_old && fs::remove_dir_all(&run).is_ok() {
+            removed += 1;
+        }
+    }
+    // Links whose run is gone.
+    for folder in ["runs", ""] {
+        for entry in fs::read_dir(executor.join(folder)).into_iter().flatten() {
+            let Ok(entry) = entry else {
+                continue;
+            };
+            let path = entry.path();
+            if path.is_symlink() && !path.exists() {
+                let _kept = fs::remove_file(path);
+            }
+        }
+    }
+    removed
+}
+
+/// The folders in a folder, links apart.
+fn folders(path: &Path) -> Vec<PathBuf> {
+    fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| {
+            let entry = entry.ok()?;
+            entry.file_type().ok()?.is_dir().then(|| entry.path())
+        })
+        .collect()
+}
+
+/// Makes a link point somewhere, atomically; nearly always there is none before.
+fn point(link: &Path, target: &str) -> io::Result<()> {
+    match symlink(target, link) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        done => return done,
+    }
+    if fs::read_link(link).is_ok_and(|old| old.as_os_str() == target) {
+        return Ok(());
+    }
+    let mut name = link.file_name().expect("a link has a name").to_owned();
+    name.push(format!(".{}", target.rsplit('/').next().unwrap_or(target)));
+    let next = link.with_file_name(name);
+    match fs::remove_file(&next) {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    symlink(target, &next)?;
+    fs::rename(&next, link)
+}
+
+/// An id as the name of one folder. The rules of ids see to that: no slash, no control characters,
+/// not `.` or `..`, and no longer than a name may be.
+pub(super) fn component(id: &str) -> &str {
+    let safe = !id.is_empty() && id != "." && id != ".." && !id.contains(['/', '\0']);
+    assert!(safe, "an id is not the name of a folder: {id:?}");
+    id
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{FrameworkId, LaunchIndex, Origin, TaskId};
+
+    use super::*;
+
+    const AGENT: AgentId = AgentId {
+        origin: Origin(7),
+        number: 0,
+    };
+
+    fn key(task: &str, launch: u64) -> TaskKey {
+        TaskKey {
+            framework: FrameworkId::new("f 1").unwrap(),
+            task: TaskId::new(task).unwrap(),
+            launch: LaunchIndex(launch),
+        }
+    }
+
+    fn container(launch: u64) -> ContainerId {
+        ContainerId::of(AGENT, LaunchIndex(launch))
+    }
+
+    fn read(key: &TaskKey, offset: u64, length: u32) -> FileRead {
+        FileRead {
+            request: 1,
+            task: key.clone(),
+            file: Arc::from("stdout"),
+            offset,
+            length,
+        }
+    }
+
+    #[test]
+    fn folders_that_take_nothing_are_seen() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(!is_closed(dir.path()), "there is no sandbox so far");
+        let slaves = dir.path().join("slaves");
+        fs::create_dir(&slaves).unwrap();
+        fs::set_permissions(&slaves, fs::Permissions::from_mode(0o555)).unwrap();
+        // Root may write there all the same.
+        let root = rustix::process::geteuid().is_root();
+        assert_eq!(is_closed(dir.path()), !root);
+        assert_eq!(fs::read_dir(&slaves).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn nothing_that_a_task_left_leads_out_of_its_sandbox() {
+        let dir = tempfile::tempdir().unwrap();
+        let (sandbox, other) = (dir.path().join("sandbox"), dir.path().join("other"));
+        fs::create_dir_all(sandbox.join(".private/tmp")).unwrap();
+        fs::write(&other, "of somebody else").unwrap();
+        symlink(dir.path(), sandbox.join(".private/tmp/way")).unwrap();
+        fs::hard_link(&other, sandbox.join("stderr")).unwrap();
+        for own in ["stdout", "fetched"] {
+            fs::write(sandbox.join(own), "its own").unwrap();
+        }
+        take_back(&sandbox).unwrap();
+        let left = fs::read_dir(&sandbox).unwrap();
+        let left: BTreeSet<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+        assert_eq!(Vec::from_iter(left), ["fetched", "stdout"]);
+        symlink(dir.path(), sandbox.join(".private")).unwrap();
+        take_back(&sandbox).unwrap();
+        assert!(other.exists() && !sandbox.join(".private").exists());
+    }
+
+    #[test]
+    fn odd_ids_have_sandboxes_of_their_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(dir.path());
+        let ids = [
+            "a",
+            "a b",
+            "...",
+            "-rf",
+            "é…",
+            "*",
+            "$HOME",
+            &"x".repeat(255),
+        ];
+        for id in ids {
+            let container = container(1);
+            let made = sandboxes.make(AGENT, &key(id, 1), container).unwrap();
+            let again = sandboxes.make(AGENT, &key(id, 1), container).unwrap();
+            assert_eq!(made, again);
+            assert!(made.ends_with(format!("executors/{id}/runs/{container}")));
+            assert!(made.is_dir() && made.starts_with(dir.path()));
+            fs::write(made.join("stdout"), id).unwrap();
+        }
+        for id in ids {
+            let piece = sandboxes
+                .read(None, &read(&key(id, 1), 0, 1000), true)
+                .unwrap();
+            assert_eq!(piece.bytes, id.as_bytes());
+        }
+    }
+
+    #[test]
+    fn a_spare_sandbox_is_as_a_new_one_and_replaces_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let (sandboxes, spare) = (Sandboxes::new(dir.path()), dir.path().join(SPARE));
+        let make = |id: &str, launch: u64| {
+            sandboxes.make_spare();
+            let old = File::open(spare.join(NEXT)).unwrap();
+            old.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            let made = sandboxes.make(AGENT, &key(id, launch), container(launch));
+            made.unwrap()
+        };
+        let first = make("a", 1);
+        let again = make("a", 2);
+        assert!(first.is_dir() && again.is_dir() && spare.exists());
+        let other = make("b", 3);
+        assert!(!spare.exists(), "it is taken");
+        let runs = other.parent().unwrap();
+        assert_eq!(folders(runs), std::slice::from_ref(&other));
+        assert!(runs.join("latest").is_dir());
+        let hour = Duration::from_secs(3600);
+        assert_eq!(sandboxes.sweep(&BTreeSet::new(), hour), 0);
+    }
+
+    #[test]
+    fn sweeping_does_not_disturb_making() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(dir.path());
+        std::thread::scope(|scope| {
+            let sweeper = sandboxes.clone();
+            let making = scope.spawn(move || {
+                for n in 0..300 {
+                    let task = key(&format!("t{n}"), n);
+                    let made = sandboxes.make(AGENT, &task, ContainerId(n.into()));
+                    assert!(made.unwrap().is_dir());
+                }
+            });
+            while !making.is_finished() {
+                sweeper.sweep(&BTreeSet::new(), Duration::from_secs(3600));
+            }
+        });
+    }
+
+    #[test]
+    fn links_follow_the_launches() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(dir.path());
+        for launch in 1..=2 {
+            let made = sandboxes
+                .make(AGENT, &key("t", launch), container(launch))
+                .unwrap();
+            fs::write(made.join("stdout"), format!("launch {launch}")).unwrap();
+            let latest = made.parent().unwrap().join("latest");
+            assert_eq!(
+                fs::canonicalize(latest).unwrap(),
+                fs::canonicalize(made).unwrap()
+            );
+        }
+        for launch in 1..=2 {
+            let read = read(&key("t", launch), 7, 100);
+            let piece = sandboxes.read(Some(AGENT), &read, false).unwrap();
+            assert_eq!(piece.bytes, launch.to_string().as_bytes());
+            assert_eq!((piece.size, piece.complete), (8, false));
+        }
+        assert!(matches!(
+            sandboxes.read(Some(AGENT), &read(&key("t", 3), 0, 1), false),
+            Err(FileError::NoSuchTask(_))
+        ));
+    }
+
+    #[test]
+    fn reads_stay_in_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(dir.path());
+        let key = key("t", 1);
+        let made = sandboxes.make(AGENT, &key, container(1)).unwrap();
+        assert_eq!(
+            sandboxes.read(Some(AGENT), &read(&key, 0, 1), false),
+            Err(FileError::NoSuchFile(Arc::from("stdout")))
+        );
+        let ended = sandboxes.read(Some(AGENT), &read(&key, 0, 1), true);
+        let ended = ended.unwrap();
+        assert!(ended.complete && ended.bytes.is_empty());
+        fs::write(made.join("stdout"), "0123456789").unwrap();
+        let piece = |offset, length| {
+            let piece = sandboxes.read(Some(AGENT), &read(&key, offset, length), true);
+            piece.unwrap().bytes
+        };
+        assert_eq!(piece(0, 4), "0123");
+        assert_eq!(piece(8, 4), "89");
+        assert!(piece(10, 4).is_empty() && piece(u64::MAX, 4).is_empty());
+        fs::remove_file(made.join("stdout")).unwrap();
+        symlink("/etc/passwd", made.join("stdout")).unwrap();
+        assert!(matches!(
+            sandboxes.read(Some(AGENT), &read(&key, 0, 1), true),
+            Err(FileError::Unreadable(_))
+        ));
+        fs::remove_file(made.join("stdout")).unwrap();
+        fs::create_dir(made.join("stdout")).unwrap();
+        assert!(matches!(
+            sandboxes.read(Some(AGENT), &read(&key, 0, 1), true),
+            Err(FileError::Unreadable(_))
+        ));
+    }
+
+    #[test]
+    fn sweeping_leaves_what_is_known_or_young() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(dir.path());
+        let known = sandboxes.make(AGENT, &key("a", 1), ContainerId(1)).unwrap();
+        let gone = sandboxes.make(AGENT, &key("b", 2), ContainerId(2)).unwrap();
+        let keep = BTreeSet::from([ContainerId(1)]);
+        assert_eq!(sandboxes.sweep(&keep, Duration::from_secs(3600)), 0);
+        assert!(gone.is_dir());
+        // Both were made in the past, by now.
+        assert_eq!(sandboxes.sweep(&keep, Duration::ZERO), 1);
+        assert!(known.is_dir() && !gone.exists());
+        assert!(
+            !dir.path()
+                .join(format!("slaves/{AGENT}/frameworks/f 1/executors/b"))
+                .exists()
+        );
+    }
+}

@@ -1,0 +1,170 @@
+//! What tasks do without beside their control groups: capabilities, system calls, and most places to write to.
+
+use std::fs;
+use std::path::Path;
+
+use shoal_api::TaskSpec;
+use shoal_api::isolation::{Capabilities, CapabilitySet, SystemCalls};
+use shoal_keeper::protocol::{self, Place, Seclusion};
+
+use super::isolation::Isolation;
+use super::isolators::{Means, has_right, possible, set_of};
+use super::mounts::Mounts;
+use super::private::View;
+use super::system_calls;
+use crate::settings::isolation::Isolator;
+
+/// Where every program may write that may write at all.
+const FOLDERS: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/dev/pts"];
+/// The same, of files.
+const FILES: [&str; 5] = [
+    "/dev/null",
+    "/dev/zero",
+    "/dev/full",
+    "/dev/tty",
+    "/dev/ptmx",
+];
+
+impl Isolation {
+    /// What a task does without that sees so much of the agent's folder, and these, by these means.
+    ///
+    /// # Errors
+    /// For people: the task asks for what this agent does not give.
+    pub fn seclusion(
+        &self,
+        spec: &TaskSpec,
+        view: &View<'_>,
+        mounts: Mounts,
+        means: &Means,
+    ) -> Result<Seclusion, String> {
+        let filtered = match spec.system_calls() {
+            Some(SystemCalls::All) => false,
+            Some(SystemCalls::Ordinary) => {
+                possible(Isolator::Seccomp)?;
+                true
+            }
+            None => means.has(Isolator::Seccomp),
+        };
+        Ok(Seclusion {
+            capabilities: capabilities(self.grants, spec.capabilities())?,
+            writes: means.has(Isolator::Landlock).then(|| {
+                let mut places = writes(view);
+                places.extend(mounts.writes);
+                places
+            }),
+            filter: match filtered {
+                true => system_calls::filter(),
+                false => Vec::new(),
+            },
+            fixtures: mounts.fixtures,
+            no_network: means.has(Isolator::NoNetwork),
+            users: means.users(),
+            root: None,
+            network: None,
+        })
+    }
+
+    /// The rights of root that a task's container is to have; what its daemon gives it without.
+    ///
+    /// # Errors
+    /// For people: the task asks for more than this agent allows.
+    pub fn rights(&self, spec: &TaskSpec) -> Result<Option<CapabilitySet>, String> {
+        let found = capabilities(self.grants, spec.capabilities())?;
+        Ok(found.map(|found| CapabilitySet(found.effective.unwrap_or(found.bounding))))
+    }
+}
+
+/// What a task gets that asks for some, by the agent's rules. Source: Mesos' isolator `linux/capabilities`.
+fn capabilities(
+    granted: Capabilities,
+    asked: Capabilities,
+) -> Result<Option<protocol::Capabilities>, String> {
+    let within = |set: CapabilitySet, most: Option<CapabilitySet>| match most {
+        Some(most) if !set.is_within(most) => Err(format!(
+            "Requested capabilities '{set}', but only '{most}' are allowed"
+        )),
+        Some(_) | None => Ok(()),
+    };
+    for set in [asked.effective, asked.bounding].into_iter().flatten() {
+        within(set, granted.bounding)?;
+    }
+    let usual = granted.effective.map(|usual| match asked.bounding {
+        Some(most) => CapabilitySet(usual.0 & most.0),
+        None => usual,
+    });
+    let effective = asked.effective.or(usual);
+    let bounding = asked.bounding.or(granted.bounding).or(effective);
+    let Some(bounding) = bounding else {
+        return Ok(None);
+    };
+    if !has_right("SETPCAP") {
+        return Err(
+            "it asks for capabilities, and this agent may not change them: it needs to be root"
+                .to_owned(),
+        );
+    }
+    Ok(Some(protocol::Capabilities {
+        bounding: bounding.0,
+        effective: effective.map(|set| set.0),
+    }))
+}
+
+/// Where a task may write.
+fn writes(view: &View<'_>) -> Vec<Place> {
+    let text = |path: &Path| path.display().to_string();
+    let own = view.volumes.iter().map(|volume| text(volume));
+    let mut folders: Vec<String> = own.chain([text(view.sandbox)]).collect();
+    let there = |path: &&str| Path::new(path).exists();
+    folders.extend(FOLDERS.into_iter().filter(there).map(str::to_owned));
+    let files = FILES.into_iter().filter(there).map(str::to_owned);
+    let folders = folders.into_iter().map(Place::Folder);
+    folders.chain(files.map(Place::File)).collect()
+}
+
+/// The same for what runs beside a task, whose first process has this status: that may have been started by an agent
+/// that was told something else.
+pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
+    if seclusion.filter.is_empty() && status.lines().any(|line| line == "Seccomp:\t2") {
+        seclusion.filter = system_calls::filter();
+    }
+    let own = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let (theirs, own) = (set_of(status, "CapBnd"), set_of(&own, "CapBnd"));
+    if let Some(theirs) = theirs.filter(|_| theirs != own && seclusion.capabilities.is_none()) {
+        seclusion.capabilities = Some(protocol::Capabilities {
+            bounding: theirs.0,
+            effective: None,
+        });
+    }
+    seclusion
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nobody_gets_more_than_is_allowed() {
+        if !has_right("SETPCAP") {
+            return;
+        }
+        let set = |bits| Some(CapabilitySet(bits));
+        let both = |effective, bounding| Capabilities {
+            effective,
+            bounding,
+        };
+        let got = |granted, asked| {
+            let got = capabilities(granted, asked);
+            got.map(|got| got.map(|got| (got.effective, got.bounding)))
+        };
+        let (none, some) = (both(None, None), both(set(1), set(7)));
+        assert_eq!(got(none, none), Ok(None));
+        assert_eq!(got(some, none), Ok(Some((Some(1), 7))));
+        assert_eq!(got(some, both(set(6), None)), Ok(Some((Some(6), 7))));
+        assert_eq!(got(some, both(None, set(4))), Ok(Some((Some(0), 4))));
+        assert_eq!(got(none, both(set(6), None)), Ok(Some((Some(6), 6))));
+        assert_eq!(got(none, both(None, set(6))), Ok(Some((None, 6))));
+        let why = got(some, both(set(8), None)).unwrap_err();
+        assert!(why.contains("'FOWNER'"), "{why}");
+        assert!(got(some, both(None, set(8))).is_err());
+    }
+}

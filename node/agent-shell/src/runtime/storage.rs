@@ -1,0 +1,327 @@
+//! What an agent does for the room on its disk: cuts what tasks write to their standard output and error, sends it on,
+//! ends who takes more than its share or listens where it may not, and removes sandboxes that nobody looks at any more,
+//! and images that no task wants.
+//!
+//! What lives here: when that is done, and by which rule. How it is done is told by `logs`, `forward`, `weigh`,
+//! `ports` and `sandbox`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use shoal_agent::Input;
+use shoal_api::task::Assignment;
+use shoal_api::{AgentInfo, Amount, ContainerId, Resources};
+use shoal_host::clock;
+use shoal_images::Images;
+use shoal_mesos::bytes;
+use tokio::sync::{Semaphore, mpsc};
+
+use super::forward::Forwarder;
+use super::logs::Logs;
+use super::ports::{self, Watch};
+use super::prepare::Workshop;
+use super::pressure::Pressures;
+use super::sandbox::Sandboxes;
+use super::weigh;
+use crate::limits;
+use crate::settings::isolation::Isolator;
+use crate::settings::storage::MachineLog;
+
+/// The rules.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Storage {
+    /// Bytes that are kept of each file that a task writes its output to; all without it.
+    pub log_bytes: Option<u64>,
+    /// Where what they write is sent on to.
+    pub machine_log: Option<MachineLog>,
+    /// Whether a task fails that takes more of the disk than its resource `disk` says.
+    pub enforces_quota: bool,
+    /// How long a sandbox is kept after its last change, on a disk with nothing else on it.
+    pub kept: Duration,
+    /// How much of the disk is to stay free, in thousandths.
+    pub headroom: u16,
+    /// Bytes of fetched files that are kept for later tasks.
+    pub fetched_bytes: u64,
+}
+
+impl Default for Storage {
+    fn default() -> Storage {
+        Storage {
+            log_bytes: None,
+            machine_log: None,
+            enforces_quota: false,
+            kept: limits::SANDBOX_KEPT,
+            headroom: 100,
+            fetched_bytes: limits::KEPT_BYTES,
+        }
+    }
+}
+
+impl Storage {
+    /// How old a sandbox may be while so many thousandths of the disk are in use. Source: Mesos.
+    fn age(&self, used: u16) -> Duration {
+        let left = 1000_u32.saturating_sub(u32::from(self.headroom) + u32::from(used));
+        self.kept * left / 1000
+    }
+}
+
+/// A task that runs.
+#[derive(Clone, Debug)]
+pub struct Running {
+    /// Which, and what it may have.
+    pub task: Arc<Assignment>,
+    /// Its sandbox.
+    pub container: ContainerId,
+    /// What it may have with all that it does for other tasks, if it does.
+    pub holds: Option<Resources>,
+    /// Its first process, if that is known.
+    pub pid: Option<u32>,
+}
+
+/// Does it, each thing on a thread of its own and one at a time.
+#[derive(Clone, Debug)]
+pub struct Caretaker {
+    rules: Storage,
+    sandboxes: Sandboxes,
+    images: Arc<Images>,
+    events: mpsc::Sender<Input>,
+    logs: Arc<Mutex<Logs>>,
+    /// Sends on what tasks write, if it is to.
+    forwarder: Option<Arc<Mutex<Forwarder>>>,
+    /// Tasks that have ended since the last look; at most [`limits::LAST_WORDS`].
+    ended: Arc<Mutex<Vec<Running>>>,
+    /// Hears when tasks lack memory.
+    pressures: Arc<Mutex<Pressures>>,
+    /// Whether it still does, and should stop once no task runs.
+    listens: Arc<AtomicBool>,
+    /// Looks for ports that tasks take, if it is to.
+    ports: Option<Arc<Mutex<Watch>>>,
+    /// When it is looked next for tasks that take more than they have.
+    examines: Arc<Mutex<Instant>>,
+    /// When old sandboxes were removed last, and from which age on.
+    swept: Arc<Mutex<Option<(Instant, Duration)>>>,
+    looking: Arc<Semaphore>,
+    sweeping: Arc<Semaphore>,
+}
+
+impl Caretaker {
+    /// One that tells the agent machine who has to go.
+    pub fn new(rules: Storage, info: &AgentInfo, workshop: &Workshop) -> Caretaker {
+        let isolators = workshop.around.isolation.isolators();
+        let watches = isolators.contains(&Isolator::Ports);
+        let log = rules.machine_log.clone();
+        let forwarder = log.map(|log| Forwarder::new(log, workshop.sandboxes.clone()));
+        Caretaker {
+            sandboxes: workshop.sandboxes.clone(),
+            images: Arc::clone(&workshop.around.images),
+            events: workshop.events.clone(),
+            logs: Arc::new(Mutex::new(Logs::new(rules.log_bytes))),
+            rules,
+            forwarder: forwarder.map(|forwarder| Arc::new(Mutex::new(forwarder))),
+            ended: Arc::default(),
+            pressures: Arc::new(Mutex::new(Pressures::new())),
+            listens: Arc::default(),
+            ports: watches.then(|| Arc::new(Mutex::new(Watch::of(info)))),
+            examines: Arc::new(Mutex::new(Instant::now())),
+            swept: Arc::default(),
+            looking: Arc::new(Semaphore::new(1)),
+            sweeping: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// What is known of the output of tasks.
+    pub fn logs(&self) -> Arc<Mutex<Logs>> {
+        Arc::clone(&self.logs)
+    }
+
+    /// What is known of tasks that lack memory.
+    pub fn pressures(&self) -> Arc<Mutex<Pressures>> {
+        Arc::clone(&self.pressures)
+    }
+
+    /// Whether it has something to look after also while no task runs.
+    pub fn has_more(&self) -> bool {
+        self.forwarder.is_some() || self.listens.load(Ordering::Relaxed) || !self.ended().is_empty()
+    }
+
+    fn ended(&self) -> MutexGuard<'_, Vec<Running>> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn listen(&self, running: &[Running]) {
+        let mut pressures = self
+            .pressures
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        pressures.look(running);
+        self.listens
+            .store(pressures.is_listening(), Ordering::Relaxed);
+    }
+
+    /// A task ends; what it wrote last is cut and sent on at the next look.
+    pub fn leave(&self, task: Running) {
+        let mut ended = self.ended();
+        if ended.len() < limits::LAST_WORDS {
+            ended.push(task);
+        }
+    }
+
+    fn forward(&self, running: &[Running], ended: &[Running]) {
+        if let Some(forwarder) = &self.forwarder {
+            let mut forwarder = forwarder.lock().unwrap_or_else(PoisonError::into_inner);
+            forwarder.look(running, ended);
+        }
+    }
+
+    /// Looks at what the tasks that run have written, unless it still does.
+    pub fn look(&self, running: Vec<Running>) {
+        let Ok(turn) = Arc::clone(&self.looking).try_acquire_owned() else {
+            return;
+        };
+        let own = self.clone();
+        tokio::task::spawn_blocking(move || {
+            // Whoever says that a task ends does not wait for this look.
+            let ended = std::mem::take(&mut *own.ended());
+            let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
+            logs.cut(&own.sandboxes, clock::calendar(), &ended);
+            logs.look(&own.sandboxes, clock::calendar(), &running);
+            drop(logs);
+            own.listen(&running);
+            own.forward(&running, &ended);
+            if own.rules.enforces_quota || own.ports.is_some() {
+                own.examine(&running);
+            }
+            drop(turn);
+        });
+    }
+
+    /// Looks for tasks that take more than they have, if the last time is long enough ago for what it took.
+    fn examine(&self, running: &[Running]) {
+        let mut next = self.examines.lock().unwrap_or_else(PoisonError::into_inner);
+        let started = Instant::now();
+        if started < *next {
+            return;
+        }
+        if let Some(watch) = &self.ports {
+            let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
+            for (task, port) in watch.look(running) {
+                let why = Arc::from(ports::why(port));
+                self.tell(Input::PortTaken { task, port, why });
+            }
+        }
+        if self.rules.enforces_quota {
+            self.weigh(running);
+        }
+        let pause = started.elapsed() * limits::WEIGH_REST;
+        *next = Instant::now() + pause.min(limits::WEIGH_LATE);
+    }
+
+    fn tell(&self, input: Input) {
+        // An error means that the agent has stopped.
+        let _stopped = self.events.blocking_send(input);
+    }
+
+    /// Weighs what the tasks have on the disk.
+    fn weigh(&self, running: &[Running]) {
+        let groups = running.iter().filter_map(|one| one.pid).collect();
+        let nameless = weigh::nameless(&groups, &self.sandboxes.root);
+        for one in running {
+            if let Some((quota, used)) = weigh::excess(&self.sandboxes, one, &nameless) {
+                self.tell(Input::DiskExceeded {
+                    task: one.task.key.clone(),
+                    quota,
+                    why: Arc::from(excess(quota, used)),
+                });
+            }
+        }
+    }
+
+    /// Removes old sandboxes of tasks that are not `known`, unless it still does.
+    pub fn sweep(&self, known: BTreeSet<ContainerId>) {
+        let Ok(turn) = Arc::clone(&self.sweeping).try_acquire_owned() else {
+            return;
+        };
+        let own = self.clone();
+        tokio::task::spawn_blocking(move || {
+            let age = own.rules.age(used(&own.sandboxes.root));
+            own.images.sweep(&known);
+            let mut swept = own.swept.lock().unwrap_or_else(PoisonError::into_inner);
+            // The disk fills slowly as a rule, and each look at all sandboxes costs something.
+            let soon = swept.is_some_and(|(at, before)| may_wait(at.elapsed(), before, age));
+            if !soon {
+                *swept = Some((Instant::now(), age));
+                let removed = own.sandboxes.sweep(&known, age);
+                if removed > 0 {
+                    tracing::info!(removed, ?age, "removed old sandboxes");
+                }
+                if let Err(error) = own.images.prune(age, &BTreeSet::new()) {
+                    tracing::warn!(%error, "old images cannot be removed");
+                }
+            }
+            drop(turn);
+        });
+    }
+}
+
+/// Whether a sweep may wait so long after the last one, by the age from which on sandboxes went then, and do now: none
+/// stays much longer than it should.
+fn may_wait(since: Duration, before: Duration, age: Duration) -> bool {
+    since < limits::SWEEP.min(age / 20) && age >= before / 20 * 19
+}
+
+/// Source: Mesos' isolator of disks.
+fn excess(quota: Amount, used: u64) -> String {
+    format!(
+        "Disk usage ({}) exceeds quota ({})",
+        bytes::write(used),
+        bytes::write(weigh::bytes_of(quota))
+    )
+}
+
+/// How many thousandths of a folder's disk are in use; none if it does not say.
+fn used(folder: &Path) -> u16 {
+    let Ok(disk) = rustix::fs::statvfs(folder) else {
+        return 0;
+    };
+    let taken = disk.f_blocks.saturating_sub(disk.f_bfree);
+    // What is kept for root is free for nobody here. Source: df(1).
+    let all = taken + disk.f_bavail;
+    let part = u128::from(taken) * 1000 / u128::from(all.max(1));
+    u16::try_from(part).unwrap_or(1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fuller_the_disk_the_sooner_sandboxes_go() {
+        let rules = Storage::default();
+        let days = |used| rules.age(used).as_secs_f64() / 86_400.0;
+        assert!((days(0) - 6.3).abs() < 0.001);
+        assert!((days(400) - 3.5).abs() < 0.001);
+        assert_eq!(rules.age(900), Duration::ZERO);
+        assert_eq!(rules.age(1000), Duration::ZERO);
+        assert!(used(Path::new("/")) <= 1000);
+    }
+
+    #[test]
+    fn what_is_kept_shortly_is_looked_for_often() {
+        let [minute, day] = [limits::DISK_WATCH, limits::SWEEP * 24];
+        assert!(may_wait(minute, day, day));
+        assert!(!may_wait(limits::SWEEP, day, day) && !may_wait(minute, day, day / 2));
+        assert!(!may_wait(minute, minute * 10, minute * 10));
+        assert!(!may_wait(minute, Duration::ZERO, Duration::ZERO));
+    }
+
+    #[test]
+    fn an_excess_is_told_as_mesos_tells_it() {
+        assert_eq!(
+            excess(Amount(10_000), 24 << 20),
+            "Disk usage (24MB) exceeds quota (10MB)"
+        );
+    }
+}

@@ -1,0 +1,177 @@
+//! How an executor of a framework proves that it is the one that it says to be: by a token in its environment.
+//!
+//! A token is made of the executor's container and a key in the agent's folder. So it holds for as long as the
+//! executor runs, however often its agent restarts, and nobody keeps a list of tokens.
+
+use std::path::Path;
+use std::{fmt, fs, io};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::hmac;
+use shoal_api::{ContainerId, ExecutorId, FrameworkId, TaskKey};
+use shoal_disk::atomic_write_private;
+use shoal_host::entropy;
+
+/// Where an executor finds its token. Source: Mesos.
+const VARIABLE: &str = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN";
+/// The key's file in the agent's folder.
+const FILE: &str = "executor-key";
+/// As long as what is made with it.
+const KEY_BYTES: usize = 32;
+
+/// What somebody sent as an executor's token.
+#[derive(Clone)]
+pub struct Token(pub String);
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Token")
+    }
+}
+
+/// Makes the tokens of an agent's executors, and knows them again.
+#[derive(Debug)]
+pub struct Tokens {
+    key: hmac::Key,
+    /// Whether executors must send theirs.
+    required: bool,
+}
+
+impl Tokens {
+    /// With the key in the agent's folder, which is made if there is none.
+    ///
+    /// # Errors
+    /// It cannot be read, or is damaged.
+    pub fn of(data: &Path, required: bool) -> io::Result<Tokens> {
+        let file = data.join(FILE);
+        let key = match fs::read(&file) {
+            Ok(key) if key.len() == KEY_BYTES => key,
+            Ok(_) => {
+                return Err(io::Error::other(format!(
+                    "{FILE} in it is damaged: remove it, and start the executors that run anew"
+                )));
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => made(&file),
+            Err(error) => return Err(error),
+        };
+        Ok(Tokens {
+            key: hmac::Key::new(hmac::HMAC_SHA256, &key),
+            required,
+        })
+    }
+
+    /// Puts an executor's token into its environment, whatever else has that name there.
+    pub fn give(
+        &self,
+        executor: &TaskKey,
+        container: ContainerId,
+        environment: &mut Vec<(String, String)>,
+    ) {
+        let whose = text(&executor.framework, &executor.task.executor(), container);
+        let tag = hmac::sign(&self.key, &whose);
+        environment.retain(|(name, _)| name != VARIABLE);
+        environment.push((VARIABLE.to_owned(), URL_SAFE_NO_PAD.encode(tag)));
+    }
+
+    /// Whether a caller may speak for an executor, which is in this container if the agent has it. Takes equally long
+    /// for every wrong token.
+    pub fn know(
+        &self,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        container: Option<ContainerId>,
+        token: Option<&Token>,
+    ) -> bool {
+        let Some(Token(token)) = token else {
+            return !self.required;
+        };
+        let Some(container) = container else {
+            // There is nobody to speak for, as the caller will hear.
+            return true;
+        };
+        let whose = text(framework, executor, container);
+        let tag = URL_SAFE_NO_PAD.decode(token);
+        tag.is_ok_and(|tag| hmac::verify(&self.key, &whose, &tag).is_ok())
+    }
+}
+
+/// A new key. Without room for it on the disk it holds until the agent restarts.
+fn made(file: &Path) -> Vec<u8> {
+    let key = [entropy::bits(), entropy::bits()]
+        .map(u128::to_le_bytes)
+        .concat();
+    if let Err(error) = atomic_write_private(file, &key) {
+        let file = file.display();
+        tracing::error!(%file, %error, "the key of executors' tokens cannot be kept: a restart makes strangers of them");
+    }
+    key
+}
+
+/// No id has such a byte.
+fn text(framework: &FrameworkId, executor: &ExecutorId, container: ContainerId) -> Vec<u8> {
+    format!("{framework}\0{executor}\0{container}").into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use shoal_api::{AgentId, LaunchIndex, Origin, TaskId};
+
+    use super::*;
+
+    #[test]
+    fn a_token_is_of_one_executor_and_outlives_its_agent() {
+        let folder = tempfile::tempdir().unwrap();
+        let tokens = Tokens::of(folder.path(), false).unwrap();
+        let agent = AgentId {
+            origin: Origin(1),
+            number: 2,
+        };
+        let name = ExecutorId::new("e").unwrap();
+        let executor = TaskKey {
+            framework: FrameworkId::new("f").unwrap(),
+            task: TaskId::of_executor(&name, agent),
+            launch: LaunchIndex(1),
+        };
+        let container = ContainerId(7);
+        let mut environment = vec![(VARIABLE.to_owned(), "mine".to_owned())];
+        tokens.give(&executor, container, &mut environment);
+        assert_eq!(environment.len(), 1);
+        let token = Token(environment[0].1.clone());
+
+        let file = fs::metadata(folder.path().join(FILE)).unwrap();
+        assert_eq!(file.permissions().mode() & 0o777, 0o600);
+        let strict = Tokens::of(folder.path(), true).unwrap();
+        let framework = &executor.framework;
+        let other = ExecutorId::new("other").unwrap();
+        for tokens in [&tokens, &strict] {
+            let knows = |executor, container, token: &Token| {
+                tokens.know(
+                    framework,
+                    executor,
+                    Some(ContainerId(container)),
+                    Some(token),
+                )
+            };
+            assert!(knows(&name, 7, &token));
+            assert!(!knows(&other, 7, &token));
+            assert!(!knows(&name, 8, &token));
+            for wrong in ["", "mine", "?"] {
+                assert!(!knows(&name, 7, &Token(wrong.to_owned())), "{wrong}");
+            }
+        }
+        assert!(tokens.know(framework, &name, Some(container), None));
+        assert!(!strict.know(framework, &name, Some(container), None));
+        assert!(!strict.know(framework, &name, None, None));
+    }
+
+    #[test]
+    fn a_damaged_key_is_not_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join(FILE), "short").unwrap();
+        let why = Tokens::of(folder.path(), false).unwrap_err();
+        assert!(why.to_string().contains(FILE), "{why}");
+    }
+}

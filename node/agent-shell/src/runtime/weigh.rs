@@ -1,0 +1,225 @@
+//! How much of the disk a task takes: its sandbox, its volumes, and files that it has deleted and keeps open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CString;
+use std::fs;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags};
+use shoal_api::{Amount, Resources, Value};
+use shoal_images;
+
+use super::sandbox::Sandboxes;
+use super::storage::Running;
+use super::usage;
+use crate::limits;
+
+/// What an amount of the resource `disk` is in bytes.
+pub fn bytes_of(disk: Amount) -> u64 {
+    let thousandths = u128::try_from(disk.0).unwrap_or(0);
+    u64::try_from(thousandths * (1 << 20) / 1000).unwrap_or(u64::MAX)
+}
+
+/// The first quota that a task exceeds, and what it takes of that. The sandbox has all of the task's `disk`
+/// that is no volume, and each volume its own; a task without any has no quota. Source: Mesos.
+pub fn excess(
+    sandboxes: &Sandboxes,
+    Running {
+        task,
+        container,
+        holds,
+        pid,
+    }: &Running,
+    nameless: &BTreeMap<u32, u64>,
+) -> Option<(Amount, u64)> {
+    let resources = holds.as_ref().unwrap_or(&task.spec.resources);
+    let (own, volumes) = quotas(sandboxes, resources);
+    let volumes = volumes.into_iter();
+    let mut folders: Vec<_> = volumes.map(|(folder, quota)| (folder, quota, 0)).collect();
+    if let Some(quota) = own {
+        let sandbox = sandboxes.path(task.agent, &task.key, *container);
+        let nameless = pid.and_then(|pid| nameless.get(&pid));
+        // What it changes of its image takes as much room.
+        let changes = shoal_images::changes(&sandboxes.root, *container);
+        let changed = weigh(&changes, bytes_of(quota), 0);
+        folders.push((sandbox, quota, nameless.copied().unwrap_or(0) + changed));
+    }
+    folders.into_iter().find_map(|(folder, quota, more)| {
+        let used = weigh(&folder, bytes_of(quota), more);
+        (used > bytes_of(quota)).then_some((quota, used))
+    })
+}
+
+/// What these resources allow a sandbox, if they say, and each of their volumes.
+pub fn quotas(
+    sandboxes: &Sandboxes,
+    resources: &Resources,
+) -> (Option<Amount>, Vec<(PathBuf, Amount)>) {
+    let (mut own, mut volumes) = (None, Vec::new());
+    for disk in resources.named("disk") {
+        let Value::Scalar(amount) = disk.value else {
+            continue;
+        };
+        let volume = disk
+            .terms
+            .as_ref()
+            .and_then(|terms| sandboxes.volume(terms));
+        match volume {
+            Some(volume) => volumes.push((volume, amount)),
+            None => own = Some(Amount(own.map_or(0, |Amount(own)| own) + amount.0)),
+        }
+    }
+    (own, volumes)
+}
+
+/// Bytes of files on a folder's disk that were deleted and are kept open, by the process groups that do: nothing
+/// but the end of these gives their room back.
+pub fn nameless(groups: &BTreeSet<u32>, folder: &Path) -> BTreeMap<u32, u64> {
+    let (mut found, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    // What lies in memory, or on another disk, takes no room here.
+    let Ok(disk) = fs::metadata(folder).map(|folder| folder.dev()) else {
+        return found;
+    };
+    for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
+        let Some(group) = usage::group(&stat).filter(|group| groups.contains(group)) else {
+            continue;
+        };
+        let open = fs::read_dir(process.path().join("fd"));
+        for file in open.into_iter().flatten().flatten() {
+            let Ok(file) = fs::metadata(file.path()) else {
+                continue;
+            };
+            let is_here = file.is_file() && file.nlink() == 0 && file.dev() == disk;
+            // Many processes of a group may have it from the first.
+            if is_here && seen.insert((group, file.ino())) {
+                *found.entry(group).or_default() += file.blocks() * 512;
+            }
+        }
+    }
+    found
+}
+
+/// Bytes on the disk of all that is below a folder, each file once, and `more`. It stops as soon as there are
+/// more than `most`, so that who fills a disk is not measured for long.
+fn weigh(folder: &Path, most: u64, more: u64) -> u64 {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let Ok(top) = rustix::fs::openat(CWD, folder, flags, Mode::empty()) else {
+        return more;
+    };
+    let mut scale = Scale {
+        most,
+        sum: more,
+        seen: BTreeSet::new(),
+        flags,
+    };
+    scale.add_folder(&top, 0);
+    scale.sum
+}
+
+struct Scale {
+    most: u64,
+    sum: u64,
+    /// Files with several names.
+    seen: BTreeSet<(u64, u64)>,
+    flags: OFlags,
+}
+
+impl Scale {
+    /// What cannot be read has gone meanwhile, or is nobody's that fills disks.
+    fn add_folder(&mut self, folder: &OwnedFd, depth: usize) {
+        let Ok(entries) = Dir::read_from(folder) else {
+            return;
+        };
+        let mut below: Vec<CString> = Vec::new();
+        for entry in entries.flatten() {
+            let name = entry.file_name();
+            if self.sum > self.most {
+                return;
+            }
+            if matches!(name.to_bytes(), b"." | b"..") {
+                continue;
+            }
+            let Ok(stat) = rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) else {
+                continue;
+            };
+            let is_folder = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+            if !is_folder && stat.st_nlink > 1 && !self.seen.insert((stat.st_dev, stat.st_ino)) {
+                continue;
+            }
+            let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
+            self.sum = self.sum.saturating_add(blocks * 512);
+            if is_folder {
+                below.push(name.to_owned());
+            }
+        }
+        if depth == limits::WEIGH_DEPTH && !below.is_empty() {
+            // Nobody needs so many, apart from who wants to hide something.
+            self.sum = self.sum.max(self.most.saturating_add(1));
+            return;
+        }
+        for name in below {
+            if let Ok(next) = rustix::fs::openat(folder, &name, self.flags, Mode::empty()) {
+                self.add_folder(&next, depth + 1);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_file_weighs_once_and_links_lead_nowhere() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        fs::create_dir(path("below")).unwrap();
+        fs::write(path("below/file"), vec![1; 1 << 20]).unwrap();
+        fs::hard_link(path("below/file"), path("again")).unwrap();
+        std::os::unix::fs::symlink("/", path("out")).unwrap();
+        let weight = weigh(folder.path(), u64::MAX, 0);
+        assert!(
+            (1 << 20..(1 << 20) + 64 * 1024).contains(&weight),
+            "{weight}"
+        );
+        assert!(weigh(folder.path(), 1000, 0) > 1000);
+        assert_eq!(weigh(&path("nothing"), 0, 7), 7);
+    }
+
+    #[test]
+    fn who_nests_folders_without_end_hides_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY;
+        let mut at = rustix::fs::open(folder.path(), flags, Mode::empty()).unwrap();
+        for _ in 0..limits::WEIGH_DEPTH + 2 {
+            rustix::fs::mkdirat(&at, "x", Mode::RWXU).unwrap();
+            at = rustix::fs::openat(&at, "x", flags, Mode::empty()).unwrap();
+        }
+        assert_eq!(weigh(folder.path(), 1 << 40, 0), (1 << 40) + 1);
+    }
+
+    #[test]
+    fn a_deleted_file_weighs_once_until_it_is_closed() {
+        let own = fs::read_to_string("/proc/self/stat").unwrap();
+        let group = usage::group(&own).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let weighed = |group| nameless(&BTreeSet::from([group]), folder.path());
+        let mut file = tempfile::tempfile_in(folder.path()).unwrap();
+        let mut again = file.try_clone().unwrap();
+        let flags = rustix::fs::MemfdFlags::CLOEXEC;
+        let mut memory = fs::File::from(rustix::fs::memfd_create("none", flags).unwrap());
+        for file in [&mut file, &mut again, &mut memory] {
+            std::io::Write::write_all(file, &vec![1; 1 << 23]).unwrap();
+        }
+        let bytes = weighed(group)[&group];
+        // Tests beside this one may have such files, too, if small ones.
+        assert!(
+            ((1 << 24)..(1 << 24) + (1 << 22)).contains(&bytes),
+            "{bytes}"
+        );
+        assert!(weighed(u32::MAX).is_empty());
+    }
+}

@@ -1,0 +1,160 @@
+//! What the API sees of a running agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use shoal_agent::image::ImageName;
+use shoal_agent::{AgentView, TaskView};
+use shoal_api::{AgentInfo, TaskKey};
+use shoal_client::exec::Wanted;
+use shoal_mesos::agent::Usage;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::callers::Visit;
+use super::files::Files;
+use super::logs::Logs;
+use super::nested::Containers;
+use super::prepare::{Surroundings, Workshop};
+use super::pressure::Pressures;
+use super::sandbox::Sandboxes;
+use super::storage::Caretaker;
+use super::tokens::Token;
+use super::{Status, entry, usage};
+use crate::exec::enter::Entry;
+use crate::limits;
+
+/// A handle to look at an agent. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Window {
+    /// What the agent is and has.
+    pub info: AgentInfo,
+    /// The files of its tasks.
+    pub files: Files,
+    /// How it is.
+    pub status: watch::Receiver<Status>,
+    /// What is known of the output of tasks.
+    pub logs: Arc<Mutex<Logs>>,
+    pressures: Arc<Mutex<Pressures>>,
+    sandboxes: Sandboxes,
+    around: Surroundings,
+    asks: mpsc::Sender<oneshot::Sender<Seen>>,
+    /// Where executors of frameworks are heard.
+    pub executors: mpsc::Sender<Visit>,
+    /// What callers have run within its tasks.
+    pub containers: Containers,
+}
+
+/// Where the agent's loop is asked.
+pub type Asks = mpsc::Receiver<oneshot::Sender<Seen>>;
+
+/// What is seen of an agent at one moment.
+#[derive(Debug)]
+pub struct Seen {
+    /// What its machine shows.
+    pub view: AgentView,
+    /// The first process of each task that runs, as its keeper said last.
+    pub pids: BTreeMap<TaskKey, u32>,
+}
+
+impl Window {
+    /// A window to an agent that works so, and the loop's sides of it.
+    pub fn new(
+        info: AgentInfo,
+        workshop: &Workshop,
+        status: watch::Receiver<Status>,
+        caretaker: &Caretaker,
+    ) -> (Window, Asks, mpsc::Receiver<Visit>) {
+        let (asks, asked) = mpsc::channel(limits::VIEWS);
+        let (executors, visits) = mpsc::channel(limits::VISITS);
+        let window = Window {
+            info,
+            files: Files::new(&workshop.sandboxes.root),
+            status,
+            logs: caretaker.logs(),
+            pressures: caretaker.pressures(),
+            sandboxes: workshop.sandboxes.clone(),
+            around: workshop.around.clone(),
+            asks,
+            executors,
+            containers: Containers::find(
+                &workshop.sandboxes.root,
+                Arc::clone(&workshop.around.program),
+            ),
+        };
+        (window, asked, visits)
+    }
+
+    /// What the agent shows of its tasks; `None` if it has ended.
+    pub async fn view(&self) -> Option<AgentView> {
+        self.look().await.map(|seen| seen.view)
+    }
+
+    /// The same, with the tasks' processes.
+    pub async fn look(&self) -> Option<Seen> {
+        let (reply, seen) = oneshot::channel();
+        self.asks.send(reply).await.ok()?;
+        seen.await.ok()
+    }
+
+    /// Measures tasks with these first processes, and says how often they lacked memory. It takes a look at all
+    /// processes of the machine.
+    pub fn measure(&self, pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
+        let mut measured = usage::measure(pids);
+        let mut pressures = self
+            .pressures
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for (task, usage) in &mut measured {
+            if let Some(grouped) = &mut usage.grouped {
+                grouped.pressure = pressures.of(task);
+            }
+        }
+        measured
+    }
+
+    /// The sandbox of a task, as its path on this machine.
+    pub fn directory(&self, task: &TaskView) -> String {
+        let key = task.assignment.process();
+        let path = self.sandboxes.root.join(format!(
+            "slaves/{}/frameworks/{}/executors/{}/runs/{}",
+            task.assignment.agent,
+            key.framework,
+            key.task.executor(),
+            task.container
+        ));
+        path.display().to_string()
+    }
+
+    /// Whether a task is an executor of its framework, and this its token.
+    pub fn is_executor(&self, task: &TaskView, token: &Token) -> bool {
+        let key = &task.assignment.key;
+        let (executor, container) = (key.task.executor(), Some(task.container));
+        let tokens = &self.around.tokens;
+        key.task.is_executor() && tokens.know(&key.framework, &executor, container, Some(token))
+    }
+
+    /// Removes all images that no task uses, those of these names apart.
+    ///
+    /// # Errors
+    /// For people: some may be left.
+    pub async fn prune_images(&self, kept: Vec<String>) -> Result<(), String> {
+        let images = Arc::clone(&self.around.images);
+        let name = |name: &String| ImageName::parse(name).ok().map(|name| name.to_string());
+        let kept: BTreeSet<String> = kept.iter().filter_map(name).collect();
+        let pruned = tokio::task::spawn_blocking(move || images.prune(Duration::ZERO, &kept)).await;
+        let pruned = pruned.map_err(|error| error.to_string())?;
+        pruned.map_err(|error| format!("the images cannot be removed: {error}"))
+    }
+
+    /// How a command enters a task with this first process.
+    ///
+    /// # Errors
+    /// For people: the machine does not have the task's user any more, or the agent would not start such a task.
+    pub fn entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
+        let sandbox = PathBuf::from(self.directory(task));
+        let (sandboxes, around) = (&self.sandboxes, &self.around);
+        entry::entry(&task.assignment, pid, &sandbox, sandboxes, around, wanted)
+    }
+}

@@ -1,0 +1,238 @@
+//! Connections to masters: dialled, written in batches, read message by message.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use shoal_agent::{ConnectionId, Input};
+use shoal_api::session::{AgentMessage, MasterMessage, Tunnel};
+use shoal_api::{ClusterId, HostPort, limits as words};
+use shoal_auth::purpose::Purpose;
+use shoal_failpoint::{Point, pass};
+use shoal_host::backlog::Backlog;
+use shoal_peer;
+use shoal_peer::{Connection, DialError, FrameReader, FrameWriter, Identity, Stream, tunnel};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::limits;
+
+/// All connections of an agent.
+#[derive(Debug)]
+pub struct Wires {
+    me: Identity,
+    events: mpsc::Sender<Input>,
+    writers: BTreeMap<ConnectionId, Writer>,
+    tasks: JoinSet<()>,
+    refusals: Refusals,
+}
+
+#[derive(Debug)]
+struct Writer {
+    queue: mpsc::Sender<Bytes>,
+    words: Backlog,
+}
+
+/// What each master said when it refused a connection, so that it is told once and not at each dial. As many as
+/// there are masters at a time; one that opens takes all away.
+type Refusals = Arc<Mutex<BTreeMap<HostPort, String>>>;
+
+impl Wires {
+    /// None yet; what happens on them is told as inputs of the agent machine.
+    pub fn new(me: Identity, events: mpsc::Sender<Input>) -> Wires {
+        Wires {
+            me,
+            events,
+            writers: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            refusals: Refusals::default(),
+        }
+    }
+
+    /// This node is part of that cluster, and says so from here on.
+    pub fn belongs_to(&self, cluster: ClusterId) {
+        // Set once; the agent machine stays with the first cluster that took it.
+        let _known = self.me.cluster.set(cluster);
+    }
+
+    /// Opens a connection.
+    pub fn dial(&mut self, connection: ConnectionId, to: HostPort) {
+        while self.tasks.try_join_next().is_some() {}
+        let (queue, messages) = mpsc::channel(limits::MESSAGES);
+        let writer = Writer {
+            queue,
+            words: Backlog::default(),
+        };
+        self.writers.insert(connection, writer);
+        let (me, events) = (self.me.clone(), self.events.clone());
+        let refusals = Arc::clone(&self.refusals);
+        self.tasks.spawn(async move {
+            let why = live(&me, connection, &to, messages, &events, &refusals).await;
+            if let Some(why) = why {
+                tell(&events, Input::Disconnected { connection, why }).await;
+            }
+        });
+    }
+
+    /// Opens a connection by which a master asks something, and hands it to who answers.
+    pub fn open_tunnel(&mut self, tunnel: Tunnel, answers: &mpsc::Sender<Stream>) {
+        let Ok(place) = answers.clone().try_reserve_owned() else {
+            tracing::warn!("a master's wish is refused: too many are being answered");
+            return;
+        };
+        let me = self.me.clone();
+        // It does not keep the agent from ending.
+        tokio::spawn(async move {
+            match tunnel::dial(&me, &tunnel).await {
+                Ok(stream) => drop(place.send(stream)),
+                Err(error) => tracing::debug!(%error, "a tunnel to a master cannot be opened"),
+            }
+        });
+    }
+
+    /// Sends a message; if that is not possible, the connection is broken, which comes back.
+    #[must_use]
+    pub fn send(&mut self, connection: ConnectionId, message: &AgentMessage) -> Option<Input> {
+        let writer = self.writers.get(&connection)?;
+        let bytes = postcard::to_allocvec(message).expect("a message is always encodable");
+        let mut bytes = Bytes::from(bytes);
+        if matches!(message, AgentMessage::Words(_)) {
+            // Without room it is lost, as any such message may be.
+            bytes = writer.words.hold(bytes)?;
+        }
+        let why = if bytes.len() > words::SESSION_MESSAGE_BYTES {
+            format!(
+                "a message of {} bytes is longer than the {} allowed",
+                bytes.len(),
+                words::SESSION_MESSAGE_BYTES
+            )
+        } else {
+            match writer.queue.try_send(bytes) {
+                Ok(()) => return None,
+                Err(_) => "the master does not read what it is told".to_owned(),
+            }
+        };
+        self.close(connection);
+        tracing::error!(why, "a session is given up");
+        Some(Input::Disconnected {
+            connection,
+            why: Arc::from(why),
+        })
+    }
+
+    /// Closes a connection once what was sent has left.
+    pub fn close(&mut self, connection: ConnectionId) {
+        self.writers.remove(&connection);
+    }
+
+    /// Forgets one that broke.
+    pub fn broken(&mut self, connection: ConnectionId) {
+        self.writers.remove(&connection);
+    }
+
+    /// Closes all, and waits until what was sent has left.
+    pub async fn finish(mut self) {
+        self.writers.clear();
+        let all = async { while self.tasks.join_next().await.is_some() {} };
+        // Who does not read until then has lost the last word.
+        let _late = tokio::time::timeout(limits::FAREWELL, all).await;
+    }
+}
+
+async fn tell(events: &mpsc::Sender<Input>, event: Input) {
+    // Nobody listens once the agent has stopped.
+    let _stopped = events.send(event).await;
+}
+
+/// A master that says no, and why, is somebody's mistake; one that cannot be reached is not news here.
+fn complain(to: &HostPort, error: &DialError, refusals: &Refusals) {
+    match error {
+        DialError::Unreachable { .. } | DialError::TooSlow { .. } => {}
+        DialError::Refused { .. } | DialError::Handshake { .. } => {
+            let why = error.to_string();
+            let mut told = refusals.lock().expect("nobody panics with it");
+            if told.get(to) != Some(&why) {
+                tracing::warn!(
+                    master = %to,
+                    why,
+                    "a master refuses this agent; `shoal doctor` on this node looks for the cause"
+                );
+                told.insert(to.clone(), why);
+            }
+        }
+    }
+}
+
+/// The whole life of a connection; says why it ended unless this side closed it.
+async fn live(
+    me: &Identity,
+    connection: ConnectionId,
+    to: &HostPort,
+    mut messages: mpsc::Receiver<Bytes>,
+    events: &mpsc::Sender<Input>,
+    refusals: &Refusals,
+) -> Option<Arc<str>> {
+    let opened = tokio::select! {
+        opened = shoal_peer::dial(me, to, Purpose::Session) => opened,
+        () = closed(&mut messages) => return None,
+    };
+    let Connection { reader, writer, .. } = match opened {
+        Ok(opened) => opened,
+        Err(error) => {
+            complain(to, &error, refusals);
+            return Some(Arc::from(error.to_string()));
+        }
+    };
+    refusals.lock().expect("nobody panics with it").clear();
+    tell(events, Input::Connected { connection }).await;
+    tokio::select! {
+        why = read(connection, reader, events) => Some(why),
+        why = write(writer, messages) => why,
+    }
+}
+
+/// Returns once this side has closed; nothing is said before there is a connection.
+async fn closed(messages: &mut mpsc::Receiver<Bytes>) {
+    while messages.recv().await.is_some() {}
+}
+
+async fn read(
+    connection: ConnectionId,
+    mut reader: FrameReader,
+    events: &mpsc::Sender<Input>,
+) -> Arc<str> {
+    loop {
+        let bytes = match reader.next().await {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Arc::from("the master closed the session"),
+            Err(error) => return Arc::from(error.to_string()),
+        };
+        match postcard::from_bytes::<MasterMessage>(&bytes) {
+            Ok(message) => {
+                let input = Input::Message {
+                    connection,
+                    message,
+                };
+                tell(events, input).await;
+            }
+            Err(error) => return Arc::from(format!("the master says what is no message: {error}")),
+        }
+    }
+}
+
+/// Writes until this side closes (`None`) or the connection breaks.
+async fn write(mut writer: FrameWriter, mut messages: mpsc::Receiver<Bytes>) -> Option<Arc<str>> {
+    let mut batch = Vec::new();
+    while messages
+        .recv_many(&mut batch, limits::MESSAGES_AT_ONCE)
+        .await
+        > 0
+    {
+        pass(Point::ReportSend);
+        if let Err(error) = writer.write(&mut batch).await {
+            return Some(Arc::from(error.to_string()));
+        }
+        pass(Point::ReportSent);
+    }
+    None
+}

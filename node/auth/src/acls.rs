@@ -1,0 +1,629 @@
+//! Who may do what: the access control lists that Mesos takes by `--acls`, read and asked.
+//!
+//! Each list rules one kind of deed. Its rules are looked at in order, and the first that is about the
+//! caller and the object decides; where none is, `permissive` does. What deliberately does not live here:
+//! which request needs which deed.
+//!
+//! Source: Mesos, authorization; facts 17.4 to 17.6.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
+use shoal_api::Principal;
+
+use crate::limits::{ACL_RULES, ACLS_BYTES};
+
+/// What the objects of a list are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Any names.
+    Names,
+    /// Roles; `PARENT/%` is all roles below a parent.
+    Roles,
+    /// One thing that has no name: all of it or nothing.
+    Whole,
+    /// Some of these names.
+    Among(&'static [&'static str]),
+}
+
+/// A list as it is written.
+#[derive(Clone, Copy, Debug)]
+struct Form {
+    name: &'static str,
+    /// What stands beside `principals` in its rules.
+    objects: &'static str,
+    kind: Kind,
+}
+
+/// Paths that Mesos lets a list name.
+const PATHS: &[&str] = &[
+    "/containers",
+    "/files/debug",
+    "/files/debug.json",
+    "/logging/toggle",
+    "/metrics/snapshot",
+    "/monitor/statistics",
+    "/monitor/statistics.json",
+];
+
+/// What of a cluster only operators touch, and no list of Mesos names.
+const PARTS: &[&str] = &["quorum", "keyring", "members", "events", "backup"];
+
+macro_rules! lists {
+    ($($list:ident: $name:literal, $objects:literal, $kind:expr, $deed:literal;)*) => {
+        /// A list that rules something here.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum List {
+            $(#[doc = concat!("Who may ", $deed, ".")] $list,)*
+        }
+
+        impl List {
+            /// All of them.
+            pub const ALL: &'static [List] = &[$(List::$list),*];
+
+            fn form(self) -> Form {
+                match self {
+                    $(List::$list => Form { name: $name, objects: $objects, kind: $kind },)*
+                }
+            }
+
+            /// What it lets principals do, for people.
+            fn deed(self) -> &'static str {
+                match self {
+                    $(List::$list => $deed,)*
+                }
+            }
+        }
+    };
+}
+
+lists! {
+    RegisterFrameworks: "register_frameworks", "roles", Kind::Roles, "register frameworks";
+    RunTasks: "run_tasks", "users", Kind::Names, "run or end tasks";
+    TeardownFrameworks: "teardown_frameworks", "framework_principals", Kind::Names, "remove frameworks";
+    ReserveResources: "reserve_resources", "roles", Kind::Roles, "reserve resources";
+    UnreserveResources: "unreserve_resources", "reserver_principals", Kind::Names, "undo reservations";
+    CreateVolumes: "create_volumes", "roles", Kind::Roles, "create volumes";
+    DestroyVolumes: "destroy_volumes", "creator_principals", Kind::Names, "destroy volumes";
+    ResizeVolumes: "resize_volumes", "roles", Kind::Roles, "resize volumes";
+    GetQuotas: "get_quotas", "roles", Kind::Roles, "see quotas";
+    UpdateQuotas: "update_quotas", "roles", Kind::Roles, "change quotas";
+    UpdateWeights: "update_weights", "roles", Kind::Roles, "change weights";
+    ViewRoles: "view_roles", "roles", Kind::Roles, "see roles";
+    GetEndpoints: "get_endpoints", "paths", Kind::Among(PATHS), "read endpoints";
+    ViewFrameworks: "view_frameworks", "users", Kind::Names, "see frameworks";
+    ViewTasks: "view_tasks", "users", Kind::Names, "see tasks";
+    ViewExecutors: "view_executors", "users", Kind::Names, "see executors";
+    ViewContainers: "view_containers", "users", Kind::Names, "see containers";
+    AccessSandboxes: "access_sandboxes", "users", Kind::Names, "read what tasks write";
+    EnterTasks: "launch_nested_container_sessions_under_parent_with_user", "users", Kind::Names, "run commands in tasks";
+    EnterTasksAs: "launch_nested_container_sessions_as_user", "users", Kind::Names, "run commands in tasks as users";
+    ContainersIn: "launch_nested_containers_under_parent_with_user", "users", Kind::Names, "start containers in tasks";
+    ContainersAs: "launch_nested_containers_as_user", "users", Kind::Names, "start containers in tasks as users";
+    SpeakToContainers: "attach_containers_input", "users", Kind::Names, "speak to containers in tasks";
+    HearContainers: "attach_containers_output", "users", Kind::Names, "hear containers in tasks";
+    KillContainers: "kill_nested_containers", "users", Kind::Names, "end containers in tasks";
+    WaitForContainers: "wait_nested_containers", "users", Kind::Names, "wait for containers in tasks";
+    RemoveContainers: "remove_nested_containers", "users", Kind::Names, "remove containers in tasks";
+    AccessMesosLogs: "access_mesos_logs", "logs", Kind::Whole, "read the logs of nodes";
+    ViewFlags: "view_flags", "flags", Kind::Whole, "see how nodes were started";
+    SetLogLevel: "set_log_level", "level", Kind::Whole, "change what is logged";
+    RegisterAgents: "register_agents", "agents", Kind::Whole, "register agents";
+    DrainAgents: "drain_agents", "agents", Kind::Whole, "drain agents";
+    DeactivateAgents: "deactivate_agents", "agents", Kind::Whole, "deactivate agents";
+    ReactivateAgents: "reactivate_agents", "agents", Kind::Whole, "reactivate agents";
+    MarkAgentsGone: "mark_agents_gone", "agents", Kind::Whole, "say that agents are gone";
+    UpdateMaintenanceSchedules: "update_maintenance_schedules", "machines", Kind::Whole, "plan maintenance";
+    GetMaintenanceSchedules: "get_maintenance_schedules", "machines", Kind::Whole, "see what maintenance is planned";
+    GetMaintenanceStatuses: "get_maintenance_statuses", "machines", Kind::Whole, "see how maintenance goes";
+    StartMaintenances: "start_maintenances", "machines", Kind::Whole, "start maintenance";
+    StopMaintenances: "stop_maintenances", "machines", Kind::Whole, "end maintenance";
+    PruneImages: "prune_images", "images", Kind::Whole, "remove images";
+    AdministerCluster: "administer_cluster", "parts", Kind::Among(PARTS), "administer the cluster";
+}
+
+/// Lists of Mesos that rule nothing here: what they are about does not exist.
+const IDLE: &[(&str, &str, Kind)] = &[
+    ("create_block_disks", "roles", Kind::Roles),
+    ("destroy_block_disks", "roles", Kind::Roles),
+    ("create_mount_disks", "roles", Kind::Roles),
+    ("destroy_mount_disks", "roles", Kind::Roles),
+    ("destroy_raw_disks", "roles", Kind::Roles),
+    ("launch_standalone_containers", "users", Kind::Whole),
+    ("kill_standalone_containers", "users", Kind::Whole),
+    ("wait_standalone_containers", "users", Kind::Whole),
+    ("remove_standalone_containers", "users", Kind::Whole),
+    ("view_standalone_containers", "users", Kind::Whole),
+    (
+        "modify_resource_provider_configs",
+        "resource_providers",
+        Kind::Whole,
+    ),
+    (
+        "mark_resource_providers_gone",
+        "resource_providers",
+        Kind::Whole,
+    ),
+    ("view_resource_providers", "resource_providers", Kind::Whole),
+];
+
+impl List {
+    /// Its name in a document.
+    pub fn name(self) -> &'static str {
+        self.form().name
+    }
+
+    /// What stands beside `principals` in its rules.
+    pub fn objects(self) -> &'static str {
+        self.form().objects
+    }
+
+    /// What somebody wanted to do, for people.
+    pub fn describe(self, object: Object<'_>) -> String {
+        match object {
+            Object::Named(name) => format!("{} ({}: '{name}')", self.deed(), self.form().objects),
+            Object::Something | Object::Everything => self.deed().to_owned(),
+        }
+    }
+}
+
+/// What something is done to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Object<'a> {
+    /// Something that was not looked at so far: whoever may do this to anything passes, and is asked about
+    /// again once it is known.
+    Something,
+    /// All there is, or what has no name.
+    Everything,
+    /// What has this name.
+    Named(&'a str),
+}
+
+/// One side of a rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Entity {
+    /// Whoever or whatever there is.
+    Any,
+    /// The same, and the rule refuses it.
+    None,
+    /// These names, and all that begin with one of these.
+    Some(BTreeSet<String>, Vec<String>),
+}
+
+impl Entity {
+    /// Whether the rule is about this name, or about what has none.
+    fn is_about(&self, name: Option<&str>) -> bool {
+        match (self, name) {
+            (Entity::Any | Entity::None, _) => true,
+            (Entity::Some(..), None) => false,
+            (Entity::Some(names, below), Some(name)) => {
+                names.contains(name) || below.iter().any(|parent| name.starts_with(parent))
+            }
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Rule {
+    principals: Entity,
+    objects: Entity,
+}
+
+/// All lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acls {
+    permissive: bool,
+    rules: BTreeMap<List, Vec<Rule>>,
+}
+
+impl Acls {
+    /// Reads a document. One that rules nothing is refused: it would let everybody do everything.
+    ///
+    /// # Errors
+    /// What is wrong with it and where, for people.
+    pub fn parse(text: &str) -> Result<Acls, String> {
+        if text.len() > ACLS_BYTES {
+            return Err(format!("more than {ACLS_BYTES} bytes"));
+        }
+        let document: Document = serde_json::from_str(text)
+            .map_err(|error| format!("no lists as Mesos has them: {error}"))?;
+        if document.rules == 0 && document.acls.permissive {
+            return Err(
+                "there is no rule in it, so that everybody could do everything: write rules, \
+                 \"permissive\": false, or leave acls out"
+                    .to_owned(),
+            );
+        }
+        if document.rules > ACL_RULES {
+            return Err(format!("more than {ACL_RULES} rules"));
+        }
+        Ok(document.acls)
+    }
+
+    /// Whether somebody may do this; who has no principal is nobody that a rule can name.
+    pub fn allow(&self, list: List, principal: Option<&Principal>, object: Object<'_>) -> bool {
+        let principal = principal.map(Principal::as_str);
+        let rules = self.rules.get(&list).map_or(&[][..], Vec::as_slice);
+        for rule in rules
+            .iter()
+            .filter(|rule| rule.principals.is_about(principal))
+        {
+            let is_refused = rule.principals == Entity::None || rule.objects == Entity::None;
+            let decides = match object {
+                Object::Named(name) => rule.objects.is_about(Some(name)),
+                Object::Everything => rule.objects.is_about(None),
+                // What is refused for some names may be allowed for others.
+                Object::Something => !is_refused || rule.objects.is_about(None),
+            };
+            if decides {
+                return !is_refused;
+            }
+        }
+        self.permissive
+    }
+}
+
+/// A document, with its rules counted.
+struct Document {
+    acls: Acls,
+    rules: usize,
+}
+
+impl<'de> Deserialize<'de> for Document {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Document, D::Error> {
+        deserializer.deserialize_map(Lists)
+    }
+}
+
+/// Reads the lists, none twice: of two with one name only one would hold.
+struct Lists;
+
+impl<'de> Visitor<'de> for Lists {
+    type Value = Document;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"an object such as {"run_tasks": [{"principals": …, "users": …}]}"#)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Document, A::Error> {
+        let mut permissive = None;
+        let mut seen = BTreeSet::new();
+        let (mut rules, mut count) = (BTreeMap::new(), 0);
+        while let Some(key) = map.next_key::<String>()? {
+            if !seen.insert(key.clone()) {
+                return Err(A::Error::custom(format!("'{key}' stands twice")));
+            }
+            if key == "permissive" {
+                permissive = Some(map.next_value()?);
+                continue;
+            }
+            let known = List::ALL.iter().find(|list| list.name() == key);
+            let idle = IDLE.iter().find(|(name, ..)| *name == key);
+            let form = match (known, idle) {
+                (Some(list), _) => list.form(),
+                (None, Some((name, objects, kind))) => Form {
+                    name,
+                    objects,
+                    kind: *kind,
+                },
+                (None, None) => {
+                    let key: String = key.chars().take(100).collect();
+                    return Err(A::Error::custom(format!("there is no list '{key}'")));
+                }
+            };
+            let written: Vec<Sides> = map.next_value()?;
+            let read = written.into_iter().map(|sides| sides.rule(form));
+            let read: Vec<Rule> = read
+                .collect::<Result<_, String>>()
+                .map_err(|why| A::Error::custom(format!("a rule of '{key}' {why}")))?;
+            count += read.len();
+            if let Some(list) = known {
+                rules.insert(*list, read);
+            }
+        }
+        let acls = Acls {
+            permissive: permissive.unwrap_or(true),
+            rules,
+        };
+        Ok(Document { acls, rules: count })
+    }
+}
+
+/// A rule as it is written: entities by what they are.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Sides(#[serde(deserialize_with = "once")] BTreeMap<String, Written>);
+
+/// An entity as it is written.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    #[serde(default, rename = "type")]
+    kind: WrittenKind,
+    #[serde(default)]
+    values: Vec<String>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum WrittenKind {
+    #[default]
+    Some,
+    Any,
+    None,
+}
+
+/// Reads an object that has no key twice.
+fn once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, Written>, D::Error> {
+    struct Once;
+
+    impl<'de> Visitor<'de> for Once {
+        type Value = BTreeMap<String, Written>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str(
+                r#"a rule such as {"principals": {"values": ["ops"]}, "users": {"type": "ANY"}}"#,
+            )
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            let mut read = BTreeMap::new();
+            while let Some((key, value)) = map.next_entry::<String, Written>()? {
+                if read.contains_key(&key) {
+                    return Err(A::Error::custom(format!("'{key}' stands twice")));
+                }
+                read.insert(key, value);
+            }
+            Ok(read)
+        }
+    }
+
+    deserializer.deserialize_map(Once)
+}
+
+impl Sides {
+    /// The rule of a list of that form.
+    fn rule(mut self, form: Form) -> Result<Rule, String> {
+        let mut side = |name: &str, kind| {
+            let written = self.0.remove(name);
+            let written = written.ok_or_else(|| format!("has no '{name}'"))?;
+            written
+                .entity(kind)
+                .map_err(|why| format!("has '{name}' {why}"))
+        };
+        let rule = Rule {
+            principals: side("principals", Kind::Names)?,
+            objects: side(form.objects, form.kind)?,
+        };
+        match self.0.keys().next() {
+            None => Ok(rule),
+            Some(more) => {
+                let objects = form.objects;
+                Err(format!(
+                    "has '{more}', expected are 'principals' and '{objects}'"
+                ))
+            }
+        }
+    }
+}
+
+impl Written {
+    fn entity(self, kind: Kind) -> Result<Entity, String> {
+        match self.kind {
+            WrittenKind::Any => return Ok(Entity::Any),
+            WrittenKind::None => return Ok(Entity::None),
+            WrittenKind::Some if kind == Kind::Whole => {
+                return Err("with names, and only the types ANY and NONE make sense".to_owned());
+            }
+            WrittenKind::Some if self.values.is_empty() => {
+                return Err("without a type or values: the rule would be about nobody".to_owned());
+            }
+            WrittenKind::Some => {}
+        }
+        if let Kind::Among(known) = kind
+            && let Some(other) = self
+                .values
+                .iter()
+                .find(|name| !known.contains(&name.as_str()))
+        {
+            return Err(format!(
+                "with '{other}', which is none of {}",
+                known.join(", ")
+            ));
+        }
+        let is_parent = |name: &String| kind == Kind::Roles && name.ends_with("/%");
+        let (parents, names): (Vec<String>, Vec<String>) =
+            self.values.into_iter().partition(is_parent);
+        let below = parents
+            .iter()
+            .map(|name| name.trim_end_matches('%').to_owned());
+        Ok(Entity::Some(names.into_iter().collect(), below.collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn acls(text: &str) -> Acls {
+        Acls::parse(text).unwrap_or_else(|why| panic!("{text}: {why}"))
+    }
+
+    fn ask(acls: &Acls, list: List, who: &str, object: Object<'_>) -> bool {
+        let principal = (!who.is_empty()).then(|| Principal::new(who).unwrap());
+        acls.allow(list, principal.as_ref(), object)
+    }
+
+    #[test]
+    fn a_document_that_lets_everybody_in_by_mistake_is_refused() {
+        let rule = r#"{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}"#;
+        for (text, why) in [
+            (String::new(), "no lists as Mesos has them"),
+            ("[]".to_owned(), "an object such as"),
+            ("{}".to_owned(), "no rule in it"),
+            (r#"{"permissive": true, "run_tasks": []}"#.to_owned(), "no rule in it"),
+            (r#"{"permissive": "no"}"#.to_owned(), "expected a boolean"),
+            (format!(r#"{{"run_task": [{rule}]}}"#), "there is no list 'run_task'"),
+            (format!(r#"{{"run_tasks": [{rule}], "run_tasks": []}}"#), "'run_tasks' stands twice"),
+            (format!(r#"{{"view_roles": [{rule}]}}"#), "has no 'roles'"),
+            (format!(r#"{{"run_tasks": {rule}}}"#), "expected a sequence"),
+            (r#"{"run_tasks": [{"principals": {"type": "ANY"}}]}"#.to_owned(), "has no 'users'"),
+            (
+                r#"{"run_tasks": [{"principals": {}, "users": {"type": "ANY"}}]}"#.to_owned(),
+                "without a type or values",
+            ),
+            (
+                r#"{"run_tasks": [{"principals": {"type": "ALL"}, "users": {"type": "ANY"}}]}"#.to_owned(),
+                "unknown variant `ALL`",
+            ),
+            (
+                r#"{"run_tasks": [{"principals": {"value": ["a"]}, "users": {"type": "ANY"}}]}"#.to_owned(),
+                "unknown field `value`",
+            ),
+            (
+                r#"{"view_flags": [{"principals": {"type": "ANY"}, "flags": {"values": ["x"]}}]}"#.to_owned(),
+                "only the types ANY and NONE",
+            ),
+            (
+                r#"{"get_endpoints": [{"principals": {"type": "ANY"}, "paths": {"values": ["/state"]}}]}"#
+                    .to_owned(),
+                "'/state', which is none of /containers",
+            ),
+        ] {
+            let told = Acls::parse(&text).unwrap_err();
+            assert!(told.contains(why), "{text}: {told}");
+        }
+    }
+
+    #[test]
+    fn every_list_of_mesos_is_read() {
+        let all = List::ALL.iter().map(|list| list.form());
+        let idle = IDLE.iter().map(|(name, objects, kind)| Form {
+            name,
+            objects,
+            kind: *kind,
+        });
+        for Form { name, objects, .. } in all.chain(idle) {
+            let text = format!(
+                r#"{{"{name}": [{{"principals": {{"values": ["ops"]}}, "{objects}": {{"type": "NONE"}}}}]}}"#
+            );
+            acls(&text);
+        }
+    }
+
+    #[test]
+    fn the_documentation_names_every_list() {
+        let page = include_str!("../../../docs/how-to/authorization.md");
+        let idle = IDLE.iter().map(|(name, ..)| *name);
+        for name in List::ALL.iter().map(|list| list.name()).chain(idle) {
+            assert!(page.contains(&format!("`{name}`")), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_first_rule_that_is_about_both_decides() {
+        use Object::{Everything, Named, Something};
+
+        let acls = acls(
+            r#"{"run_tasks": [
+                {"principals": {"values": ["web", "db"]}, "users": {"values": ["www", "nobody"]}},
+                {"principals": {"values": ["web"]}, "users": {"type": "NONE"}},
+                {"principals": {"values": ["ops"]}, "users": {"type": "ANY"}},
+                {"principals": {"type": "NONE"}, "users": {"values": ["root"]}}
+            ]}"#,
+        );
+        for (who, object, expected) in [
+            ("web", Named("www"), true),
+            ("web", Named("root"), false),
+            ("web", Named(""), false),
+            ("web", Everything, false),
+            ("web", Something, true),
+            ("db", Named("nobody"), true),
+            ("db", Named("root"), false),
+            // No rule is about these.
+            ("db", Named("postgres"), true),
+            ("db", Everything, true),
+            ("ops", Named("root"), true),
+            ("ops", Everything, true),
+            ("else", Named("root"), false),
+            ("else", Something, true),
+            ("", Named("root"), false),
+            ("", Named("www"), true),
+        ] {
+            assert_eq!(
+                ask(&acls, List::RunTasks, who, object),
+                expected,
+                "{who} {object:?}"
+            );
+        }
+        assert!(ask(&acls, List::DrainAgents, "web", Everything));
+    }
+
+    #[test]
+    fn what_no_rule_is_about_is_refused_unless_permissive() {
+        let acls = acls(
+            r#"{"permissive": false, "register_frameworks": [
+                {"principals": {"values": ["web"]}, "roles": {"values": ["eng", "eng/%", "ops/a/%"]}}
+            ]}"#,
+        );
+        for (role, expected) in [
+            ("eng", true),
+            ("eng/web", true),
+            ("eng/web/a", true),
+            ("engine", false),
+            ("ops", false),
+            ("ops/a", false),
+            ("ops/a/b", true),
+            ("*", false),
+        ] {
+            let list = List::RegisterFrameworks;
+            assert_eq!(
+                ask(&acls, list, "web", Object::Named(role)),
+                expected,
+                "{role}"
+            );
+            assert!(!ask(&acls, list, "", Object::Named(role)), "{role}");
+        }
+        for list in List::ALL {
+            let passes = *list == List::RegisterFrameworks;
+            assert_eq!(
+                ask(&acls, *list, "web", Object::Something),
+                passes,
+                "{list:?}"
+            );
+            assert!(!ask(&acls, *list, "web", Object::Everything), "{list:?}");
+        }
+    }
+
+    /// Whoever may do something to anything passes where the object is not known so far.
+    #[test]
+    fn a_door_refuses_nobody_who_is_allowed_later() {
+        const SIDES: [&str; 5] = [
+            r#"{"type": "ANY"}"#,
+            r#"{"type": "NONE"}"#,
+            r#"{"values": ["a"]}"#,
+            r#"{"values": ["b"]}"#,
+            r#"{"values": ["a", "b"]}"#,
+        ];
+        let rules = || SIDES.iter().flat_map(|p| SIDES.iter().map(move |u| (p, u)));
+        for (one, two) in rules().flat_map(|one| rules().map(move |two| (one, two))) {
+            for permissive in [true, false] {
+                let rule =
+                    |(p, u): (&&str, &&str)| format!(r#"{{"principals": {p}, "users": {u}}}"#);
+                let text = format!(
+                    r#"{{"permissive": {permissive}, "run_tasks": [{}, {}]}}"#,
+                    rule(one),
+                    rule(two)
+                );
+                let acls = acls(&text);
+                for who in ["a", "b", "c", ""] {
+                    let may = |object| ask(&acls, List::RunTasks, who, object);
+                    let any = ["a", "b", "c"].iter().any(|user| may(Object::Named(user)));
+                    assert!(may(Object::Something) || !any, "{who}: {text}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,410 @@
+//! Who calls the API: HTTP Basic, against Mesos' file of credentials.
+//!
+//! What a caller may do is decided in `authorize`, whoever it is.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::{IpAddr, Ipv6Addr};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ctutils::CtEq as _;
+use serde::Deserialize;
+use shoal_api::Principal;
+use tokio::time::Instant;
+
+use crate::limits::{CREDENTIALS, CREDENTIALS_BYTES, GUESSERS, GUESSES, SECRET_BYTES};
+
+/// What callers must prove who they are for, as in Mesos.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Realm {
+    /// The calls of frameworks.
+    Frameworks,
+    /// Looking.
+    ReadOnly,
+    /// Changing something, and everything of Mesos' operator API.
+    ReadWrite,
+    /// The calls of executors, which have no principal: a token says which they are.
+    Executors,
+}
+
+impl Realm {
+    /// All of them.
+    pub const ALL: [Realm; 4] = [
+        Realm::Frameworks,
+        Realm::ReadOnly,
+        Realm::ReadWrite,
+        Realm::Executors,
+    ];
+    /// Those of who has a principal.
+    pub const OF_PRINCIPALS: [Realm; 3] = [Realm::Frameworks, Realm::ReadOnly, Realm::ReadWrite];
+
+    /// Its word in the configuration.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Realm::Frameworks => "frameworks",
+            Realm::ReadOnly => "readonly",
+            Realm::ReadWrite => "readwrite",
+            Realm::Executors => "executors",
+        }
+    }
+}
+
+/// A principal with its secret, as one line of the file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Credential {
+    principal: String,
+    secret: String,
+}
+
+impl fmt::Debug for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Credential({})", self.principal)
+    }
+}
+
+impl Credential {
+    /// Reads a file with one, as Mesos' `--credential` has it.
+    ///
+    /// # Errors
+    /// What is wrong with it, for people; never its secret.
+    pub fn read(file: &Path) -> Result<Credential, String> {
+        let text = read(file)?;
+        let credential: Credential = serde_json::from_str(&text).map_err(|error| {
+            let form = r#"{"principal": "ops", "secret": "…"}"#;
+            format!("{} is not {form}: {}", file.display(), place(&error))
+        })?;
+        credential.check()?;
+        Ok(credential)
+    }
+
+    /// Who it is of.
+    pub fn principal(&self) -> &str {
+        &self.principal
+    }
+
+    /// The value of the header that tells it.
+    pub fn header(&self) -> String {
+        let both = format!("{}:{}", self.principal, self.secret);
+        format!("Basic {}", STANDARD.encode(both))
+    }
+
+    fn check(&self) -> Result<Principal, String> {
+        let principal = Principal::new(&self.principal).map_err(|error| error.to_string())?;
+        if self.principal.contains(':') {
+            return Err(format!("principal '{principal}' has a colon in it"));
+        }
+        match self.secret.len() {
+            0 => Err(format!("principal '{principal}' has an empty secret")),
+            1..=SECRET_BYTES => Ok(principal),
+            _ => Err(format!(
+                "the secret of principal '{principal}' has more than {SECRET_BYTES} bytes"
+            )),
+        }
+    }
+}
+
+/// A secret in the form in which all take equally long to compare: its length, and room for the longest.
+#[derive(Clone)]
+struct Secret([u8; SECRET_BYTES + 1]);
+
+impl Secret {
+    /// None if it is too long to be anybody's.
+    fn of(text: &str) -> Option<Secret> {
+        let mut room = [0; SECRET_BYTES + 1];
+        room[0] = u8::try_from(text.len()).ok()?;
+        room.get_mut(1..=text.len())?
+            .copy_from_slice(text.as_bytes());
+        Some(Secret(room))
+    }
+}
+
+/// Everybody whom a node knows, and what they must prove it for.
+pub struct Credentials {
+    known: BTreeMap<Principal, Secret>,
+    realms: Vec<Realm>,
+    guesses: Mutex<Guesses>,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let known = self.known.keys();
+        f.debug_set().entries(known).finish()
+    }
+}
+
+/// Why a caller is not let in. Nothing changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unproven {
+    /// It did not say who it is, or not in this form.
+    #[error("this needs a principal and its secret")]
+    Nobody,
+    /// Principal and secret do not belong together.
+    #[error("principal and secret do not belong together")]
+    Wrong,
+    /// Too many wrong ones came for it from its address: none is looked at for a moment.
+    #[error(
+        "too many wrong secrets of this principal came from this address; try again in a moment"
+    )]
+    TooMany,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    credentials: Vec<Credential>,
+}
+
+impl Credentials {
+    /// Reads Mesos' file of credentials. One without any is refused: it would keep everybody out.
+    ///
+    /// # Errors
+    /// What is wrong with it, for people; never a secret.
+    pub fn read(file: &Path, realms: &[Realm]) -> Result<Credentials, String> {
+        let text = read(file)?;
+        let document: Document = serde_json::from_str(&text).map_err(|error| {
+            let form = r#"{"credentials": [{"principal": "ops", "secret": "…"}]}"#;
+            format!("{} is not {form}: {}", file.display(), place(&error))
+        })?;
+        let count = document.credentials.len();
+        if !(1..=CREDENTIALS).contains(&count) {
+            let file = file.display();
+            return Err(format!(
+                "{file} has {count} credentials, not 1 to {CREDENTIALS}"
+            ));
+        }
+        let mut known = BTreeMap::new();
+        for credential in document.credentials {
+            let principal = credential.check()?;
+            let secret = Secret::of(&credential.secret).expect("its length was checked");
+            if known.insert(principal, secret).is_some() {
+                return Err(format!("principal '{}' stands twice", credential.principal));
+            }
+        }
+        Ok(Credentials {
+            known,
+            realms: realms.to_vec(),
+            guesses: Mutex::default(),
+        })
+    }
+
+    /// Whether something must be proven for this.
+    pub fn asks_for(&self, realm: Realm) -> bool {
+        self.realms.contains(&realm)
+    }
+
+    /// Who calls, by the value of its header `Authorization`; nobody where nothing has to be proven.
+    ///
+    /// # Errors
+    /// [`Unproven`].
+    pub fn identify(
+        &self,
+        realm: Realm,
+        header: Option<&str>,
+        from: IpAddr,
+    ) -> Result<Option<Principal>, Unproven> {
+        if !self.asks_for(realm) {
+            return Ok(None);
+        }
+        let (principal, secret) = header.and_then(basic).ok_or(Unproven::Nobody)?;
+        let now = Instant::now();
+        let whose = Guesses::whose(from, &principal);
+        if !self.guesses().may_try(whose, now) {
+            return Err(Unproven::TooMany);
+        }
+        match self.prove(&principal, &secret) {
+            Some(principal) => Ok(Some(principal)),
+            None => {
+                self.guesses().wrong(whose, now);
+                tracing::warn!(%from, "a caller does not prove who it is");
+                Err(Unproven::Wrong)
+            }
+        }
+    }
+
+    /// Takes as long for an unknown principal as for a wrong secret.
+    fn prove(&self, principal: &str, secret: &str) -> Option<Principal> {
+        // A length that no secret has.
+        let nobody = Secret([u8::MAX; SECRET_BYTES + 1]);
+        let given = Secret::of(secret)?;
+        let named = Principal::new(principal).ok();
+        let known = named.as_ref().and_then(|named| self.known.get(named));
+        let same = known.unwrap_or(&nobody).0.ct_eq(&given.0);
+        named.filter(|_| same.to_bool())
+    }
+
+    fn guesses(&self) -> MutexGuard<'_, Guesses> {
+        // Nothing can panic while it is held.
+        self.guesses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Reads a text of bounded length that belongs to its owner.
+pub fn read(file: &Path) -> Result<String, String> {
+    let name = file.display();
+    let found = std::fs::metadata(file);
+    let found = found.map_err(|error| format!("cannot read {name}: {error}"))?;
+    if found.permissions().mode() & 0o077 != 0 {
+        tracing::warn!(file = %name, "others on this machine may read these secrets: chmod 600 it");
+    }
+    let length = found.len();
+    if length > CREDENTIALS_BYTES {
+        return Err(format!("{name} has more than {CREDENTIALS_BYTES} bytes"));
+    }
+    std::fs::read_to_string(file).map_err(|error| format!("cannot read {name}: {error}"))
+}
+
+/// Where a document is wrong: the library's own words may hold a secret.
+pub fn place(error: &serde_json::Error) -> String {
+    format!("line {}, column {}", error.line(), error.column())
+}
+
+/// Principal and secret out of `Basic BASE64`.
+fn basic(header: &str) -> Option<(String, String)> {
+    let (scheme, encoded) = header.trim().split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let both = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    let (principal, secret) = both.split_once(':')?;
+    Some((principal.to_owned(), secret.to_owned()))
+}
+
+/// Who guesses whose secret: principals fall into 256 groups, known or not, so that nobody who guesses keeps
+/// out all others that call from there.
+type Whose = (IpAddr, u8);
+
+/// Wrong secrets: so many at once, then one a second. Who is right is not counted.
+#[derive(Debug, Default)]
+struct Guesses(BTreeMap<Whose, (u32, Instant)>);
+
+impl Guesses {
+    /// Whoever has one address of the sixth version has 2^64.
+    fn whose(from: IpAddr, principal: &str) -> Whose {
+        let from = match from.to_canonical() {
+            IpAddr::V4(four) => IpAddr::V4(four),
+            IpAddr::V6(six) => IpAddr::V6(Ipv6Addr::from_bits(six.to_bits() >> 64 << 64)),
+        };
+        let mut hasher = DefaultHasher::new();
+        principal.hash(&mut hasher);
+        (from, hasher.finish() as u8)
+    }
+
+    /// How many wrong ones count, a second having taken one off.
+    fn count(&self, whose: Whose, now: Instant) -> u32 {
+        let Some((count, since)) = self.0.get(&whose) else {
+            return 0;
+        };
+        let seconds = now.duration_since(*since).as_secs();
+        count.saturating_sub(u32::try_from(seconds).unwrap_or(u32::MAX))
+    }
+
+    fn may_try(&self, whose: Whose, now: Instant) -> bool {
+        self.count(whose, now) < GUESSES
+    }
+
+    fn wrong(&mut self, whose: Whose, now: Instant) {
+        let count = self.count(whose, now) + 1;
+        if self.0.len() >= GUESSERS {
+            let over = Duration::from_secs(u64::from(GUESSES));
+            self.0
+                .retain(|_, (_, since)| now.duration_since(*since) < over);
+        }
+        if self.0.len() < GUESSERS || self.0.contains_key(&whose) {
+            self.0.insert(whose, (count, now));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FROM: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    fn file(text: &str) -> (tempfile::TempDir, std::path::PathBuf) {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("credentials");
+        std::fs::write(&path, text).unwrap();
+        (folder, path)
+    }
+
+    fn known(realms: &[Realm]) -> Credentials {
+        let text = r#"{"credentials": [{"principal": "ops", "secret": "a:b"}]}"#;
+        Credentials::read(&file(text).1, realms).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    fn header(both: &str) -> String {
+        format!("Basic {}", STANDARD.encode(both))
+    }
+
+    #[test]
+    fn a_broken_file_lets_nobody_in_and_tells_no_secret() {
+        let cases = [
+            ("", "is not {"),
+            (r#"{"credentials": []}"#, "has 0 credentials"),
+            (
+                r#"{"credentials": [{"principal": "a", "secret": ""}]}"#,
+                "empty secret",
+            ),
+            (
+                r#"{"credentials": [{"principal": "a:b", "secret": "hush"}]}"#,
+                "colon",
+            ),
+            (
+                r#"{"credentials": [{"principal": "a", "secret": "hush"}, {"principal": "a", "secret": "x"}]}"#,
+                "stands twice",
+            ),
+            (r#"{"credentials": "hush"}"#, "is not {"),
+        ];
+        for (text, word) in cases {
+            let (_folder, path) = file(text);
+            let why = Credentials::read(&path, &Realm::ALL).unwrap_err();
+            assert!(why.contains(word) && !why.contains("hush"), "{text}: {why}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_who_knows_the_secret_is_somebody() {
+        let credentials = known(&[Realm::ReadWrite]);
+        let ask = |header: Option<&str>| credentials.identify(Realm::ReadWrite, header, FROM);
+        let ops = Principal::new("ops").unwrap();
+        assert_eq!(ask(Some(&header("ops:a:b"))), Ok(Some(ops)));
+        for wrong in ["ops:a", "ops:", "ops:a:b ", "root:a:b", "ops:a:b\0"] {
+            assert_eq!(ask(Some(&header(wrong))), Err(Unproven::Wrong), "{wrong}");
+        }
+        for nothing in [None, Some("Bearer x"), Some("Basic ?"), Some("Basic b3Bz")] {
+            assert_eq!(ask(nothing), Err(Unproven::Nobody), "{nothing:?}");
+        }
+        let open = credentials.identify(Realm::ReadOnly, None, FROM);
+        assert_eq!(open, Ok(None), "nothing has to be proven for this");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn guessing_is_slow_and_disturbs_nobody_elsewhere() {
+        let credentials = known(&Realm::ALL);
+        let ask = |both: &str, from| {
+            let header = header(both);
+            credentials.identify(Realm::ReadOnly, Some(&header), from)
+        };
+        for _ in 0..GUESSES {
+            assert_eq!(ask("ops:no", FROM), Err(Unproven::Wrong));
+        }
+        assert_eq!(ask("ops:a:b", FROM), Err(Unproven::TooMany));
+        assert_eq!(
+            ask("other:no", FROM),
+            Err(Unproven::Wrong),
+            "others may call from there"
+        );
+        let elsewhere = "10.0.0.1".parse().unwrap();
+        assert!(ask("ops:a:b", elsewhere).is_ok());
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(ask("ops:a:b", FROM).is_ok());
+    }
+}

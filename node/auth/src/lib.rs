@@ -1,0 +1,14 @@
+//! Authentication and authorization: credentials, ACLs, rate limits, TLS roots and gossip keys in text form.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod acls;
+pub mod authorize;
+pub mod credentials;
+pub mod document;
+pub mod key_text;
+pub mod limits;
+pub mod purpose;
+pub mod rate_limits;
+pub mod tls;

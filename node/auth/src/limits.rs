@@ -1,0 +1,23 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+/// Bytes in a file of keys. More: refused. Ours: far more than a full keyring.
+pub const KEY_FILE_BYTES: u64 = 4_096;
+
+/// Principals with a secret.
+pub const CREDENTIALS: usize = 100_000;
+/// Bytes of a file of credentials.
+pub const CREDENTIALS_BYTES: u64 = 64 * 1024 * 1024;
+/// Bytes of a secret.
+pub const SECRET_BYTES: usize = 200;
+/// Wrong secrets of a principal that an address may send at once; then it is one a second.
+pub const GUESSES: u32 = 20;
+/// Addresses and groups of principals whose wrong secrets are counted.
+pub const GUESSERS: usize = 65_536;
+/// Bytes of a document of rate limits.
+pub const RATE_LIMITS_BYTES: usize = 1024 * 1024;
+/// Principals with a rate of their own.
+pub const RATE_LIMITED_PRINCIPALS: usize = 10_000;
+/// Bytes of a document of access control lists.
+pub const ACLS_BYTES: usize = 16 * 1024 * 1024;
+/// Rules in all of its lists.
+pub const ACL_RULES: usize = 10_000;

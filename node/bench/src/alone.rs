@@ -1,0 +1,362 @@
+//! One agent as a node runs it, and the master that it has a session with: this process is both, so that nothing of a
+//! ledger is in what is measured.
+
+use std::fs;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use shoal_agent_shell::runtime::{
+    Ends, Executor, ExecutorConfig, Isolation, KeeperProgram, Storage,
+};
+use shoal_api::session::{AgentMessage, MasterMessage};
+use shoal_api::task::{Assignment, Command, Demand};
+use shoal_api::{
+    AgentId, AgentInfo, ClusterId, Epoch, Fence, FrameworkId, Generation, HostPort, Incarnation,
+    Index, LaunchIndex, Name, NodeId, Origin, Resources, Role, StatusUpdate, TaskId, TaskKey,
+    TaskSpec,
+};
+use shoal_auth::authorize::Reach;
+use shoal_host::failure::Failure;
+use shoal_host::program;
+use shoal_host::roles::NodeRoles;
+use shoal_host::stop::{self, Stopper};
+use shoal_keeper::Blocking;
+use shoal_keeper::protocol::Request;
+use shoal_peer;
+use shoal_peer::{Connection, Identity};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+
+use crate::guest::failed;
+
+const CLUSTER: ClusterId = ClusterId(1);
+const AGENT: AgentId = AgentId {
+    origin: Origin(1),
+    number: 0,
+};
+/// How long an agent may say nothing that is waited for.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How soon a master says that it lives: agents leave one that says nothing.
+const PING: Duration = Duration::from_secs(2);
+
+/// A folder of a measurement; it goes with that.
+#[derive(Debug)]
+pub struct Folder(PathBuf);
+
+impl Folder {
+    /// An empty one.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn new() -> Result<Folder, Failure> {
+        let name = format!("shoal-bench-{}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        // What is there already is somebody else's, and would be removed in the end.
+        fs::create_dir(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?;
+        fs::canonicalize(path).map(Folder).map_err(failed)
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // What cannot be removed is in the machine's folder for temporary files.
+        let _left = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Where an agent lives, through all its lives.
+#[derive(Debug)]
+pub struct Home {
+    folder: Folder,
+    node: NodeId,
+    isolation: Arc<Isolation>,
+    lives: u64,
+    /// The keeper and all tasks end when this process does.
+    _line: UnixStream,
+    far: OwnedFd,
+}
+
+impl Home {
+    /// Of an agent that holds its tasks so.
+    ///
+    /// # Errors
+    /// The kernel has no entropy, or no socket left.
+    pub fn new(folder: Folder, isolation: Isolation) -> Result<Home, Failure> {
+        let (line, far) = UnixStream::pair().map_err(failed)?;
+        Ok(Home {
+            folder,
+            node: NodeId(shoal_host::entropy::draw().map_err(failed)?),
+            isolation: Arc::new(isolation),
+            lives: 0,
+            _line: line,
+            far: far.into(),
+        })
+    }
+
+    /// The agent's own folder.
+    pub fn data(&self) -> PathBuf {
+        self.folder.path().join("agent")
+    }
+
+    /// By which the groups of its tasks are known on the machine.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// By what it holds its tasks.
+    pub fn isolation(&self) -> &Isolation {
+        &self.isolation
+    }
+
+    /// The process that is the parent of its tasks; none if none runs.
+    pub fn keeper(&self) -> Option<i32> {
+        let folder = self.data().join("keeper");
+        let folder = folder.to_string_lossy().into_owned();
+        let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let mut numbers =
+            processes.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+        numbers.find(|pid| {
+            let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            let mut words = line.split(|byte| *byte == 0);
+            words.any(|word| word == folder.as_bytes())
+        })
+    }
+
+    /// Starts the agent, and has a session with it.
+    ///
+    /// # Errors
+    /// It does not start, or says nothing.
+    pub async fn live(&mut self) -> Result<Life, Failure> {
+        self.lives += 1;
+        let listener = TcpListener::bind("127.0.0.1:0").await.map_err(failed)?;
+        let port = listener.local_addr().map_err(failed)?.port();
+        let (accepted, mut connections) = mpsc::channel(1);
+        let (serving, served) = stop::pair();
+        let me = identity(NodeId(1), true);
+        let policy = Reach::Loopback.into();
+        tokio::spawn(shoal_peer::serve(listener, me, policy, accepted, served));
+        let (_masters, masters) = watch::channel(vec![HostPort::new("127.0.0.1", port)]);
+        let (stopper, stopped) = stop::pair();
+        let executor = Executor::start(self.config()?, masters, stopped).map_err(failed)?;
+        let connection = tokio::time::timeout(PATIENCE, connections.recv()).await;
+        let connection = connection.ok().flatten();
+        let mut life = Life {
+            executor,
+            stopper,
+            connection: connection.ok_or_else(|| failed("the agent opens no session"))?,
+            fence: Fence {
+                incarnation: Incarnation(1),
+                epoch: Epoch(self.lives),
+                index: Index(self.lives),
+            },
+            _serving: serving,
+        };
+        let first = life.hear().await?;
+        if !matches!(first, AgentMessage::Hello(_)) {
+            return Err(failed("the agent says no hello"));
+        }
+        let (cluster, agent, fence) = (CLUSTER, AGENT, life.fence);
+        life.say(MasterMessage::Welcome {
+            cluster,
+            agent,
+            fence,
+        })
+        .await?;
+        Ok(life)
+    }
+
+    fn config(&self) -> Result<ExecutorConfig, Failure> {
+        let name = Name::new("bench").expect("the name is well formed");
+        let resources = "cpus:1000;mem:1000000";
+        Ok(ExecutorConfig {
+            data: self.data(),
+            info: AgentInfo {
+                node: self.node,
+                name,
+                http: HostPort::new("127.0.0.1", 5051),
+                resources: Resources::parse(resources).expect("they are well formed"),
+                attributes: Vec::new(),
+                version: Arc::from(env!("CARGO_PKG_VERSION")),
+            },
+            lends: None,
+            generation: Generation(self.lives),
+            seed: self.lives,
+            identity: identity(self.node, false),
+            keeper: KeeperProgram {
+                program: program::path(),
+                arguments: vec!["keeper".into()],
+                lifeline: Some(self.far.try_clone().map_err(failed)?),
+            },
+            isolation: Arc::clone(&self.isolation),
+            asks_executors: false,
+            ends: Ends::Plain,
+            storage: Storage {
+                // What a task leaves on the disk goes at the next look.
+                kept: Duration::ZERO,
+                ..Storage::default()
+            },
+        })
+    }
+
+    /// Ends the keeper with all that it runs.
+    ///
+    /// # Errors
+    /// It does not end.
+    pub fn end(self) -> Result<(), Failure> {
+        let folder = self.data().join("keeper");
+        let end = Request::Shutdown { grace_ms: 0 };
+        let mut keeper = Blocking::connect(&folder, PATIENCE).map_err(failed)?;
+        keeper.ask(&end).map_err(failed)?;
+        keeper.wait_for_end().map_err(failed)
+    }
+}
+
+fn identity(node: NodeId, master: bool) -> Identity {
+    let cluster = Arc::new(OnceLock::new());
+    cluster.set(CLUSTER).expect("it is new");
+    Identity {
+        node,
+        generation: Generation(1),
+        raft: None,
+        roles: NodeRoles {
+            master,
+            agent: !master,
+        },
+        name: Name::new("bench").expect("the name is well formed"),
+        cluster,
+    }
+}
+
+/// An agent that runs, as its master sees it.
+#[derive(Debug)]
+pub struct Life {
+    executor: Executor,
+    stopper: Stopper,
+    connection: Connection,
+    fence: Fence,
+    _serving: Stopper,
+}
+
+impl Life {
+    /// Has the agent run a program that asks for this, as the task with that number.
+    ///
+    /// # Errors
+    /// The connection broke.
+    pub async fn launch(
+        &mut self,
+        number: u64,
+        program: &str,
+        demands: Vec<Demand>,
+    ) -> Result<(), Failure> {
+        let task = TaskId::new(&format!("t{number}")).expect("the id is well formed");
+        let assignment = Assignment {
+            key: key(number),
+            agent: AGENT,
+            role: Role::any(),
+            spec: Arc::new(TaskSpec {
+                id: task,
+                name: Arc::from("bench"),
+                resources: Resources::parse("cpus:1;mem:64").expect("they are well formed"),
+                command: Some(Command::Exec {
+                    program: Arc::from(program),
+                    arguments: Vec::new(),
+                }),
+                environment: Vec::new(),
+                user: None,
+                kill_grace: None,
+                unsupported: None,
+                raw: Bytes::new(),
+                demands,
+            }),
+            framework_user: Arc::from(""),
+            framework_name: Arc::from("bench"),
+        };
+        let (fence, assignment) = (self.fence, Arc::new(assignment));
+        self.say(MasterMessage::Launch { fence, assignment }).await
+    }
+
+    /// Has the agent forget the task with that number.
+    ///
+    /// # Errors
+    /// The connection broke.
+    pub async fn forget(&mut self, number: u64) -> Result<(), Failure> {
+        let (fence, task) = (self.fence, key(number));
+        self.say(MasterMessage::Forget { fence, task }).await
+    }
+
+    /// The next update; the agent is told at once that it is durable.
+    ///
+    /// # Errors
+    /// None comes within a minute.
+    pub async fn update(&mut self) -> Result<StatusUpdate, Failure> {
+        let started = Instant::now();
+        while started.elapsed() < PATIENCE {
+            let Ok(heard) = tokio::time::timeout(PING, self.hear()).await else {
+                self.say(MasterMessage::Ping).await?;
+                continue;
+            };
+            if let AgentMessage::Update(update) = heard? {
+                let (task, sequence) = (update.task.clone(), update.sequence);
+                self.say(MasterMessage::UpdateDurable { task, sequence })
+                    .await?;
+                return Ok(update);
+            }
+        }
+        Err(failed("the agent tells nothing of its tasks"))
+    }
+
+    /// Waits until the agent has taken in all that it was told.
+    ///
+    /// # Errors
+    /// It does not within a minute.
+    pub async fn settle(&mut self) -> Result<(), Failure> {
+        self.say(MasterMessage::Ping).await?;
+        let answered = async {
+            while !matches!(self.hear().await?, AgentMessage::Pong) {}
+            Ok::<_, Failure>(())
+        };
+        let answered = tokio::time::timeout(PATIENCE, answered).await;
+        answered.map_err(|_| failed("the agent does not answer"))?
+    }
+
+    async fn say(&mut self, message: MasterMessage) -> Result<(), Failure> {
+        let bytes = postcard::to_allocvec(&message).map_err(failed)?;
+        let mut bytes = vec![Bytes::from(bytes)];
+        let written = self.connection.writer.write(&mut bytes).await;
+        written.map_err(failed)
+    }
+
+    async fn hear(&mut self) -> Result<AgentMessage, Failure> {
+        let bytes = self.connection.reader.next().await.map_err(failed)?;
+        let bytes = bytes.ok_or_else(|| failed("the agent closed its session"))?;
+        postcard::from_bytes(&bytes).map_err(failed)
+    }
+
+    /// Stops the agent; its tasks go on.
+    ///
+    /// # Errors
+    /// It ends otherwise than well.
+    pub async fn end(mut self) -> Result<(), Failure> {
+        self.stopper.stop();
+        let ended = tokio::time::timeout(PATIENCE, self.executor.ended()).await;
+        let ended = ended.map_err(|_| failed("the agent does not end"))?;
+        ended.map_err(failed)
+    }
+}
+
+fn key(number: u64) -> TaskKey {
+    TaskKey {
+        framework: FrameworkId::new("bench").expect("the id is well formed"),
+        task: TaskId::new(&format!("t{number}")).expect("the id is well formed"),
+        launch: LaunchIndex(number + 1),
+    }
+}

@@ -1,0 +1,402 @@
+//! A development cluster as a child process, for the time of a measurement.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+use rustix::process::{Pid, Signal, kill_process};
+use shoal_api::ClusterId;
+use shoal_api::agent::HostPort;
+use shoal_host::failure::{Exit, Failure};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::flags::ClusterFlags;
+
+/// How long a cluster may take to be usable.
+const START: Duration = Duration::from_secs(60);
+/// How long it may take to end.
+const END: Duration = Duration::from_secs(20);
+
+/// A running cluster; it ends with this process, however that ends.
+#[derive(Debug)]
+pub struct Cluster {
+    process: Child,
+    nodes: Vec<Node>,
+    lives: Lives,
+    folder: PathBuf,
+    /// A folder that goes with it.
+    temporary: Option<PathBuf>,
+}
+
+/// Nodes that were started again, oldest first.
+type Lives = Arc<Mutex<Vec<Node>>>;
+
+/// What a cluster is made of.
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    /// 1, 3 or 5.
+    pub masters: u8,
+    /// One master and one agent are one process.
+    pub agents: u8,
+    /// Of each agent; what the machine has by default.
+    pub resources: Option<&'static str>,
+}
+
+impl Plan {
+    /// Masters without agents.
+    pub fn masters(masters: u8) -> Plan {
+        Plan {
+            masters,
+            agents: 0,
+            resources: None,
+        }
+    }
+
+    /// Has such a cluster for as long as something is measured of it.
+    ///
+    /// # Errors
+    /// Those of the measurement; or the cluster does not start, or does not end.
+    pub async fn run<T>(
+        self,
+        flags: &ClusterFlags,
+        measure: impl AsyncFnOnce(&Cluster) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let cluster = unless_ended(Cluster::start(self, flags)).await?;
+        let measured = unless_ended(measure(&cluster)).await;
+        cluster.end().await?;
+        measured
+    }
+}
+
+/// One node of it.
+#[derive(Clone, Debug)]
+pub struct Node {
+    /// Its label.
+    pub name: String,
+    /// Whether it is a master.
+    pub master: bool,
+    /// Whether it is an agent.
+    pub agent: bool,
+    /// Its first process.
+    pub pid: i32,
+    /// Its API.
+    pub http: HostPort,
+    /// Its peer port.
+    pub peer: HostPort,
+    /// Where its data is.
+    pub data: PathBuf,
+}
+
+/// The leader, as it describes itself.
+#[derive(Clone, Debug)]
+pub struct Leader {
+    /// Its peer port.
+    pub peer: HostPort,
+    /// Its process.
+    pub pid: i32,
+    /// The term that it leads in.
+    pub term: u64,
+}
+
+fn failed(what: impl Into<String>) -> Failure {
+    Failure::new(Exit::Failed, what, "")
+}
+
+/// Does something for a measurement, until somebody ends that: whoever calls this then removes what was made for it.
+///
+/// # Errors
+/// Those of the work; or it was ended.
+pub async fn unless_ended<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let listen = |kind| signal(kind).map_err(|error| failed(error.to_string()));
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    tokio::select! {
+        done = work => done,
+        _ = interrupt.recv() => Err(failed("it was interrupted")),
+        _ = terminate.recv() => Err(failed("it was ended by TERM")),
+    }
+}
+
+impl Cluster {
+    /// Starts one.
+    ///
+    /// # Errors
+    /// It is not usable within a minute.
+    async fn start(plan: Plan, flags: &ClusterFlags) -> Result<Cluster, Failure> {
+        let (folder, temporary) = match &flags.data {
+            Some(folder) => (folder.clone(), None),
+            None => {
+                let around = make_around().map_err(|error| failed(error.to_string()))?;
+                let folder = around.join(std::process::id().to_string());
+                (folder, Some(around))
+            }
+        };
+        let program = std::env::current_exe().map_err(|error| failed(error.to_string()))?;
+        let resources = plan.resources.map(|text| ["--resources", text]);
+        let isolation = flags.isolation.iter();
+        let isolation = isolation.flat_map(|word| ["--isolation", word.as_str()]);
+        let mut process = Command::new(program)
+            .args(["dev", "--clean", "--masters"])
+            .arg(plan.masters.to_string())
+            .arg("--agents")
+            .arg(plan.agents.to_string())
+            .args(resources.into_iter().flatten())
+            .args(isolation)
+            .arg("--http")
+            .arg(flags.http.to_string())
+            .arg("--data")
+            .arg(&folder)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(|error| failed(format!("cannot start a cluster: {error}")))?;
+        let out = process.stdout.take().expect("the output is piped");
+        let lives = Lives::default();
+        let found = tokio::time::timeout(START, started(out, &lives)).await;
+        let nodes = found.map_err(|_| failed("the cluster is not usable within a minute"))??;
+        Ok(Cluster {
+            process,
+            nodes,
+            lives,
+            folder,
+            temporary,
+        })
+    }
+
+    /// Its nodes, as they were started first.
+    pub fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    /// The process that a node has last.
+    pub fn pid(&self, node: &Node) -> i32 {
+        let lives = self.lives.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = lives.iter().rfind(|life| life.name == node.name);
+        last.map_or(node.pid, |life| life.pid)
+    }
+
+    /// Nodes that die stay dead until [`Cluster::revive`].
+    ///
+    /// # Errors
+    /// The cluster has ended.
+    pub fn hold(&self) -> Result<(), Failure> {
+        self.signal(Signal::STOP)
+    }
+
+    /// Dead nodes are started again, a second from now.
+    ///
+    /// # Errors
+    /// The cluster has ended.
+    pub fn revive(&self) -> Result<(), Failure> {
+        self.signal(Signal::CONT)
+    }
+
+    fn signal(&self, signal: Signal) -> Result<(), Failure> {
+        // It was not waited for, so the pid is its own.
+        let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok());
+        let pid = pid.and_then(Pid::from_raw);
+        let pid = pid.ok_or_else(|| failed("the cluster has ended"))?;
+        kill_process(pid, signal).map_err(|error| failed(error.to_string()))
+    }
+
+    /// Where its data is.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    fn masters(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.master)
+    }
+
+    /// The peer port of each master.
+    pub fn peers(&self) -> Vec<HostPort> {
+        self.masters().map(|node| node.peer.clone()).collect()
+    }
+
+    /// Asks until a master says that it leads itself: what others know of a leader that was just started
+    /// again may be of its life before.
+    ///
+    /// # Errors
+    /// There is none within a minute.
+    pub async fn leader(&self) -> Result<Leader, Failure> {
+        let ask = async {
+            loop {
+                for master in self.masters() {
+                    let told = ask_leader(&master.http).await;
+                    if let Some(leader) = told.filter(|leader| leader.peer == master.peer) {
+                        return leader;
+                    }
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(START, ask)
+            .await
+            .map_err(|_| failed("no leader within a minute"))
+    }
+
+    /// Whether the first master, asked once, knows a leader.
+    pub async fn is_led(&self) -> bool {
+        match self.masters().next() {
+            Some(master) => ask_leader(&master.http).await.is_some(),
+            None => false,
+        }
+    }
+
+    /// Waits until every master's API answers that there is a leader.
+    ///
+    /// # Errors
+    /// One of them does not within a minute.
+    pub async fn whole(&self) -> Result<(), Failure> {
+        let wait = async {
+            for master in self.masters() {
+                while ask_leader(&master.http).await.is_none() {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+            }
+        };
+        tokio::time::timeout(START, wait)
+            .await
+            .map_err(|_| failed("a master stays away"))
+    }
+
+    /// Ends it and removes what it left on disk.
+    ///
+    /// # Errors
+    /// It does not end, or its folder stays.
+    async fn end(mut self) -> Result<(), Failure> {
+        // It may be held, and may have ended already.
+        let _gone = self.revive();
+        let _gone = self.signal(Signal::TERM);
+        tokio::time::timeout(END, self.process.wait())
+            .await
+            .map_err(|_| failed("the cluster does not end"))?
+            .map_err(|error| failed(error.to_string()))?;
+        if let Some(folder) = &self.temporary {
+            fs::remove_dir_all(folder)
+                .map_err(|error| failed(format!("{} stays: {error}", folder.display())))?;
+        }
+        Ok(())
+    }
+}
+
+/// Makes a folder for the one of a cluster. What is in it lies far from all else on the disk, if the file system can do
+/// that: ext4 without a journal makes no file before it has looked at those near it that were deleted in the last
+/// minutes, and so would have the measurement before measured, too.
+fn make_around() -> io::Result<PathBuf> {
+    let name = format!("shoal-bench-{}", std::process::id());
+    let folder = std::env::temp_dir().join(name);
+    fs::create_dir_all(&folder)?;
+    let open = File::open(&folder)?;
+    let flags = ioctl_getflags(&open);
+    let _cannot = flags.and_then(|flags| ioctl_setflags(&open, flags | IFlags::TOPDIR));
+    Ok(folder)
+}
+
+/// Reads what `shoal dev` prints until it says that the cluster is usable. What it says of later lives goes to `lives`.
+async fn started(out: tokio::process::ChildStdout, lives: &Lives) -> Result<Vec<Node>, Failure> {
+    let mut lines = BufReader::new(out).lines();
+    let mut found = Vec::new();
+    while let Some(line) = lines
+        .next_line()
+        .await
+        .map_err(|error| failed(error.to_string()))?
+    {
+        if line.starts_with("node ") {
+            let node = node_of(&line);
+            found.push(node.ok_or_else(|| failed(format!("a node is told as '{line}'")))?);
+        } else if line.starts_with("api ") {
+            let lives = Arc::clone(lives);
+            tokio::spawn(async move {
+                while let Ok(Some(line)) = lines.next_line().await {
+                    let mut lives = lives.lock().unwrap_or_else(PoisonError::into_inner);
+                    lives.extend(node_of(&line));
+                }
+            });
+            return Ok(found);
+        }
+    }
+    Err(failed("the cluster ended while it started"))
+}
+
+/// Reads the line by which `shoal dev` tells of a node.
+fn node_of(line: &str) -> Option<Node> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let named = |name: &str| {
+        let at = words.iter().position(|word| *word == name)?;
+        words.get(at + 1).copied()
+    };
+    let address = |name: &str| {
+        let (host, port) = named(name)?.rsplit_once(':')?;
+        Some(HostPort::new(host, port.parse().ok()?))
+    };
+    let roles = named("roles")?;
+    let (_, data) = line.split_once(" data ")?;
+    Some(Node {
+        name: named("node")?.to_owned(),
+        master: roles.contains("master"),
+        agent: roles.contains("agent"),
+        pid: named("pid")?.parse().ok()?,
+        http: address("http")?,
+        peer: address("peer")?,
+        data: PathBuf::from(data),
+    })
+}
+
+async fn ask_leader(master: &HostPort) -> Option<Leader> {
+    let ask = async {
+        let mut stream = TcpStream::connect((&*master.host, master.port))
+            .await
+            .ok()?;
+        let request =
+            format!("GET /shoal/v1/leader HTTP/1.1\r\nHost: {master}\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.ok()?;
+        let mut answer = Vec::new();
+        stream.take(64 * 1024).read_to_end(&mut answer).await.ok()?;
+        let text = String::from_utf8(answer).ok()?;
+        let (head, body) = text.split_once("\r\n\r\n")?;
+        if !head.starts_with("HTTP/1.1 200") {
+            return None;
+        }
+        let document: serde_json::Value = serde_json::from_str(body.trim()).ok()?;
+        let (host, port) = document["peer"].as_str()?.rsplit_once(':')?;
+        Some(Leader {
+            peer: HostPort::new(host, port.parse().ok()?),
+            pid: i32::try_from(document["pid"].as_i64()?).ok()?,
+            term: document["term"].as_u64()?,
+        })
+    };
+    tokio::time::timeout(Duration::from_secs(2), ask)
+        .await
+        .ok()
+        .flatten()
+}
+
+/// A cluster that nobody is told of yet.
+pub fn no_cluster() -> std::sync::Arc<std::sync::OnceLock<ClusterId>> {
+    std::sync::Arc::new(std::sync::OnceLock::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_read_from_its_line() {
+        let line = "node agent1 pid 7 roles agent http 127.0.0.4:5050 agent-http 127.0.0.4:5051 \
+                    gossip 127.0.0.4:7946 peer 127.0.0.4:7947 data /x";
+        let node = node_of(line).unwrap();
+        assert_eq!((node.pid, node.master, node.agent), (7, false, true));
+        assert_eq!(node.peer, HostPort::new("127.0.0.4", 7947));
+        assert_eq!(node.data, Path::new("/x"));
+        assert!(node_of("node x pid y").is_none());
+    }
+}

@@ -1,0 +1,262 @@
+//! A guest at the peer port: it forwards commands to the leader and is told their outcomes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use shoal_api::agent::HostPort;
+use shoal_api::session::{AgentMessage, Hello, MasterMessage};
+use shoal_api::{AgentId, Generation, Name, NodeId, RaftId, RequestId};
+use shoal_auth::purpose::Purpose;
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::roles::NodeRoles;
+use shoal_ledger::ModuleNumber;
+use shoal_master::{Forwarded, LedgerCommand, LedgerMessage, Outcome};
+use shoal_offers::{OffersCommand, sample};
+use shoal_peer::{Connection, Identity, dial};
+use tokio::task::JoinSet;
+
+use crate::cluster::no_cluster;
+
+pub(super) fn failed(what: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::Failed, what.to_string(), "")
+}
+
+/// Who the guest is; one identity for all its connections.
+#[derive(Clone, Debug)]
+pub struct Guest {
+    identity: Identity,
+    counter: u64,
+}
+
+impl Guest {
+    /// A new guest with random ids.
+    ///
+    /// # Errors
+    /// The kernel has no entropy.
+    pub fn new() -> Result<Guest, Failure> {
+        let bits = shoal_host::entropy::draw().map_err(failed)?;
+        let identity = Identity {
+            node: NodeId(bits),
+            generation: Generation(1),
+            raft: Some(RaftId((bits as u64) | 1)),
+            roles: NodeRoles {
+                master: true,
+                agent: false,
+            },
+            name: Name::new("bench").expect("the name is well formed"),
+            cluster: no_cluster(),
+        };
+        Ok(Guest {
+            identity,
+            counter: 0,
+        })
+    }
+
+    /// The guest's node, as holder of its framework's stream.
+    pub fn node(&self) -> NodeId {
+        self.identity.node
+    }
+
+    /// A connection for commands.
+    ///
+    /// # Errors
+    /// Nobody answers there.
+    pub async fn dial(&self, to: &HostPort) -> Result<Connection, Failure> {
+        dial(&self.identity, to, Purpose::Forward)
+            .await
+            .map_err(failed)
+    }
+
+    /// A command under a new request id.
+    pub fn command(&mut self, command: OffersCommand) -> Forwarded {
+        self.encoded(LedgerCommand::Offers(command).encode())
+    }
+
+    /// The same for one that is encoded.
+    pub fn encoded(&mut self, (module, body): (ModuleNumber, Bytes)) -> Forwarded {
+        self.counter += 1;
+        let request = RequestId {
+            node: self.identity.node,
+            generation: self.identity.generation,
+            counter: self.counter,
+        };
+        Forwarded {
+            request,
+            principal: None,
+            module,
+            body,
+        }
+    }
+}
+
+/// Encodes commands for the leader.
+pub fn forward(lowest: u64, commands: Vec<Forwarded>) -> Bytes {
+    let message = LedgerMessage::Forward { lowest, commands };
+    Bytes::from(postcard::to_allocvec(&message).expect("a message can be encoded"))
+}
+
+/// The outcomes that a payload tells, with the counters of their commands.
+pub fn outcomes(payload: &Bytes) -> Vec<(u64, Outcome)> {
+    let Ok(LedgerMessage::Applied { outcomes }) = postcard::from_bytes(payload) else {
+        return Vec::new();
+    };
+    let typed = |(request, outcome): (RequestId, Bytes)| {
+        Some((request.counter, postcard::from_bytes(&outcome).ok()?))
+    };
+    outcomes.into_iter().filter_map(typed).collect()
+}
+
+/// Sends one command and waits for its outcome.
+///
+/// # Errors
+/// The connection breaks.
+pub async fn one(connection: &mut Connection, command: Forwarded) -> Result<Outcome, Failure> {
+    let counter = command.request.counter;
+    connection
+        .writer
+        .write(&mut vec![forward(counter, vec![command])])
+        .await
+        .map_err(failed)?;
+    loop {
+        let payload = connection.reader.next().await.map_err(failed)?;
+        let payload = payload.ok_or_else(|| failed("the master closed the connection"))?;
+        if let Some((_, outcome)) = outcomes(&payload)
+            .into_iter()
+            .find(|(of, _)| *of == counter)
+        {
+            return Ok(outcome);
+        }
+    }
+}
+
+/// How many sessions are opened at one time.
+const OPENING: usize = 64;
+
+/// An agent that is played: it says hello, and runs nothing.
+#[derive(Debug)]
+pub struct Played {
+    identity: Identity,
+    hellos: u64,
+    agent: Option<AgentId>,
+}
+
+impl Played {
+    /// One that no master has heard of.
+    ///
+    /// # Errors
+    /// The kernel has no entropy.
+    pub fn new(number: u32) -> Result<Played, Failure> {
+        let bits = shoal_host::entropy::draw().map_err(failed)?;
+        let identity = Identity {
+            node: NodeId(bits),
+            generation: Generation(1),
+            raft: None,
+            roles: NodeRoles {
+                master: false,
+                agent: true,
+            },
+            name: Name::new(&format!("bench-{number}")).expect("the name is well formed"),
+            cluster: no_cluster(),
+        };
+        Ok(Played {
+            identity,
+            hellos: 0,
+            agent: None,
+        })
+    }
+
+    /// Opens a session with a master; its id comes with it.
+    ///
+    /// # Errors
+    /// Nobody answers there, or the session is refused.
+    pub async fn open(&mut self, to: &HostPort) -> Result<(Connection, AgentId), Failure> {
+        let mut connection = dial(&self.identity, to, Purpose::Session)
+            .await
+            .map_err(failed)?;
+        self.hellos += 1;
+        let hello = Hello {
+            number: self.hellos,
+            agent: self.agent,
+            ..sample::hello(self.identity.node, &self.identity.name)
+        };
+        say(&mut connection, &AgentMessage::Hello(Box::new(hello))).await?;
+        loop {
+            match hear(&mut connection).await? {
+                MasterMessage::Welcome { agent, .. } => {
+                    self.agent = Some(agent);
+                    return Ok((connection, agent));
+                }
+                MasterMessage::Refused(refusal) => return Err(failed(refusal)),
+                MasterMessage::Launch { .. }
+                | MasterMessage::Kill { .. }
+                | MasterMessage::KillAloud { .. }
+                | MasterMessage::UpdateDurable { .. }
+                | MasterMessage::Forget { .. }
+                | MasterMessage::Ping
+                | MasterMessage::Move { .. }
+                | MasterMessage::ReadFile(_)
+                | MasterMessage::Words(_)
+                | MasterMessage::OpenTunnel(_)
+                | MasterMessage::RemoveVolume { .. } => {}
+            }
+        }
+    }
+}
+
+/// Plays agents: each opens a session and answers pings until the connection ends.
+///
+/// # Errors
+/// A session is refused.
+pub async fn play_agents(
+    count: u32,
+    masters: &[HostPort],
+) -> Result<BTreeMap<u32, AgentId>, Failure> {
+    let mut agents = BTreeMap::new();
+    let mut opening = JoinSet::new();
+    for number in 0..count {
+        if opening.len() == OPENING {
+            let opened = opening.join_next().await.expect("some are being opened");
+            agents.extend([opened.map_err(failed)??]);
+        }
+        let to = masters[number as usize % masters.len()].clone();
+        opening.spawn(async move {
+            let (connection, agent) = Played::new(number)?.open(&to).await?;
+            tokio::spawn(answer_pings(connection));
+            Ok::<_, Failure>((number, agent))
+        });
+    }
+    while let Some(opened) = opening.join_next().await {
+        agents.extend([opened.map_err(failed)??]);
+    }
+    Ok(agents)
+}
+
+/// Reads every frame until the cluster ends the session. What is no ping is not decoded: the core is
+/// shared with the masters, which agents do not do.
+///
+/// # Errors
+/// The connection breaks.
+pub async fn answer_pings(mut connection: Connection) -> Result<(), Failure> {
+    let ping = postcard::to_allocvec(&MasterMessage::Ping).map_err(failed)?;
+    while let Some(payload) = connection.reader.next().await.map_err(failed)? {
+        if *payload == *ping {
+            say(&mut connection, &AgentMessage::Pong).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn say(connection: &mut Connection, message: &AgentMessage) -> Result<(), Failure> {
+    let bytes = Bytes::from(postcard::to_allocvec(message).map_err(failed)?);
+    connection
+        .writer
+        .write(&mut vec![bytes])
+        .await
+        .map_err(failed)
+}
+
+async fn hear(connection: &mut Connection) -> Result<MasterMessage, Failure> {
+    let payload = connection.reader.next().await.map_err(failed)?;
+    let payload = payload.ok_or_else(|| failed("the master closed a session"))?;
+    postcard::from_bytes(&payload).map_err(failed)
+}

@@ -1,0 +1,96 @@
+//! From a framework's ACCEPT to its TASK_RUNNING, one task after the other.
+
+use std::collections::VecDeque;
+use std::time::Instant;
+
+use serde_json::Value;
+use shoal_host::failure::Failure;
+
+use crate::cluster::{Cluster, Plan};
+use crate::conditions::milliseconds;
+use crate::figure::{Figure, median, part};
+use crate::flags::LaunchFlags;
+use crate::framework::{Framework, accept, offers};
+use crate::guest::failed;
+use crate::{Measured, floor};
+
+/// Tasks that are launched before any counts.
+const WARM_UP: u32 = 5;
+
+/// Runs the measurement.
+///
+/// # Errors
+/// What kept it from being made.
+pub(super) async fn run(flags: &LaunchFlags) -> Result<Measured, Failure> {
+    let plan = Plan {
+        masters: flags.masters,
+        agents: 1,
+        resources: None,
+    };
+    let measure = async |cluster: &Cluster| {
+        let spawn = floor::spawn()?;
+        Ok::<_, Failure>((measure(flags, cluster).await?, spawn))
+    };
+    let (times, spawn) = plan.run(&flags.cluster, measure).await?;
+    Ok(Measured {
+        figures: vec![
+            Figure::new("launch.median", median(&times), "ms").beside("spawning /bin/true", spawn),
+            Figure::new("launch.p99", part(&times, 99), "ms"),
+        ],
+        setup: vec![format!(
+            "{} masters and 1 agent on loopback, fsync on; {} tasks of /bin/true one after the \
+             other, from the ACCEPT's first byte to TASK_RUNNING, JSON over HTTP",
+            flags.masters, flags.tasks
+        )],
+    })
+}
+
+async fn measure(flags: &LaunchFlags, cluster: &Cluster) -> Result<Vec<f64>, Failure> {
+    let first = cluster.nodes().first().expect("a cluster has a node");
+    let mut framework = Framework::subscribe(&first.http, 1).await?;
+    let caller = framework.caller();
+    let (mut times, mut held) = (Vec::new(), VecDeque::new());
+    for number in 0..flags.tasks + WARM_UP {
+        while held.is_empty() {
+            hold(&mut held, &framework.next().await?);
+        }
+        let offer = held.pop_front().expect("one is held");
+        let call = accept(&[offer], std::iter::once(number));
+        let started = Instant::now();
+        caller.call(0, call).await?;
+        let mut running = None;
+        loop {
+            let event = framework.next().await?;
+            hold(&mut held, &event);
+            if event["type"] != "UPDATE" {
+                continue;
+            }
+            let state = event["update"]["status"]["state"].as_str().unwrap_or("");
+            if state == "TASK_RUNNING" {
+                running.get_or_insert_with(|| started.elapsed());
+            }
+            caller.acknowledge(0, &event).await?;
+            match state {
+                "TASK_FINISHED" => break,
+                "TASK_STARTING" | "TASK_RUNNING" => {}
+                // Its offer was taken back at that moment, as when the agent goes to its home master.
+                "TASK_DROPPED" => break,
+                other => return Err(failed(format!("a task is {other}: {event}"))),
+            }
+        }
+        if let Some(running) = running.filter(|_| number >= WARM_UP) {
+            times.push(milliseconds(running));
+        }
+    }
+    match times.len() * 2 > flags.tasks as usize {
+        true => Ok(times),
+        false => Err(failed("most tasks were dropped, or ended unseen")),
+    }
+}
+
+/// Takes the offers of an event, and drops those that are taken back.
+fn hold(held: &mut VecDeque<Value>, event: &Value) {
+    held.extend(offers(event));
+    let rescinded = &event["rescind"]["offer_id"];
+    held.retain(|offer| offer["id"] != *rescinded);
+}

@@ -1,0 +1,285 @@
+//! Committed accepts per second: one accept of one task each, through the peer port of the leader.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use shoal_api::{AgentId, FrameworkId, OfferId, Origin, Resources, StreamId};
+use shoal_host::failure::Failure;
+use shoal_ledger::ModuleNumber;
+use shoal_master::{Forwarded, LedgerCommand, Outcome};
+use shoal_offers::sample;
+use shoal_peer::Connection;
+use tokio::runtime::Runtime;
+
+use crate::cluster::{Cluster, Plan};
+use crate::conditions::milliseconds;
+use crate::figure::{Figure, median, part};
+use crate::flags::LedgerFlags;
+use crate::guest::{self, Guest, failed};
+use crate::{Measured, floor};
+
+/// An accept as small as one can be.
+const RECORD_BYTES: usize = 128;
+/// How long accepts run before they count.
+const WARM_UP: Duration = Duration::from_secs(2);
+/// Offers kept in store at least.
+const OFFERS: usize = 4_096;
+/// Offers made by one command: as a rule an allocator makes them in small groups, which hold up nobody.
+const GROUP: usize = 512;
+
+/// A framework with offers in store.
+#[derive(Debug)]
+pub(super) struct Player {
+    pub(super) guest: Guest,
+    pub(super) framework: FrameworkId,
+    pub(super) stream: StreamId,
+    origin: Origin,
+    agents: Vec<AgentId>,
+    made: u64,
+    /// What each offer and each task has.
+    share: Resources,
+    store: VecDeque<(OfferId, AgentId)>,
+}
+
+impl Player {
+    /// Subscribes at a fresh cluster's leader, over a connection that the guest opened.
+    ///
+    /// # Errors
+    /// The leader refuses, or the connection breaks.
+    pub(super) async fn subscribe(
+        mut guest: Guest,
+        connection: &mut Connection,
+        agents: BTreeMap<u32, AgentId>,
+    ) -> Result<Player, Failure> {
+        let stream = StreamId(7);
+        let command = guest.command(sample::subscribe(guest.node(), stream));
+        let framework = match guest::one(connection, command).await? {
+            Outcome::Offers(Ok(shoal_offers::Outcome::Subscribed { framework })) => framework,
+            other => {
+                return Err(failed(format!(
+                    "the framework is not subscribed: {other:?}"
+                )));
+            }
+        };
+        let agents: Vec<AgentId> = agents.into_values().collect();
+        let origin = agents
+            .first()
+            .ok_or_else(|| failed("there are no agents"))?
+            .origin;
+        Ok(Player {
+            guest,
+            framework,
+            stream,
+            origin,
+            agents,
+            made: 0,
+            share: sample::share(),
+            store: VecDeque::new(),
+        })
+    }
+
+    /// Whether more offers are to be made.
+    pub(super) fn is_short(&self) -> bool {
+        self.store.len() < OFFERS
+    }
+
+    /// A command that makes more offers; they may be used once it is applied.
+    pub(super) fn make(&mut self) -> Forwarded {
+        let command = sample::offers(&self.framework, &self.agents, GROUP, &self.share);
+        self.guest.command(command)
+    }
+
+    /// The offers of the last [`Player::make`] are out: on a fresh cluster their numbers ascend.
+    pub(super) fn made(&mut self, outcome: &Outcome) -> Result<(), Failure> {
+        let Outcome::Offers(Ok(shoal_offers::Outcome::OffersMade { made, skipped: 0 })) = outcome
+        else {
+            return Err(failed(format!("offers are not made: {outcome:?}")));
+        };
+        for at in 0..u64::from(*made) {
+            let id = OfferId {
+                origin: self.origin,
+                number: self.made + at,
+            };
+            self.store
+                .push_back((id, self.agents[at as usize % self.agents.len()]));
+        }
+        self.made += u64::from(*made);
+        Ok(())
+    }
+
+    /// The next accept, if there is an offer left.
+    pub(super) fn accept(&mut self) -> Option<Forwarded> {
+        let encoded = self.encode_accept()?;
+        Some(self.guest.encoded(encoded))
+    }
+
+    /// The same without a request id.
+    fn encode_accept(&mut self) -> Option<(ModuleNumber, Bytes)> {
+        let (offer, agent) = self.store.pop_front()?;
+        let task = sample::task(&format!("t{}", offer.number), self.share.clone());
+        let command = sample::accept(&self.framework, self.stream, offer, agent, task);
+        Some(LedgerCommand::Offers(command).encode())
+    }
+}
+
+/// The runtime of the measurement: one thread, as who measures takes its time from the masters.
+///
+/// # Errors
+/// The kernel has no descriptors left.
+pub(super) fn runtime() -> Result<Runtime, Failure> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build().map_err(failed)
+}
+
+/// Runs the measurement.
+///
+/// # Errors
+/// What kept it from being made.
+pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
+    let measure = async |cluster: &Cluster| {
+        let single = floor::durable_write(cluster.folder(), 1)?;
+        let group = flags.in_flight as usize * RECORD_BYTES;
+        let group = floor::durable_write(cluster.folder(), group)?;
+        let (many, one) = measure_both(flags, cluster).await?;
+        Ok::<_, Failure>((single, group, many, one))
+    };
+    let plan = Plan::masters(flags.masters);
+    let (single, group, many, one) = plan.run(&flags.cluster, measure).await?;
+    let bound = f64::from(flags.in_flight) * 1e3 / group;
+    Ok(Measured {
+        figures: vec![
+            Figure::new("ledger.throughput", many.rate, "accepts/s").beside(
+                "that many small records in one durable write after the other",
+                bound,
+            ),
+            Figure::new("ledger.latency_median", median(&many.latencies), "ms"),
+            Figure::new("ledger.latency_p99", part(&many.latencies, 99), "ms"),
+            Figure::new("ledger.one_median", median(&one.latencies), "ms")
+                .beside("one durable write", single),
+            Figure::new("ledger.one_p99", part(&one.latencies, 99), "ms"),
+        ],
+        setup: vec![format!(
+            "{} masters as processes on loopback, fsync on; {} agents with sessions; accepts of \
+             one task each through the leader's peer port, {} in flight for {:.0} s, then one at a \
+             time",
+            flags.masters,
+            flags.agents,
+            flags.in_flight,
+            flags.duration.as_secs_f64()
+        )],
+    })
+}
+
+/// Accepts in a time.
+pub(super) struct Counted {
+    /// Committed in a second.
+    pub(super) rate: f64,
+    /// How long each took, in milliseconds.
+    pub(super) latencies: Vec<f64>,
+}
+
+async fn measure_both(
+    flags: &LedgerFlags,
+    cluster: &Cluster,
+) -> Result<(Counted, Counted), Failure> {
+    let leader = cluster.leader().await?;
+    let agents = guest::play_agents(flags.agents, &cluster.peers()).await?;
+    let guest = Guest::new()?;
+    let mut connection = guest.dial(&leader.peer).await?;
+    let mut player = Player::subscribe(guest, &mut connection, agents).await?;
+    let many = measure(
+        &mut player,
+        &mut connection,
+        flags.in_flight,
+        flags.duration,
+    )
+    .await?;
+    let one = measure(&mut player, &mut connection, 1, flags.duration / 2).await?;
+    Ok((many, one))
+}
+
+/// Sends accepts for so long, so many at a time.
+///
+/// # Errors
+/// One of them launches nothing, or the connection breaks.
+pub(super) async fn measure(
+    player: &mut Player,
+    connection: &mut Connection,
+    in_flight: u32,
+    duration: Duration,
+) -> Result<Counted, Failure> {
+    let mut making: Option<u64> = None;
+    let mut flying: BTreeMap<u64, Instant> = BTreeMap::new();
+    let start = Instant::now();
+    let counts_from = start + WARM_UP;
+    let until = counts_from + duration;
+    let mut latencies = Vec::new();
+    let mut ready: VecDeque<(ModuleNumber, Bytes)> = VecDeque::new();
+    loop {
+        let now = Instant::now();
+        if now >= until && flying.is_empty() {
+            break;
+        }
+        let mut commands = Vec::new();
+        if player.is_short() && making.is_none() {
+            let command = player.make();
+            making = Some(command.request.counter);
+            commands.push(command);
+        }
+        while now < until && flying.len() < in_flight as usize {
+            let Some(encoded) = ready.pop_front().or_else(|| player.encode_accept()) else {
+                break;
+            };
+            let command = player.guest.encoded(encoded);
+            flying.insert(command.request.counter, now);
+            commands.push(command);
+        }
+        if !commands.is_empty() {
+            let first = commands[0].request.counter;
+            let oldest = flying.keys().next().copied().unwrap_or(first);
+            let lowest = oldest.min(making.unwrap_or(oldest));
+            connection
+                .writer
+                .write(&mut vec![guest::forward(lowest, commands)])
+                .await
+                .map_err(failed)?;
+        }
+        // While the masters work, so that they do not wait for it.
+        let missing = in_flight as usize - ready.len();
+        ready.extend(std::iter::from_fn(|| player.encode_accept()).take(missing));
+        let payload = connection.reader.next().await.map_err(failed)?;
+        let payload = payload.ok_or_else(|| failed("the leader closed the connection"))?;
+        for (counter, outcome) in guest::outcomes(&payload) {
+            if making == Some(counter) {
+                making = None;
+                player.made(&outcome)?;
+            } else if let Some(sent) = flying.remove(&counter) {
+                is_accepted(&outcome)?;
+                if sent >= counts_from {
+                    latencies.push(milliseconds(sent.elapsed()));
+                }
+            }
+        }
+    }
+    if latencies.is_empty() {
+        return Err(failed(
+            "no accept was committed in the time of the measurement",
+        ));
+    }
+    Ok(Counted {
+        rate: latencies.len() as f64 / counts_from.elapsed().as_secs_f64(),
+        latencies,
+    })
+}
+
+/// An accept that launched its task.
+fn is_accepted(outcome: &Outcome) -> Result<(), Failure> {
+    match outcome {
+        Outcome::Offers(Ok(shoal_offers::Outcome::Accepted {
+            launched,
+            refused: 0,
+        })) if launched.len() == 1 => Ok(()),
+        other => Err(failed(format!("an accept launched nothing: {other:?}"))),
+    }
+}

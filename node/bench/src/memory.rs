@@ -1,0 +1,42 @@
+//! What agents and tasks take of a master's memory: its ledger and its allocator, without connections.
+
+use shoal_api::Dice;
+use shoal_host::failure::Failure;
+use shoal_offers::Offers;
+use shoal_offers::allocator::Allocator;
+
+use crate::Measured;
+use crate::figure::Figure;
+use crate::flags::MemoryFlags;
+use crate::listings::{connected, fill};
+use crate::processes::own_memory;
+
+/// Runs the measurement.
+///
+/// # Errors
+/// The ledger refuses an agent or a task.
+pub(super) fn run(flags: &MemoryFlags) -> Result<Measured, Failure> {
+    let mut offers = Offers::new();
+    let before = own_memory()?;
+    let agents = connected(&mut offers, flags.agents)?;
+    let allocator = Allocator::new(Dice::new(1), &offers);
+    let idle = own_memory()?;
+    fill(&mut offers, &agents, flags.tasks)?;
+    let busy = own_memory()?;
+    // All of it has to be there until the last look.
+    drop((allocator, offers));
+    let each =
+        |less: u64, more: u64, count: u32| more.saturating_sub(less) as f64 / f64::from(count);
+    Ok(Measured {
+        figures: vec![
+            Figure::new("memory.agent", each(before, idle, flags.agents), "bytes"),
+            Figure::new("memory.task", each(idle, busy, flags.tasks), "bytes"),
+        ],
+        setup: vec![format!(
+            "{} agents without tasks in a ledger and an allocator, then {} running tasks on them, of a command \
+             with two variables and a label, whose framework knows that they run; the growth of this process, \
+             divided",
+            flags.agents, flags.tasks
+        )],
+    })
+}

@@ -1,0 +1,236 @@
+//! All instances of a service are replaced, a few at a time, while leaders die: how many served at the worst moment.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use shoal_api::InstanceId;
+use shoal_client::client::Client;
+use shoal_host::failure::Failure;
+use tokio::time::sleep;
+
+use crate::Measured;
+use crate::cluster::{Cluster, Node, Plan};
+use crate::figure::Figure;
+use crate::flags::RestartsFlags;
+use crate::guest::failed;
+
+/// The service.
+const SERVICE: &str = "/v2/apps/bench/many";
+/// How often it is looked how far the restart is.
+const LOOK: Duration = Duration::from_millis(10);
+/// How long each part may take.
+const PATIENCE: Duration = Duration::from_secs(180);
+/// What says how many serve.
+const EVENTS: &str =
+    "/shoal/v1/events?from=oldest&follow=false&type=instance,task_kill_ordered,deployment";
+
+/// Runs the measurement.
+///
+/// # Errors
+/// What kept it from being made.
+pub(super) async fn run(flags: &RestartsFlags) -> Result<Measured, Failure> {
+    let plan = Plan {
+        masters: flags.masters,
+        agents: flags.agents,
+        resources: Some("cpus:100;mem:100000;disk:100000;ports:[20000-22000]"),
+    };
+    let measure = async |cluster: &Cluster| measure(flags, cluster).await;
+    let found = plan.run(&flags.cluster, measure).await?;
+    let least = (flags.instances * flags.minimum).div_ceil(100);
+    Ok(Measured {
+        figures: vec![
+            Figure::new("restarts.least", found.least as f64, "instances")
+                .beside("its minimum health", f64::from(least)),
+            Figure::new("restarts.took", found.took, "s"),
+        ],
+        setup: vec![format!(
+            "{} masters and {} agents on loopback, fsync on; {} instances of `sleep` are replaced, of which {} % have to \
+             serve and 10 % more may be there; the leader is killed {} times meanwhile; least is the smallest number \
+             that ran and were not told to end, after any entry of the ledger",
+            flags.masters, flags.agents, flags.instances, flags.minimum, flags.kills
+        )],
+    })
+}
+
+struct Found {
+    least: usize,
+    took: f64,
+}
+
+async fn measure(flags: &RestartsFlags, cluster: &Cluster) -> Result<Found, Failure> {
+    let mut alive: Vec<&Node> = cluster.nodes().iter().filter(|node| node.master).collect();
+    let addresses: Vec<String> = alive.iter().map(|node| node.http.to_string()).collect();
+    let client = Client::new(&addresses.join(","))?;
+    let app = json!({
+        "cmd": "exec sleep 10000", "instances": flags.instances, "cpus": 0.01, "mem": 1,
+        "upgradeStrategy": {
+            "minimumHealthCapacity": f64::from(flags.minimum) / 100.0, "maximumOverCapacity": 0.1,
+        },
+    });
+    let made = client.deploy("PUT", SERVICE, Some(&app))?;
+    until_done(&client, &made).await?;
+    let begun = Instant::now();
+    let made = client.deploy("POST", &format!("{SERVICE}/restart"), None)?;
+    for kill in 1..=u32::from(flags.kills) {
+        let part = flags.instances * kill / (u32::from(flags.kills) + 1);
+        if until_new(&client, &made, part).await? == Way::Done {
+            return Err(failed(
+                "all was replaced before the leader was killed so often",
+            ));
+        }
+        let leader = cluster.leader().await?;
+        let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("no such pid"))?;
+        kill_process(pid, Signal::KILL).map_err(failed)?;
+        alive.retain(|node| node.peer != leader.peer);
+    }
+    until_done(&client, &made).await?;
+    let took = begun.elapsed().as_secs_f64();
+    // Whoever was started again does not know all that happened.
+    let witness = alive
+        .first()
+        .ok_or_else(|| failed("every master was killed once"))?;
+    let witness = Client::new(&witness.http.to_string())?;
+    let least = least(&witness, &made, flags.instances as usize)?;
+    Ok(Found { least, took })
+}
+
+/// How far a deployment is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    Going,
+    Done,
+}
+
+/// Waits until so many instances are new, or all is done.
+async fn until_new(client: &Client, made: &Value, count: u32) -> Result<Way, Failure> {
+    let path = path_of(made)?;
+    let end = Instant::now() + PATIENCE;
+    while Instant::now() < end {
+        // There may be no leader for a moment.
+        let row = client.get(&path).unwrap_or_default();
+        match row["state"].as_str() {
+            Some("succeeded") => return Ok(Way::Done),
+            Some("failed" | "paused") => return Err(failed(format!("it does not go on: {row}"))),
+            Some(_) | None => {}
+        }
+        let serving = row.pointer("/under_way/0/serving").and_then(Value::as_u64);
+        if serving.is_some_and(|serving| serving >= u64::from(count)) {
+            return Ok(Way::Going);
+        }
+        sleep(LOOK).await;
+    }
+    Err(failed("a deployment takes more than three minutes"))
+}
+
+async fn until_done(client: &Client, made: &Value) -> Result<(), Failure> {
+    while until_new(client, made, u32::MAX).await? != Way::Done {}
+    Ok(())
+}
+
+fn path_of(made: &Value) -> Result<String, Failure> {
+    let id = made["deploymentId"].as_str();
+    let id = id.ok_or_else(|| failed(format!("no deployment is told: {made}")))?;
+    Ok(format!("/shoal/v1/deployments/{id}"))
+}
+
+/// How many instances served at the worst moment of a deployment, by all that the ledger tells of it.
+fn least(client: &Client, made: &Value, instances: usize) -> Result<usize, Failure> {
+    let mut events = client.follow(EVENTS, None)?;
+    let mut count = Count::default();
+    while let Some(event) = events.next_event().map_err(failed)? {
+        let told: Value = serde_json::from_str(&event.data).map_err(failed)?;
+        let counted = count.counts;
+        let way = count.take(&event.kind, &told, &made["deploymentId"]);
+        if count.counts && !counted && count.serving.len() < instances {
+            return Err(failed(
+                "a master does not keep the events of so many instances",
+            ));
+        }
+        if way == Way::Done {
+            return count
+                .least
+                .ok_or_else(|| failed("the deployment changed nothing"));
+        }
+    }
+    Err(failed("the end of the deployment is not told"))
+}
+
+/// Who serves, as events tell it one after the other.
+#[derive(Debug, Default)]
+struct Count {
+    serving: BTreeSet<InstanceId>,
+    /// The entry whose events are being taken: what it does happens at once.
+    entry: Option<u64>,
+    /// Whether the deployment has begun.
+    counts: bool,
+    least: Option<usize>,
+}
+
+impl Count {
+    fn take(&mut self, kind: &str, told: &Value, deployment: &Value) -> Way {
+        let entry = told["index"].as_u64();
+        if self.counts && entry != self.entry {
+            let now = self.serving.len();
+            self.least = Some(self.least.map_or(now, |least| least.min(now)));
+        }
+        self.entry = entry;
+        let named = |key: &str| told[key].as_str().and_then(InstanceId::parse);
+        match kind {
+            "instance" => {
+                if let (Some(id), Some(state)) = (named("instance"), told["state"].as_str()) {
+                    match state {
+                        "TASK_RUNNING" => self.serving.insert(id),
+                        _ => self.serving.remove(&id),
+                    };
+                }
+            }
+            "task_kill_ordered" => {
+                if let Some(id) = named("task") {
+                    self.serving.remove(&id);
+                }
+            }
+            "deployment" if told["deployment"] == *deployment => match told["turn"].as_str() {
+                Some("began") => self.counts = true,
+                Some("succeeded" | "failed") => return Way::Done,
+                Some(_) | None => {}
+            },
+            _ => {}
+        }
+        Way::Going
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::ServiceId;
+
+    use super::*;
+
+    #[test]
+    fn the_worst_moment_is_between_entries() {
+        let (service, deployment) = (ServiceId::new("/a").unwrap(), json!("d"));
+        let name = |number| InstanceId { service: 1, number }.name(&service);
+        let mut count = Count::default();
+        let mut take = |index: u64, kind: &str, mut told: Value| {
+            told["index"] = json!(index);
+            count.take(kind, &told, &deployment);
+            (count.serving.len(), count.least)
+        };
+        let running = |number| json!({ "instance": name(number), "state": "TASK_RUNNING" });
+        let ends = |number| json!({ "task": format!("{}._app.1", name(number)) });
+        take(1, "instance", running(1));
+        take(2, "instance", running(2));
+        take(
+            3,
+            "deployment",
+            json!({ "deployment": "d", "turn": "began" }),
+        );
+        // One entry ends both and starts another one.
+        take(4, "task_kill_ordered", ends(1));
+        assert_eq!(take(4, "task_kill_ordered", ends(2)), (0, Some(2)));
+        take(4, "instance", running(3));
+        assert_eq!(take(5, "instance", running(4)), (2, Some(1)));
+    }
+}

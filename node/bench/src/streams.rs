@@ -1,0 +1,84 @@
+//! One event on its way to many frameworks: an agent is gone, and each of them is told so.
+
+use std::time::Instant;
+
+use shoal_host::failure::Failure;
+use shoal_master::Outcome;
+use shoal_offers::{AgentOrder, OffersCommand};
+use tokio::task::JoinSet;
+
+use crate::Measured;
+use crate::cluster::{Cluster, Plan};
+use crate::conditions::milliseconds;
+use crate::figure::{Figure, median, part};
+use crate::flags::StreamsFlags;
+use crate::framework::Framework;
+use crate::guest::{self, Guest, failed};
+
+/// Runs the measurement.
+///
+/// # Errors
+/// What kept it from being made.
+pub(super) async fn run(flags: &StreamsFlags) -> Result<Measured, Failure> {
+    let measure = async |cluster: &Cluster| measure(flags, cluster).await;
+    let plan = Plan::masters(flags.masters);
+    let (all, commits) = plan.run(&flags.cluster, measure).await?;
+    Ok(Measured {
+        figures: vec![
+            Figure::new("streams.all_median", median(&all), "ms")
+                .beside("until the command is committed", median(&commits)),
+            Figure::new("streams.all_worst", part(&all, 100), "ms"),
+        ],
+        setup: vec![format!(
+            "{} masters as processes on loopback, fsync on; {} frameworks with a connection each, in this \
+             process; from a command that an agent is gone until the last of them has read FAILURE, {} times",
+            flags.masters, flags.frameworks, flags.rounds
+        )],
+    })
+}
+
+/// Milliseconds until the last framework knows, and until the command is committed.
+async fn measure(flags: &StreamsFlags, cluster: &Cluster) -> Result<(Vec<f64>, Vec<f64>), Failure> {
+    let leader = cluster.leader().await?;
+    cluster.whole().await?;
+    let agents = guest::play_agents(flags.rounds, &cluster.peers()).await?;
+    let mut guest = Guest::new()?;
+    let mut connection = guest.dial(&leader.peer).await?;
+    let masters: Vec<_> = cluster.nodes().iter().filter(|node| node.master).collect();
+    let mut frameworks = Vec::new();
+    for number in 0..flags.frameworks as usize {
+        let master = &masters[number % masters.len()].http;
+        frameworks.push(Framework::subscribe(master, 0).await?);
+    }
+    let (mut all, mut commits) = (Vec::new(), Vec::new());
+    for agent in agents.into_values() {
+        let mut hearing = JoinSet::new();
+        for framework in frameworks.drain(..) {
+            hearing.spawn(told(framework));
+        }
+        let command = guest.command(OffersCommand::AgentOrdered(AgentOrder::Gone { agent }));
+        let started = Instant::now();
+        match guest::one(&mut connection, command).await? {
+            Outcome::Offers(Ok(_)) => commits.push(milliseconds(started.elapsed())),
+            other => return Err(failed(format!("an agent cannot be gone: {other:?}"))),
+        }
+        let mut last = started;
+        while let Some(heard) = hearing.join_next().await {
+            let (framework, at) = heard.map_err(failed)??;
+            last = last.max(at);
+            frameworks.push(framework);
+        }
+        all.push(milliseconds(last.duration_since(started)));
+    }
+    Ok((all, commits))
+}
+
+/// Waits until a framework is told that an agent is gone.
+async fn told(mut framework: Framework) -> Result<(Framework, Instant), Failure> {
+    loop {
+        let event = framework.next().await?;
+        if event["type"] == "FAILURE" {
+            return Ok((framework, Instant::now()));
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! `shoal deployments`, `pause` and `resume`, and how a command waits for a deployment and tells how far it is.
+
+use std::io::{self, IsTerminal, Write};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+
+use crate::flags::OutputForm;
+use crate::list::confirm;
+use crate::output::{Column, calendar, print_list, printable, text_at};
+use crate::scaling;
+
+/// How often a deployment that is waited for is looked at.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// So many services of a deployment are named to people; it can have thousands.
+const NAMED: usize = 10;
+
+/// `shoal deployments`.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct DeploymentsFlags {
+    /// Those that have ended, too, as far as they are remembered.
+    #[arg(long)]
+    pub ended: bool,
+}
+
+/// `shoal pause` and `shoal resume`.
+#[derive(Args, Clone, Debug)]
+pub struct SteerFlags {
+    /// A service that is being deployed, such as /shop/web, or the id of a deployment.
+    #[arg(value_name = "SERVICE|DEPLOYMENT")]
+    pub name: String,
+}
+
+/// `shoal deployments`.
+///
+/// # Errors
+/// What the API says.
+pub fn deployments(
+    client: &Client,
+    form: OutputForm,
+    flags: DeploymentsFlags,
+) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "DEPLOYMENT",
+            cell: |row| text_at(row, "/id"),
+        },
+        Column {
+            heading: "STATE",
+            cell: |row| text_at(row, "/state"),
+        },
+        Column {
+            heading: "STEP",
+            cell: |row| format!("{}/{}", text_at(row, "/step"), text_at(row, "/steps")),
+        },
+        Column {
+            heading: "SERVICES",
+            cell: |row| {
+                let services = row["services"].as_array().into_iter().flatten();
+                let services = services.filter_map(Value::as_str);
+                few(services.map(str::to_owned).collect(), " ")
+            },
+        },
+        Column {
+            heading: "HOW FAR",
+            cell: |row| how_far(row),
+        },
+    ];
+    let document = client.get(&format!("/shoal/v1/deployments?ended={}", flags.ended))?;
+    print_list(form, &document, "deployments", &columns)
+}
+
+/// How far a deployment is, as a person would say it.
+fn how_far(row: &Value) -> String {
+    let mut parts = Vec::new();
+    if let Some(undone) = row["undoes"].as_str() {
+        parts.push(format!("back to what was before: {undone}"));
+    }
+    if let Some(why) = row["why"].as_str() {
+        parts.push(why.to_owned());
+    }
+    for one in row["under_way"].as_array().into_iter().flatten() {
+        let number = |key: &str| one[key].as_u64().unwrap_or_default();
+        let service = text_at(one, "/service");
+        let mut text = match (one["action"].as_str(), number("old")) {
+            (Some("stop"), old) => format!("{service}: {old} instances are left"),
+            (_, 0) => format!(
+                "{service}: {} of {}",
+                number("serving"),
+                number("instances")
+            ),
+            (_, old) => format!(
+                "{service}: {} of {} are new, {old} old",
+                number("serving"),
+                number("instances")
+            ),
+        };
+        if number("ending") > 0 {
+            text += &format!(", {} ending", number("ending"));
+        }
+        if one["stop_at"].is_u64() {
+            text += ", goes on by `shoal resume`";
+        }
+        parts.push(text);
+    }
+    few(parts, "; ")
+}
+
+/// The first of them, and how many more there are.
+fn few(mut parts: Vec<String>, between: &str) -> String {
+    let more = parts.len().saturating_sub(NAMED);
+    if more > 0 {
+        parts.truncate(NAMED);
+        parts.push(format!("and {more} more"));
+    }
+    parts.join(between)
+}
+
+/// `shoal pause` and `shoal resume`, by that verb.
+///
+/// # Errors
+/// What the API says, or nothing is being deployed there.
+pub fn steer(
+    client: &Client,
+    form: OutputForm,
+    verb: &str,
+    flags: &SteerFlags,
+) -> Result<(), Failure> {
+    let name = &flags.name;
+    let document = client.get("/shoal/v1/deployments")?;
+    let mut all = document["deployments"].as_array().into_iter().flatten();
+    let path = format!("/{}", name.trim_matches('/'));
+    let found = all.find(|row| {
+        let mut services = row["services"].as_array().into_iter().flatten();
+        text_at(row, "/id") == *name || services.any(|service| *service == path)
+    });
+    let Some(id) = found.map(|row| text_at(row, "/id")) else {
+        let why = format!("nothing is being deployed for {name}");
+        let hint = "`shoal deployments` lists what is";
+        return Err(Failure::new(Exit::NotFound, why, hint));
+    };
+    let done = client.post(&format!("/shoal/v1/deployments/{id}/{verb}"), &json!({}))?;
+    let line = match verb {
+        "pause" => format!("deployment {id} stands still until `shoal resume`\n"),
+        _ => format!("deployment {id} goes on\n"),
+    };
+    confirm(form, &done, &line)
+}
+
+/// Why a service is not as it should be, for people.
+pub fn tell_why(document: &Value) -> String {
+    let at = |pointer: &str| printable(&text_at(document, pointer));
+    let count = |key: &str| document[key].as_u64().unwrap_or_default();
+    let mut text = format!(
+        "{}: {} of {} instances serve\n",
+        at("/service"),
+        count("serving"),
+        count("instances")
+    );
+    for (key, sentence) in [
+        ("not_serving", "run, and are not healthy or not ready"),
+        ("starting", "are being started"),
+        ("unreachable", "cannot be reached"),
+        ("waiting", "wait for a place"),
+    ] {
+        if count(key) > 0 {
+            text += &format!("  {} {sentence}\n", count(key));
+        }
+    }
+    if document["given_up"].is_object() {
+        text += &format!(
+            "  it was given up after {} failures: `shoal restart` begins anew, or `shoal resume` where its deployment \
+             stands still\n",
+            at("/given_up/failures")
+        );
+    } else if let Some(left) = document["delay_seconds"].as_f64() {
+        text += &format!("  after failures nothing is started for {left:.0} s\n");
+    } else if let Some(agents) = document["agents"].as_object() {
+        let count = |key: &str| agents.get(key).and_then(Value::as_u64).unwrap_or_default();
+        text += &format!("  of {} connected agents\n", count("connected"));
+        for (key, sentence) in [
+            ("free_enough", "have room: it should start in a moment"),
+            ("quota_limit", "have room, but its role's quota has none"),
+            ("excluded_by_constraints", "are excluded by its constraints"),
+            ("cpus", "have too little of cpus free"),
+            ("mem", "have too little of mem free"),
+            ("disk", "have too little of disk free"),
+            ("gpus", "have too little of gpus free"),
+            ("ports", "have the ports not free"),
+            ("volumes", "do not have its volumes, which it waits for"),
+        ] {
+            if count(key) > 0 {
+                text += &format!("  {:>6} {sentence}\n", count(key));
+            }
+        }
+    }
+    if document["deployment"].is_object() {
+        let far = how_far(&document["deployment"]);
+        let step = (at("/deployment/step"), at("/deployment/steps"));
+        text += &format!(
+            "deployment, step {} of {}: {}\n",
+            step.0,
+            step.1,
+            printable(&far)
+        );
+    }
+    text += &tell_priority(document);
+    text += &scaling::tell(&document["scaling"]);
+    if document["last_failure"].is_object() {
+        text += &format!(
+            "the last failure, at {}: {} on {}: {}\n",
+            calendar(document["last_failure"]["time"].as_f64()),
+            at("/last_failure/state"),
+            at("/last_failure/host"),
+            at("/last_failure/message")
+        );
+    }
+    text
+}
+
+/// Who made room for a service, and for whom it made some.
+fn tell_priority(document: &Value) -> String {
+    let at = |pointer: &str| printable(&text_at(document, pointer));
+    let when = |key: &str| calendar(document[key]["time"].as_f64());
+    let mut text = String::new();
+    if document["priority"].is_i64() {
+        text += &format!("its priority is {}\n", at("/priority"));
+    }
+    if document["room"].is_object() {
+        let (ended, host) = (at("/room/ended"), at("/room/host"));
+        let when = when("room");
+        text += &format!("  {ended} tasks of lower priority ended for it on {host}, at {when}\n");
+    }
+    if document["gave_room"].is_object() {
+        let (ended, other) = (at("/gave_room/ended"), at("/gave_room/for"));
+        let when = when("gave_room");
+        text += &format!("  {ended} of its instances ended to make room for {other}, at {when}\n");
+    }
+    text
+}
+
+/// Waits until a deployment has ended, and says how far it is to who looks.
+///
+/// # Errors
+/// It failed, stands still, or is not done in time; in the last two cases it is left as it is.
+pub fn wait(client: &Client, deployment: &str, patience: Duration) -> Result<(), Failure> {
+    let until = Instant::now() + patience;
+    let mut line = Line::default();
+    let path = format!("/shoal/v1/deployments/{deployment}");
+    loop {
+        let row = match client.get(&path) {
+            // It goes on where it was once somebody leads again.
+            Err(failure) if failure.exit == Exit::NoMaster && Instant::now() < until => {
+                sleep(LOOK);
+                continue;
+            }
+            row => row?,
+        };
+        let failed = |why: String, hint: &str| Err(Failure::new(Exit::Failed, why, hint));
+        let far = printable(&how_far(&row));
+        match row["state"].as_str() {
+            Some("succeeded") => return Ok(()),
+            Some("failed") => {
+                let why = format!("deployment {deployment} failed: {}", text_at(&row, "/why"));
+                return failed(why, "`shoal services` shows what is there");
+            }
+            Some("paused" | "stopped") => {
+                let why = format!("deployment {deployment} stands still: {far}");
+                return failed(
+                    why,
+                    "`shoal resume` lets it go on, `shoal rollback --force` undoes it",
+                );
+            }
+            Some(_) | None => line.show(&far),
+        }
+        if Instant::now() >= until {
+            let why = format!("deployment {deployment} is not done, and goes on: {far}");
+            return failed(why, "`shoal why SERVICE` says what it waits for");
+        }
+        sleep(LOOK);
+    }
+}
+
+/// One line on standard error that changes with what it tells; nothing where nobody looks.
+#[derive(Debug, Default)]
+struct Line {
+    shown: String,
+}
+
+impl Line {
+    fn show(&mut self, text: &str) {
+        if self.shown != text && io::stderr().is_terminal() {
+            // Who has no standard error misses nothing but this.
+            let _ = write!(io::stderr(), "\r\x1b[K{text}");
+            let _ = io::stderr().flush();
+            text.clone_into(&mut self.shown);
+        }
+    }
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        if !self.shown.is_empty() {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_without_room_is_told() {
+        let agents = json!({ "connected": 2, "quota_limit": 2 });
+        let told = tell_why(&json!({ "service": "/a", "waiting": 1, "agents": agents }));
+        let wanted = " 2 have room, but its role's quota has none\n";
+        assert!(told.contains(wanted), "{told}");
+        assert!(!told.contains("in a moment"), "{told}");
+    }
+
+    #[test]
+    fn a_deployment_is_told_in_sentences() {
+        let row = |one: Value| json!({ "undoes": null, "why": null, "under_way": [one] });
+        let one = json!({ "service": "/a", "action": "replace", "instances": 4, "serving": 1,
+                          "old": 3, "stop_at": 1 });
+        let told = how_far(&row(one));
+        assert_eq!(told, "/a: 1 of 4 are new, 3 old, goes on by `shoal resume`");
+        let one =
+            json!({ "service": "/a", "action": "scale", "instances": 4, "serving": 1, "old": 0 });
+        assert_eq!(how_far(&row(one)), "/a: 1 of 4");
+        let one = json!({ "service": "/a", "action": "scale", "instances": 1, "serving": 1, "old": 0, "ending": 3 });
+        assert_eq!(how_far(&row(one)), "/a: 1 of 1, 3 ending");
+        let one = json!({ "service": "/a", "action": "stop", "old": 2 });
+        assert_eq!(how_far(&row(one)), "/a: 2 instances are left");
+        let failed = json!({ "undoes": "x", "why": "y" });
+        assert_eq!(how_far(&failed), "back to what was before: x; y");
+        let all: Vec<String> = (0..NAMED + 2).map(|number| number.to_string()).collect();
+        assert_eq!(few(all[..NAMED].to_vec(), " "), "0 1 2 3 4 5 6 7 8 9");
+        assert_eq!(few(all, " "), "0 1 2 3 4 5 6 7 8 9 and 2 more");
+    }
+}

@@ -1,0 +1,184 @@
+//! `shoal diff`: what differs between two versions of a service, or between services and a file.
+
+use std::path::Path;
+
+use clap::Args;
+use serde_json::{Map, Value, json};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_marathon::stored;
+
+use crate::flags::OutputForm;
+use crate::output::{Column, print_list, text_at};
+use crate::pods;
+use crate::services::{apps_of, older, read, removed_by};
+
+/// `shoal diff`.
+#[derive(Args, Clone, Debug)]
+pub struct DiffFlags {
+    /// A service, such as /shop/web, or a file as for `shoal apply`.
+    #[arg(value_name = "SERVICE|FILE")]
+    pub name: String,
+    /// A version, as `shoal history` lists it; the one before the last without it.
+    #[arg(value_name = "VERSION")]
+    pub from: Option<String>,
+    /// Another one; what there is without it.
+    #[arg(value_name = "OTHER")]
+    pub to: Option<String>,
+}
+
+/// What a service says of itself and is no part of its definition.
+const RUNTIME: &[&str] = &[
+    "deployments",
+    "id",
+    "lastTaskFailure",
+    "readinessCheckResults",
+    "taskStats",
+    "tasks",
+    "tasksHealthy",
+    "tasksRunning",
+    "tasksStaged",
+    "tasksUnhealthy",
+    "version",
+    "versionInfo",
+];
+
+/// `shoal diff`.
+///
+/// # Errors
+/// What the API says, or a file cannot be read.
+pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), Failure> {
+    let mut rows = Vec::new();
+    let file = Path::new(&flags.name);
+    if file.is_file() {
+        if flags.from.is_some() {
+            let why = "a file is held against what there is, not against a version";
+            return Err(Failure::new(Exit::Usage, why, ""));
+        }
+        let document = read(file)?;
+        for (app, now) in apps_of(client, &document)? {
+            let mut wanted = stored(&app.spec);
+            wanted.insert("instances".to_owned(), json!(app.spec.instances));
+            let old = now.as_ref().map(definition).unwrap_or_default();
+            let old = Value::Object(old);
+            keep_ports(&mut wanted, &old);
+            compare(app.id.as_str(), "", &old, &Value::Object(wanted), &mut rows);
+        }
+        for app in removed_by(client, &document)? {
+            let old = Value::Object(definition(&app));
+            compare(&text_at(&app, "/id"), "", &old, &json!({}), &mut rows);
+        }
+    } else {
+        let from = match &flags.from {
+            Some(version) => version.clone(),
+            None => older(client, &flags.name)?,
+        };
+        let old = pods::version(client, &flags.name, Some(&from))?;
+        let new = pods::version(client, &flags.name, flags.to.as_deref())?;
+        let (old, new) = (definition(&old), definition(&new));
+        let (old, new) = (Value::Object(old), Value::Object(new));
+        compare(&flags.name, "", &old, &new, &mut rows);
+    }
+    let columns = [
+        Column {
+            heading: "SERVICE",
+            cell: |row| text_at(row, "/service"),
+        },
+        Column {
+            heading: "FIELD",
+            cell: |row| text_at(row, "/field"),
+        },
+        Column {
+            heading: "OLD",
+            cell: |row| shown(&row["old"]),
+        },
+        Column {
+            heading: "NEW",
+            cell: |row| shown(&row["new"]),
+        },
+    ];
+    print_list(form, &json!({ "diff": rows }), "diff", &columns)
+}
+
+fn definition(app: &Value) -> Map<String, Value> {
+    let mut definition = app.as_object().cloned().unwrap_or_default();
+    definition.retain(|key, _| !RUNTIME.contains(&key.as_str()));
+    definition
+}
+
+/// Whoever asks for any port keeps the one it has.
+pub fn keep_ports(wanted: &mut Map<String, Value>, now: &Value) {
+    let ports = wanted
+        .get_mut("portDefinitions")
+        .and_then(Value::as_array_mut);
+    let own = now["portDefinitions"].as_array().into_iter().flatten();
+    for (port, own) in ports.into_iter().flatten().zip(own) {
+        if port["port"] == 0 {
+            port["port"] = own["port"].clone();
+        }
+    }
+}
+
+/// A row for each value that is another, objects by their keys.
+fn compare(service: &str, field: &str, old: &Value, new: &Value, rows: &mut Vec<Value>) {
+    if old == new {
+        return;
+    }
+    let (Value::Object(a), Value::Object(b)) = (old, new) else {
+        rows.push(json!({ "service": service, "field": field, "old": old, "new": new }));
+        return;
+    };
+    let mut keys: Vec<&String> = a.keys().chain(b.keys()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    for key in keys {
+        let field = match field {
+            "" => key.clone(),
+            field => format!("{field}.{key}"),
+        };
+        let empty = match a.get(key).or(b.get(key)) {
+            // What is in it is told by itself.
+            Some(Value::Object(_)) => json!({}),
+            _ => Value::Null,
+        };
+        let (old, new) = (a.get(key).unwrap_or(&empty), b.get(key).unwrap_or(&empty));
+        compare(service, &field, old, new, rows);
+    }
+}
+
+fn shown(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_value_that_differs_is_told() {
+        let old = json!({ "cmd": "a", "env": { "A": "1", "B": "2" }, "cpus": 1, "ports": [1] });
+        let new = json!({ "cmd": "b", "env": { "A": "1", "C": "3" }, "cpus": 1, "ports": [1, 2],
+                          "labels": { "x": "y" } });
+        let mut rows = Vec::new();
+        compare("/a", "", &old, &new, &mut rows);
+        let told: Vec<String> = rows
+            .iter()
+            .map(|row| {
+                let (old, new) = (shown(&row["old"]), shown(&row["new"]));
+                format!("{} {old} {new}", text_at(row, "/field"))
+            })
+            .collect();
+        let expected = [
+            "cmd a b",
+            "env.B 2 ",
+            "env.C  3",
+            "labels.x  y",
+            "ports [1] [1,2]",
+        ];
+        assert_eq!(told, expected);
+    }
+}

@@ -1,0 +1,266 @@
+//! `shoal exec`: a command in a running task, with its input and output here.
+
+use std::io::{self, IsTerminal as _};
+use std::net::TcpStream;
+
+use bytes::Bytes;
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use serde_json::json;
+use shoal_client::client::Client;
+use shoal_client::exec::{self, Frame, Frames, Outcome, PROTOCOL, Size};
+use shoal_host::failure::{Exit, Failure};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::inside_flags::ExecFlags;
+use crate::limits;
+use crate::run::as_run;
+use crate::tasks::task_path;
+
+/// What Ctrl-C sends.
+const INTERRUPT: u8 = 2;
+/// What `kill` sends.
+const TERMINATE: u8 = 15;
+/// The size of a terminal that does not say.
+const STANDARD: Size = Size {
+    columns: 80,
+    rows: 24,
+};
+
+/// This terminal hands on every key, until this is dropped.
+struct Raw(Termios);
+
+impl Raw {
+    fn set() -> Option<Raw> {
+        let before = tcgetattr(io::stdin()).ok()?;
+        let mut raw = before.clone();
+        raw.make_raw();
+        tcsetattr(io::stdin(), OptionalActions::Flush, &raw).ok()?;
+        Some(Raw(before))
+    }
+}
+
+impl Drop for Raw {
+    fn drop(&mut self) {
+        // A terminal that is gone needs nothing.
+        let _gone = tcsetattr(io::stdin(), OptionalActions::Flush, &self.0);
+    }
+}
+
+fn size() -> Size {
+    let told = tcgetwinsize(io::stdout()).or_else(|_| tcgetwinsize(io::stdin()));
+    let told = told.ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
+    told.map_or(STANDARD, |size| Size {
+        columns: size.ws_col,
+        rows: size.ws_row,
+    })
+}
+
+/// `shoal exec`; gives the command's code.
+///
+/// # Errors
+/// [`Exit::RunFailed`] if the command could not be run, or its end is not known.
+pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
+    let terminal = flags.tty.then(|| {
+        let Size { columns, rows } = size();
+        let kind = std::env::var("TERM").unwrap_or_default();
+        json!({ "kind": kind, "columns": columns, "rows": rows })
+    });
+    let wanted = json!({ "command": flags.command, "terminal": terminal });
+    let path = task_path(&flags.task).replacen('?', "/exec?", 1);
+    let (stream, read) = client.upgrade(&path, &wanted, PROTOCOL).map_err(as_run)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| lost(&error))?;
+    let outcome = runtime.block_on(attend(stream, &read, flags));
+    // A key that is waited for must not hold up the end.
+    runtime.shutdown_background();
+    match outcome.map_err(|error| lost(&error))? {
+        Outcome::Code(code) => Ok(code),
+        Outcome::Signal(signal) => Ok(signal.saturating_add(128)),
+        Outcome::Failed(why) => Err(Failure::new(Exit::RunFailed, why, "")),
+    }
+}
+
+fn lost(error: &io::Error) -> Failure {
+    let why = format!("the connection to the command is lost: {error}");
+    Failure::new(Exit::RunFailed, why, "the command ends with it")
+}
+
+/// What happens to this process while the command runs.
+struct Signals {
+    resized: Signal,
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl Signals {
+    fn listen() -> io::Result<Signals> {
+        Ok(Signals {
+            resized: signal(SignalKind::window_change())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+        })
+    }
+
+    /// What the command is to be told of it; nothing if this process shall end, and the command with it.
+    async fn next(&mut self) -> Option<Frame> {
+        tokio::select! {
+            _ = self.resized.recv() => Some(Frame::Resized(size())),
+            _ = self.interrupt.recv() => Some(Frame::Signal(INTERRUPT)),
+            _ = self.terminate.recv() => None,
+        }
+    }
+}
+
+async fn attend(stream: TcpStream, read: &[u8], flags: &ExecFlags) -> io::Result<Outcome> {
+    stream.set_read_timeout(None)?;
+    stream.set_nonblocking(true)?;
+    let (reader, writer) = tokio::net::TcpStream::from_std(stream)?.into_split();
+    let signals = Signals::listen()?;
+    let keys = match flags.interactive {
+        true => keys(io::stdin()),
+        false => keys(io::empty()),
+    };
+    let _raw = match flags.tty && flags.interactive && io::stdin().is_terminal() {
+        true => Raw::set(),
+        false => None,
+    };
+    // Pieces of input that may be sent before the command has taken any.
+    let room = Semaphore::new(limits::EXEC_AHEAD);
+    let (orders, ordered) = mpsc::channel(limits::EXEC_PIECES);
+    let heard = hear(Frames::new(reader, read), signals, orders, &room);
+    tokio::pin!(heard);
+    tokio::select! {
+        outcome = &mut heard => outcome,
+        // A command that has just ended takes nothing; its last words are still to be read.
+        () = say(writer, keys, ordered, &room) => heard.await,
+    }
+}
+
+/// Shows what the command writes, and has it told what happens here, until it has ended.
+async fn hear(
+    mut told: Frames<impl AsyncRead + Unpin>,
+    mut signals: Signals,
+    orders: mpsc::Sender<Frame>,
+    room: &Semaphore,
+) -> io::Result<Outcome> {
+    let mut asked = 0;
+    loop {
+        tokio::select! {
+            frame = tokio::time::timeout(limits::EXEC_SILENCE, told.next()) => {
+                let frame = frame.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+                if let Some(outcome) = show(frame.ok_or(io::ErrorKind::UnexpectedEof)?, room)? {
+                    return Ok(outcome);
+                }
+            }
+            frame = signals.next() => {
+                let Some(frame) = frame else {
+                    return Ok(Outcome::Signal(TERMINATE));
+                };
+                asked += u32::from(matches!(frame, Frame::Signal(_)));
+                if asked > 2 {
+                    // Whoever asks three times wants to be out of here.
+                    return Ok(Outcome::Signal(INTERRUPT));
+                }
+                // So many others of its kind wait already.
+                let _full = orders.try_send(frame);
+            }
+        }
+    }
+}
+
+/// Tells the command what is ordered and what is typed, as long as the connection takes it. However long that may be:
+/// that the agent lives is heard by the other direction.
+async fn say(
+    mut writer: impl AsyncWrite + Unpin,
+    mut keys: mpsc::Receiver<Bytes>,
+    mut ordered: mpsc::Receiver<Frame>,
+    room: &Semaphore,
+) {
+    loop {
+        let frame = tokio::select! {
+            biased;
+            Some(frame) = ordered.recv() => frame,
+            key = next(&mut keys, room) => Frame::Input(key),
+        };
+        if exec::write(&mut writer, &frame).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// What is read there, by a thread of its own; an empty piece at its end.
+fn keys(mut input: impl io::Read + Send + 'static) -> mpsc::Receiver<Bytes> {
+    let (send, keys) = mpsc::channel(limits::EXEC_PIECES);
+    std::thread::spawn(move || {
+        let mut piece = vec![0; limits::EXEC_PIECE_BYTES];
+        loop {
+            let length = input.read(&mut piece).unwrap_or(0);
+            let sent = send.blocking_send(Bytes::copy_from_slice(&piece[..length]));
+            if length == 0 || sent.is_err() {
+                return;
+            }
+        }
+    });
+    keys
+}
+
+/// The next piece of input, as soon as there is room for it.
+async fn next(keys: &mut mpsc::Receiver<Bytes>, room: &Semaphore) -> Bytes {
+    let place = room.acquire().await.expect("nobody closes it");
+    match keys.recv().await {
+        Some(key) => {
+            place.forget();
+            key
+        }
+        None => std::future::pending().await,
+    }
+}
+
+/// Prints what the command wrote, makes room for input that it took, or gives back how it ended.
+fn show(frame: Frame, room: &Semaphore) -> io::Result<Option<Outcome>> {
+    fn print(mut to: impl io::Write, bytes: &Bytes) -> io::Result<()> {
+        to.write_all(bytes).and_then(|()| to.flush())
+    }
+    match frame {
+        Frame::Output(bytes) => print(io::stdout().lock(), &bytes)?,
+        Frame::Errors(bytes) => print(io::stderr().lock(), &bytes)?,
+        Frame::Alive => {}
+        Frame::Taken => room.add_permits(1),
+        Frame::Ended(outcome) => return Ok(Some(outcome)),
+        Frame::Input(_) | Frame::Resized(_) | Frame::Signal(_) => {
+            return Err(exec::Malformed.into());
+        }
+    }
+    Ok(None)
+}
+
+const _: () = assert!(limits::EXEC_SILENCE.as_secs() > 2 * limits::EXEC_ALIVE.as_secs());
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_signal_does_not_wait_for_input_that_nobody_reads() {
+        let (near, far) = tokio::io::duplex(shoal_client::limits::EXEC_FRAME_BYTES);
+        let (orders, ordered) = mpsc::channel(1);
+        let (room, mut told) = (Semaphore::new(2), Frames::new(far, &[]));
+        let heard = async {
+            let input = |frame| matches!(frame, Ok(Some(Frame::Input(_))));
+            assert!(input(told.next().await) && input(told.next().await));
+            orders.send(Frame::Signal(INTERRUPT)).await.unwrap();
+            let next = told.next().await.unwrap();
+            assert_eq!(next, Some(Frame::Signal(INTERRUPT)));
+            room.add_permits(1);
+            assert!(input(told.next().await));
+        };
+        tokio::select! {
+            () = say(near, keys(io::repeat(b'y')), ordered, &room) => panic!("the client is gone"),
+            () = heard => {}
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! `shoal fs`: the files of tasks, wherever these run.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+
+use crate::flags::OutputForm;
+use crate::inside_flags::FsCommand;
+use crate::output::{Column, calendar, print_list, print_text, text_at};
+use crate::tasks::task_path;
+
+/// Folders in folders that are copied. More: refused, as a task may nest them without end.
+const DEPTH: usize = 64;
+
+fn at(task: &str, what: &str, path: &str) -> String {
+    let begin = task_path(task).replacen('?', &format!("/{what}?"), 1);
+    format!("{begin}path={}", encode(path))
+}
+
+/// `shoal fs`.
+///
+/// # Errors
+/// What the API says, or that a file cannot be written here.
+pub fn run(client: &Client, form: OutputForm, command: &FsCommand) -> Result<(), Failure> {
+    match command {
+        FsCommand::Ls { task, path } => list(client, form, &at(task, "files", path)),
+        FsCommand::Cat { task, path } => {
+            let mut out = Output { is_closed: false };
+            let printed = client.download(&at(task, "file", path), &mut out, |_| {});
+            // A reader that has gone away, such as `head`, has seen enough.
+            match out.is_closed {
+                true => Ok(()),
+                false => printed,
+            }
+        }
+        FsCommand::Get { task, path, to } => {
+            let own = path.rsplit('/').find(|part| !matches!(*part, "" | "."));
+            let to = to.clone();
+            let to = to.unwrap_or_else(|| PathBuf::from(own.unwrap_or(task)));
+            let copied = get(client, task, path, &to)?;
+            print_text(&format!("{copied} copied to {}\n", to.display()))
+        }
+    }
+}
+
+/// Standard output, and whether nobody reads it any more.
+struct Output {
+    is_closed: bool,
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = io::stdout().write(bytes);
+        let closed = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
+        self.is_closed |= written.as_ref().is_err_and(closed);
+        written
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().flush()
+    }
+}
+
+fn list(client: &Client, form: OutputForm, path: &str) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "MODE",
+            cell: |row| text_at(row, "/mode"),
+        },
+        Column {
+            heading: "USER",
+            cell: |row| text_at(row, "/user"),
+        },
+        Column {
+            heading: "SIZE",
+            cell: |row| text_at(row, "/size"),
+        },
+        Column {
+            heading: "MODIFIED",
+            cell: |row| calendar(row["modified"].as_f64()).replace(".000Z", "Z"),
+        },
+        Column {
+            heading: "NAME",
+            cell: |row| text_at(row, "/name"),
+        },
+    ];
+    print_list(form, &client.get(path)?, "entries", &columns)
+}
+
+/// Copies a file, or a folder with all that is in it; says how much.
+fn get(client: &Client, task: &str, path: &str, to: &Path) -> Result<String, Failure> {
+    let document = client.get(&at(task, "files", path))?;
+    if document["kind"] != "folder" {
+        let bytes = copy(client, task, path, to)?;
+        return Ok(format!("{bytes} bytes"));
+    }
+    let mut sum = Sum::default();
+    copy_folder(client, task, path, to, &document, 0, &mut sum)?;
+    let Sum { files, left_out } = sum;
+    Ok(match left_out {
+        0 => format!("{files} files"),
+        _ => format!("{files} files ({left_out} links and others left out)"),
+    })
+}
+
+#[derive(Default)]
+struct Sum {
+    files: usize,
+    left_out: usize,
+}
+
+fn copy_folder(
+    client: &Client,
+    task: &str,
+    path: &str,
+    to: &Path,
+    document: &Value,
+    depth: usize,
+    sum: &mut Sum,
+) -> Result<(), Failure> {
+    if depth > DEPTH {
+        let why = format!("more than {DEPTH} folders are nested at {path}");
+        return Err(Failure::new(Exit::Failed, why, "copy a part of it"));
+    }
+    fs::create_dir(to).map_err(|error| unwritable(to, &error))?;
+    for entry in document["entries"].as_array().into_iter().flatten() {
+        let Some(name) = entry["name"].as_str().filter(|name| is_name(name)) else {
+            sum.left_out += 1;
+            continue;
+        };
+        let (path, to) = (format!("{path}/{name}"), to.join(name));
+        match entry["kind"].as_str() {
+            Some("file") => {
+                copy(client, task, &path, &to)?;
+                sum.files += 1;
+            }
+            Some("folder") => {
+                let below = client.get(&at(task, "files", &path))?;
+                copy_folder(client, task, &path, &to, &below, depth + 1, sum)?;
+            }
+            Some(_) | None => sum.left_out += 1,
+        }
+    }
+    Ok(())
+}
+
+/// Whether it names something in a folder, and nothing else: it comes from a task.
+fn is_name(text: &str) -> bool {
+    !matches!(text, "" | "." | "..") && !text.contains(['/', '\0'])
+}
+
+fn copy(client: &Client, task: &str, path: &str, to: &Path) -> Result<u64, Failure> {
+    let new = OpenOptions::new().write(true).create_new(true).open(to);
+    let mut file = new.map_err(|error| unwritable(to, &error))?;
+    let mut bytes = 0;
+    let copied = client.download(&at(task, "file", path), &mut file, |written| {
+        bytes = written
+    });
+    if copied.is_err() {
+        // What is there of it is not the file.
+        let _left = fs::remove_file(to);
+    }
+    copied.map(|()| bytes)
+}
+
+fn unwritable(to: &Path, error: &io::Error) -> Failure {
+    let hint = match error.kind() {
+        io::ErrorKind::AlreadyExists => "name another place: `shoal fs get TASK PATH TO`",
+        _ => "",
+    };
+    let why = format!("{} cannot be made: {error}", to.display());
+    Failure::new(Exit::Failed, why, hint)
+}

@@ -1,0 +1,119 @@
+//! `shoal import`: takes over what another scheduler ran, and says what became of each piece.
+
+use clap::Subcommand;
+use serde_json::{Value, json};
+use shoal_client::client::{Client, UNREACHABLE};
+use shoal_host::failure::{Exit, Failure};
+
+use crate::flags::OutputForm;
+use crate::import_chronos::{self, ChronosFlags};
+use crate::import_marathon::{self, MarathonFlags};
+use crate::output::{Column, print_list, text_at};
+
+/// What is taken over.
+#[derive(Clone, Debug, Subcommand)]
+pub enum ImportCommand {
+    /// Jobs of Chronos, out of a file or of a running Chronos.
+    Chronos(ChronosFlags),
+    /// Apps and pods of Marathon, out of a file or of a running Marathon.
+    Marathon(MarathonFlags),
+}
+
+/// Takes it over.
+///
+/// # Errors
+/// There is nothing to read, or something was refused: then the report says what.
+pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result<(), Failure> {
+    match command {
+        ImportCommand::Chronos(flags) => import_chronos::import(client, form, flags),
+        ImportCommand::Marathon(flags) => import_marathon::import(client, form, flags),
+    }
+}
+
+/// What a file has, or what somebody answers at http://HOST:PORT, by the first of these paths at which there is
+/// something unless the address has one. That is no node of ours: it does not learn who asks.
+///
+/// # Errors
+/// There is nothing to read.
+pub fn source(source: &str, paths: &[&str]) -> Result<Value, Failure> {
+    if source.starts_with("https://") {
+        let hint = format!(
+            "store what it answers at {} in a file, and import that",
+            paths[0]
+        );
+        return Err(Failure::new(Exit::Usage, "only http:// can be asked", hint));
+    }
+    let Some(address) = source.strip_prefix("http://") else {
+        let wrong = |why: String| Failure::new(Exit::Usage, format!("{source}: {why}"), "");
+        let text = std::fs::read_to_string(source).map_err(|error| wrong(error.to_string()))?;
+        return serde_json::from_str(&text).map_err(|error| wrong(error.to_string()));
+    };
+    let (address, path) = address.split_once('/').unwrap_or((address, ""));
+    let stranger = Client::of_stranger(address)?;
+    if !path.trim_matches('/').is_empty() {
+        let found = stranger.get(&format!("/{path}"));
+        return found.map_err(|failure| unanswered(source, failure));
+    }
+    let mut found = stranger.get(paths[0]);
+    for path in &paths[1..] {
+        found = found.or_else(|_| stranger.get(path));
+    }
+    found.map_err(|failure| unanswered(source, failure))
+}
+
+/// Who does not answer there is no master of ours.
+fn unanswered(source: &str, failure: Failure) -> Failure {
+    let Some(why) = failure.error.strip_prefix(UNREACHABLE) else {
+        return failure;
+    };
+    let hint = "name a scheduler that runs as http://HOST:PORT, or a file with what it answered";
+    Failure::new(Exit::Failed, format!("{source} does not answer{why}"), hint)
+}
+
+/// Prints what became of each piece, in a list of that name; `name` is the column that says which piece.
+///
+/// # Errors
+/// Something was refused.
+pub fn report(form: OutputForm, list: &str, name: Column, pieces: &[Value]) -> Result<(), Failure> {
+    let columns = [
+        name,
+        Column {
+            heading: "RESULT",
+            cell: |row| text_at(row, "/result"),
+        },
+        Column {
+            heading: "WHY",
+            cell: |row| {
+                let notes = row["notes"].as_array().into_iter().flatten();
+                let notes: Vec<&str> = notes.filter_map(Value::as_str).collect();
+                notes.join("; ")
+            },
+        },
+    ];
+    print_list(form, &json!({ list: pieces }), list, &columns)?;
+    let refused = pieces.iter().filter(|row| row["result"] == "refused");
+    match refused.count() {
+        0 => Ok(()),
+        some => {
+            let why = format!("{some} of {} {list} were not taken over", pieces.len());
+            let hint = "the report says why, one by one";
+            Err(Failure::new(Exit::Failed, why, hint))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_does_not_answer_is_named() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        drop(listener);
+        let failure = source(&url, &["/v1/scheduler/jobs"]).unwrap_err();
+        assert_eq!(failure.exit, Exit::Failed);
+        let expected = format!("{url} does not answer (");
+        assert!(failure.error.starts_with(&expected), "{failure}");
+    }
+}

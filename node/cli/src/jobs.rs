@@ -1,0 +1,608 @@
+//! `shoal jobs` and `shoal job`: tasks that run at times, through Chronos' API and our own.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand, ValueEnum};
+use serde_json::{Value, json};
+use shoal_api::Timestamp;
+use shoal_api::job::{JobName, Schedule, Trigger};
+use shoal_builtin::jobs::calendar as zones;
+use shoal_chronos::Dialect;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+
+use crate::flags::OutputForm;
+use crate::job_show;
+use crate::list::confirm;
+use crate::output::{Column, calendar, print_json, print_list, print_text, say, text_at};
+
+/// What is done with jobs.
+#[derive(Clone, Debug, Subcommand)]
+pub enum JobCommand {
+    /// Say what it is, when it is due next, and how long it takes.
+    Show(JobFlags),
+    /// Run it now, whatever its schedule says.
+    Run(RunJobFlags),
+    /// End its runs that are there.
+    Kill(JobFlags),
+    /// Remove it, with its runs.
+    Remove(JobFlags),
+    /// Say what became of its last runs, and of each of its times.
+    History(HistoryFlags),
+    /// Say when it is due next.
+    Next(NextFlags),
+    /// Let it run at its times.
+    Enable(JobFlags),
+    /// Keep it, and let it not run.
+    Disable(JobFlags),
+    /// Run it again for a time that went wrong; what waits for it follows.
+    Rerun(RerunFlags),
+    /// Run it for its times that are over, one after the other.
+    Backfill(BackfillFlags),
+    /// Say which jobs wait for which.
+    Graph(GraphFlags),
+    /// Let no job begin.
+    Pause,
+    /// Let jobs begin again.
+    Resume,
+}
+
+/// `shoal job run`.
+#[derive(Args, Clone, Debug)]
+pub struct RunJobFlags {
+    /// Its name.
+    pub job: String,
+    /// Appended to its command.
+    pub arguments: Vec<String>,
+}
+
+/// The other commands.
+#[derive(Args, Clone, Debug)]
+pub struct JobFlags {
+    /// Its name.
+    pub job: String,
+}
+
+/// `shoal job history`.
+#[derive(Args, Clone, Debug)]
+pub struct HistoryFlags {
+    /// Its name.
+    pub job: String,
+    /// Tell also what each run wrote last.
+    #[arg(long)]
+    pub tail: bool,
+}
+
+/// `shoal job next`.
+#[derive(Args, Clone, Debug)]
+pub struct NextFlags {
+    /// Its name.
+    pub job: String,
+    /// How many times to tell, at most 1000.
+    #[arg(default_value = "10", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    pub count: u16,
+}
+
+/// `shoal job rerun`.
+#[derive(Args, Clone, Debug)]
+pub struct RerunFlags {
+    /// Its name.
+    pub job: String,
+    /// The time for which it runs; the last that went wrong by default.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub due: Option<Timestamp>,
+}
+
+/// `shoal job backfill`.
+#[derive(Args, Clone, Debug)]
+pub struct BackfillFlags {
+    /// Its name.
+    pub job: String,
+    /// From then on: 2026-01-31, 2026-01-31T13:00 or 2026-01-31T13:00:00+01:00.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub from: Timestamp,
+    /// Until then; until now by default.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub to: Option<Timestamp>,
+    /// Also for times that had a run which succeeded.
+    #[arg(long)]
+    pub all: bool,
+}
+
+/// `shoal job graph`.
+#[derive(Args, Clone, Debug)]
+pub struct GraphFlags {
+    /// How to write it.
+    #[arg(long, value_enum, default_value = "csv")]
+    pub form: GraphForm,
+}
+
+/// How a graph is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum GraphForm {
+    /// A line for each job, then one for each that waits for another.
+    Csv,
+    /// For Graphviz.
+    Dot,
+}
+
+fn time(text: &str) -> Result<Timestamp, String> {
+    let read = zones::start(text, "");
+    read.ok_or_else(|| "it is no time such as 2026-01-31 or 2026-01-31T13:00:00+01:00".to_owned())
+}
+
+/// `shoal job`.
+///
+/// # Errors
+/// What the API says.
+pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<(), Failure> {
+    let path = |job: &str| format!("/v1/scheduler/job/{}", encode(job));
+    let own = |job: &str, verb: &str| format!("/shoal/v1/jobs/{}/{verb}", encode(job));
+    let done = |line: String| confirm(form, &json!({}), &line);
+    match command {
+        JobCommand::Show(flags) => job_show::show(client, form, &flags.job),
+        JobCommand::Run(flags) => run_now(client, form, flags),
+        JobCommand::Kill(flags) => {
+            let path = format!("/v1/scheduler/task/kill/{}", encode(&flags.job));
+            client.send("DELETE", &path, None)?;
+            done(format!("the runs of job {} end\n", flags.job))
+        }
+        JobCommand::Remove(flags) => {
+            client.send("DELETE", &path(&flags.job), None)?;
+            done(format!("job {} is removed\n", flags.job))
+        }
+        JobCommand::History(flags) => history(client, form, flags),
+        JobCommand::Next(flags) => next(client, form, flags),
+        JobCommand::Enable(flags) => {
+            client.post(&own(&flags.job, "enable"), &json!({}))?;
+            done(format!("job {} runs at its times\n", flags.job))
+        }
+        JobCommand::Disable(flags) => {
+            client.post(&own(&flags.job, "disable"), &json!({}))?;
+            done(format!("job {} is kept, and does not run\n", flags.job))
+        }
+        JobCommand::Rerun(flags) => {
+            let body = json!({ "due": flags.due.map(Timestamp::as_seconds) });
+            let made = client.post(&own(&flags.job, "rerun"), &body)?;
+            let line = format!(
+                "job {} runs again for {}",
+                flags.job,
+                times(&made).join(" ")
+            );
+            confirm(form, &made, &format!("{line}\n"))
+        }
+        JobCommand::Backfill(flags) => {
+            let to = flags
+                .to
+                .unwrap_or_else(shoal_host::clock::calendar)
+                .as_seconds();
+            let from = flags.from.as_seconds();
+            let body = json!({ "from": from, "to": to, "all": flags.all });
+            let made = client.post(&own(&flags.job, "backfill"), &body)?;
+            let count = times(&made).len();
+            let line = format!("job {} runs for {count} of its times\n", flags.job);
+            confirm(form, &made, &line)
+        }
+        JobCommand::Graph(flags) => graph(client, form, flags.form),
+        JobCommand::Pause => {
+            client.post("/shoal/v1/jobs/pause", &json!({}))?;
+            done("no job begins until `shoal job resume`\n".to_owned())
+        }
+        JobCommand::Resume => {
+            client.post("/shoal/v1/jobs/resume", &json!({}))?;
+            done("jobs begin again at their times\n".to_owned())
+        }
+    }
+}
+
+/// `shoal job run`.
+fn run_now(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<(), Failure> {
+    let job = encode(&flags.job);
+    let runs = format!("/shoal/v1/jobs/{job}/runs?count=1");
+    let before = client.get(&runs)?;
+    let arguments = json!({ "arguments": flags.arguments.join(" ") });
+    client.post(&format!("/shoal/v1/jobs/{job}/run"), &arguments)?;
+    // The answer says only that it was heard.
+    let after = client.get(&runs).unwrap_or_default();
+    if let Some(why) = left_out(&before, &after) {
+        let why = format!("job {} does not run: {why}", flags.job);
+        let hint = "`shoal job history` tells what becomes of its runs";
+        return Err(Failure::new(Exit::Failed, why, hint));
+    }
+    let when = match after["paused"] == true {
+        true => " after `shoal job resume`: all jobs are paused",
+        false => "",
+    };
+    confirm(form, &json!({}), &format!("job {} runs{when}\n", flags.job))
+}
+
+/// Whether a row of the history says why there was no run.
+fn is_left_out(run: &Value) -> bool {
+    run["state"] == "skipped" || run["state"] == "missed"
+}
+
+/// When a job ran by hand last, as far as that is remembered.
+fn by_hand(document: &Value) -> Option<f64> {
+    let runs = document["runs"].as_array().into_iter().flatten();
+    let runs = runs.filter(|run| run["cause"] == "hand" && !is_left_out(run));
+    runs.filter_map(|run| run["due"].as_f64()).reduce(f64::max)
+}
+
+/// Why there is no run of a job that was ordered between two looks at it, if there is none.
+fn left_out(before: &Value, after: &Value) -> Option<String> {
+    if by_hand(before) != by_hand(after) {
+        return None;
+    }
+    let mut runs = after["runs"].as_array()?.iter();
+    let last = runs.rfind(|run| is_left_out(run));
+    last.map(|run| text_at(run, "/message"))
+}
+
+fn times(made: &Value) -> Vec<String> {
+    let all = made["times"].as_array().into_iter().flatten();
+    all.map(|at| calendar(at.as_f64())).collect()
+}
+
+/// Says so if no job begins at all.
+fn tell_pause(form: OutputForm, document: &Value) {
+    if form == OutputForm::Table && document["paused"] == true {
+        say("all jobs are paused: none begins until `shoal job resume`");
+    }
+}
+
+fn next(client: &Client, form: OutputForm, flags: &NextFlags) -> Result<(), Failure> {
+    let (job, count) = (encode(&flags.job), flags.count);
+    let document = client.get(&format!("/shoal/v1/jobs/{job}/runs?count={count}"))?;
+    if form == OutputForm::Json {
+        return print_json(&document);
+    }
+    tell_pause(form, &document);
+    let upcoming = document["upcoming"].as_array().into_iter().flatten();
+    let lines: String = upcoming
+        .map(|at| format!("{}\n", calendar(at.as_f64())))
+        .collect();
+    let parents = document["parents"]
+        .as_array()
+        .is_some_and(|all| !all.is_empty());
+    match (lines.is_empty(), parents) {
+        (false, _) => print_text(&lines),
+        (true, true) => print_text("whenever the jobs that it waits for have succeeded\n"),
+        (true, false) => print_text("never: it is off, or all its times are over\n"),
+    }
+}
+
+/// A time of a row, as the calendar has it.
+fn at(row: &Value, key: &str) -> String {
+    calendar(row[key].as_f64())
+}
+
+fn history(client: &Client, form: OutputForm, flags: &HistoryFlags) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "DUE",
+            cell: |row| match row["times"].as_u64() {
+                Some(2..) => format!(
+                    "{} and {} more",
+                    at(row, "due"),
+                    row["times"].as_u64().unwrap_or(1) - 1
+                ),
+                _ => at(row, "due"),
+            },
+        },
+        Column {
+            heading: "RESULT",
+            cell: |row| text_at(row, "/state"),
+        },
+        Column {
+            heading: "LATE",
+            cell: |row| {
+                row["late"]
+                    .as_f64()
+                    .map_or_else(String::new, |late| format!("{late:.3}s"))
+            },
+        },
+        Column {
+            heading: "TOOK",
+            cell: |row| {
+                let took = row["ended"].as_f64().zip(row["started"].as_f64());
+                took.map_or_else(String::new, |(end, start)| format!("{:.1}s", end - start))
+            },
+        },
+        Column {
+            heading: "HOST",
+            cell: |row| text_at(row, "/host"),
+        },
+        Column {
+            heading: "EXIT",
+            cell: |row| text_at(row, "/exit_code"),
+        },
+        Column {
+            heading: "TASK",
+            cell: |row| text_at(row, "/task"),
+        },
+        Column {
+            heading: "MESSAGE",
+            cell: |row| text_at(row, "/message"),
+        },
+    ];
+    let document = client.get(&format!("/shoal/v1/jobs/{}/runs", encode(&flags.job)))?;
+    print_list(form, &document, "runs", &columns)?;
+    match flags.tail && form == OutputForm::Table {
+        true => print_text(&job_show::wrote(&document)),
+        false => Ok(()),
+    }
+}
+
+fn graph(client: &Client, form: OutputForm, written: GraphForm) -> Result<(), Failure> {
+    if form == OutputForm::Json {
+        return print_json(&client.get("/shoal/v1/jobs")?);
+    }
+    let path = match written {
+        GraphForm::Csv => "/v1/scheduler/graph/csv",
+        GraphForm::Dot => "/v1/scheduler/graph/dot",
+    };
+    let answer = client.get_raw(path)?;
+    print_text(&String::from_utf8_lossy(&answer.body))
+}
+
+/// Definitions in an order in which jobs come after those that they wait for.
+///
+/// # Errors
+/// Some wait for each other.
+pub fn parents_first(mut open: Vec<Value>) -> Result<Vec<Value>, Failure> {
+    let mut sorted = Vec::with_capacity(open.len());
+    while !open.is_empty() {
+        let names: Vec<String> = open.iter().map(|job| text_at(job, "/name")).collect();
+        let waits = |job: &Value| {
+            let parents = job["parents"].as_array().into_iter().flatten();
+            let mut parents = parents.filter_map(Value::as_str);
+            parents.any(|parent| names.iter().any(|name| name == parent))
+        };
+        let (later, ready): (Vec<Value>, Vec<Value>) = open.into_iter().partition(waits);
+        if ready.is_empty() {
+            let way = circle(&later);
+            let (job, way) = (&way[0], way.join(" -> "));
+            let why = format!("job '{job}' would wait for itself: {way}");
+            return Err(Failure::new(Exit::Usage, why, ""));
+        }
+        sorted.extend(ready);
+        open = later;
+    }
+    Ok(sorted)
+}
+
+/// The way from a job over those that wait for it back to itself. Each of these jobs waits for one of them.
+fn circle(jobs: &[Value]) -> Vec<String> {
+    let parents: BTreeMap<String, &Value> = jobs
+        .iter()
+        .map(|job| (text_at(job, "/name"), &job["parents"]))
+        .collect();
+    let mut way: Vec<String> = parents.keys().take(1).cloned().collect();
+    while let Some(all) = way.last().and_then(|job| parents.get(job)) {
+        let mut all = all.as_array().into_iter().flatten();
+        let Some(next) = all.find_map(|parent| parents.get_key_value(parent.as_str()?)) else {
+            break;
+        };
+        let next = next.0.clone();
+        let first = way.iter().position(|job| *job == next);
+        way.push(next);
+        if let Some(first) = first {
+            way.drain(..first);
+            break;
+        }
+    }
+    way.reverse();
+    way
+}
+
+/// The job of that name with its last runs, if there is one.
+fn known(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
+    match client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(name))) {
+        Ok(document) => Ok(Some(document)),
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// When a job that is there would be due first: no time that it took is taken again, by whatever schedule it comes.
+fn first_open(
+    schedule: &Schedule,
+    next: Timestamp,
+    known: &Value,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let runs = known["runs"].as_array().into_iter().flatten();
+    let runs = runs.filter(|run| run["cause"] == "schedule");
+    let taken = runs.filter_map(|run| run["until"].as_f64());
+    let Some(taken) = taken.reduce(f64::max) else {
+        return Some(next);
+    };
+    // Seconds are not exact to the nanosecond.
+    let nanos = (taken.min(now.as_seconds()) * 1e9) as i64 + 1_000_000;
+    let from = next.max(Timestamp::from_nanos(nanos));
+    let ahead = zones::between(schedule, from, zones::END, 1);
+    ahead.first().copied()
+}
+
+/// What `shoal apply` would make of a job among others, and when it would be due from now on.
+///
+/// # Errors
+/// What is wrong with its definition, or what the API says.
+pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Value, Failure> {
+    let name = text_at(document, "/name");
+    let given = document.as_object().cloned().unwrap_or_default();
+    let now = shoal_host::clock::calendar();
+    let read = shoal_chronos::read(&given, Dialect::Three, now);
+    let job = read.map_err(|why| Failure::new(Exit::Usage, format!("{name}: {why}"), ""))?;
+    let old = known(client, &name)?;
+    let changes = match &old {
+        Some(_) => "written anew",
+        None => "new",
+    };
+    let (upcoming, parents) = match &job.spec.trigger {
+        Trigger::Schedule(schedule) => {
+            let next = job.next.filter(|_| schedule.times != Some(0));
+            let next = match (next, &old) {
+                (Some(next), Some(old)) => first_open(schedule, next, old, now),
+                (next, _) => next,
+            };
+            (
+                zones::runs_from(&job.spec, schedule, next, now, 10),
+                Vec::new(),
+            )
+        }
+        Trigger::Parents(parents) => (Vec::new(), parents.clone()),
+    };
+    for parent in &parents {
+        let is_planned = others
+            .iter()
+            .any(|other| text_at(other, "/name") == parent.as_str());
+        if !is_planned && known(client, parent.as_str())?.is_none() {
+            let why = format!("{name}: it waits for job '{parent}', which is not there");
+            return Err(Failure::new(Exit::Usage, why, "name its definition, too"));
+        }
+    }
+    let upcoming: Vec<f64> = upcoming.into_iter().map(Timestamp::as_seconds).collect();
+    let parents: Vec<&str> = parents.iter().map(JobName::as_str).collect();
+    let mut plan =
+        json!({ "job": name, "changes": changes, "upcoming": upcoming, "parents": parents });
+    plan["notes"] = json!(shoal_chronos::idle(&given));
+    Ok(plan)
+}
+
+/// The same for people.
+pub fn tell(planned: &Value) -> String {
+    let (name, changes) = (text_at(planned, "/job"), text_at(planned, "/changes"));
+    let times = planned["upcoming"].as_array().into_iter().flatten();
+    let times: String = times
+        .map(|at| format!("  {}\n", calendar(at.as_f64())))
+        .collect();
+    let parents = planned["parents"].as_array().into_iter().flatten();
+    let parents: Vec<&str> = parents.filter_map(Value::as_str).collect();
+    let notes = planned["notes"].as_array().into_iter().flatten();
+    let notes = notes.filter_map(Value::as_str);
+    let notes: String = notes.map(|note| format!("  note: {note}\n")).collect();
+    let plan = match (times.is_empty(), parents.is_empty()) {
+        (false, _) => format!("job {name} is {changes}, and due at\n{times}"),
+        (true, false) => format!(
+            "job {name} is {changes}, and runs after {}\n",
+            parents.join(" and ")
+        ),
+        (true, true) => format!("job {name} is {changes}, and never due\n"),
+    };
+    plan + &notes
+}
+
+/// `shoal jobs`.
+///
+/// # Errors
+/// What the API says.
+pub fn jobs(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "JOB",
+            cell: |row| text_at(row, "/name"),
+        },
+        Column {
+            heading: "NEXT",
+            cell: |row| match row["parents"].as_array() {
+                Some(parents) => {
+                    let parents: Vec<&str> = parents.iter().filter_map(Value::as_str).collect();
+                    format!("after {}", parents.join(" "))
+                }
+                None if row["delivery"] == "local" => {
+                    format!("{} on each agent", text_at(row, "/schedule"))
+                }
+                None => text_at(row, "/schedule"),
+            },
+        },
+        Column {
+            heading: "ON",
+            cell: |row| match row["disabled"] == true {
+                true => "no".to_owned(),
+                false => "yes".to_owned(),
+            },
+        },
+        Column {
+            heading: "SUCCEEDED",
+            cell: |row| text_at(row, "/successCount"),
+        },
+        Column {
+            heading: "FAILED",
+            cell: |row| text_at(row, "/errorCount"),
+        },
+    ];
+    let rows = client.get("/v1/scheduler/jobs")?;
+    let paused = client.get("/shoal/v1/jobs")?["paused"] == true;
+    let document = json!({ "jobs": rows, "paused": paused });
+    print_list(form, &document, "jobs", &columns)?;
+    tell_pause(form, &document);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::job::{Clocks, Step};
+
+    use super::*;
+
+    #[test]
+    fn a_run_that_is_left_out_is_told() {
+        let run = |due: f64, cause: &str, state: &str| {
+            let message = format!("it is {state}");
+            json!({ "due": due, "cause": cause, "state": state, "message": message })
+        };
+        let runs = |all: &[Value]| json!({ "runs": all });
+        let (old, open) = (
+            run(1.0, "hand", "succeeded"),
+            run(5.0, "schedule", "RUNNING"),
+        );
+        let before = runs(&[old.clone(), open.clone()]);
+        let skipped = runs(&[old.clone(), run(9.0, "schedule", "skipped"), open.clone()]);
+        assert_eq!(left_out(&before, &skipped).unwrap(), "it is skipped");
+        let by_hand = runs(&[old.clone(), run(9.0, "hand", "skipped"), open.clone()]);
+        assert_eq!(left_out(&before, &by_hand).unwrap(), "it is skipped");
+        let begun = runs(&[old, open, run(9.0, "hand", "waits for an offer")]);
+        assert_eq!(left_out(&before, &begun), None);
+        assert_eq!(left_out(&before, &Value::Null), None);
+    }
+
+    #[test]
+    fn a_plan_has_no_time_that_was_taken() {
+        let at = |time: &str| time.parse::<Timestamp>().unwrap();
+        let (first, second) = (at("2026-01-01T00:00:00Z"), at("2026-01-01T01:00:00Z"));
+        let now = at("2026-01-01T00:30:00Z");
+        let schedule = Schedule {
+            first,
+            times: None,
+            zone: Arc::from(""),
+            step: Step::Period {
+                months: 0,
+                days: 0,
+                nanos: 3_600_000_000_000,
+            },
+            clocks: Clocks::default(),
+        };
+        let ran = |cause: &str| {
+            let run = json!({ "cause": cause, "until": first.as_seconds() });
+            first_open(&schedule, first, &json!({ "runs": [run] }), now)
+        };
+        assert_eq!(ran("hand"), Some(first));
+        assert_eq!(ran("schedule"), Some(second));
+    }
+
+    #[test]
+    fn jobs_come_after_their_parents_and_circles_are_told() {
+        let job = |name: &str, parents: &[&str]| json!({ "name": name, "parents": parents });
+        let jobs = vec![job("c", &["b"]), job("b", &["a", "there"]), job("a", &[])];
+        let sorted = parents_first(jobs).unwrap();
+        let names: Vec<String> = sorted.iter().map(|job| text_at(job, "/name")).collect();
+        assert_eq!(names, ["a", "b", "c"]);
+        let jobs = vec![job("a", &["b"]), job("b", &["c"]), job("c", &["b"])];
+        let failure = parents_first(jobs).unwrap_err();
+        assert_eq!(failure.error, "job 'b' would wait for itself: b -> c -> b");
+    }
+}

@@ -1,0 +1,48 @@
+//! The commands that call the HTTP API or read the files of a stopped node.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod agents;
+pub mod agents_flags;
+pub mod ask;
+pub mod backup;
+pub mod dashboards;
+pub mod dependencies;
+pub mod deployments;
+pub mod diff;
+pub mod events;
+pub mod exec;
+pub mod explain;
+pub mod flags;
+pub mod fs;
+pub mod import;
+pub mod import_chronos;
+pub mod import_marathon;
+pub mod inside_flags;
+pub mod inspect;
+pub mod job_show;
+pub mod jobs;
+pub mod keyring;
+pub mod limits;
+pub mod list;
+pub mod maintenance;
+pub mod members;
+pub mod members_flags;
+pub mod offline;
+pub mod output;
+pub mod pods;
+pub mod quorum;
+pub mod recover;
+pub mod resource_flags;
+pub mod resources;
+pub mod restore;
+pub mod roles;
+pub mod run;
+pub mod scaling;
+pub mod services;
+pub mod tasks;
+pub mod teardown;
+pub mod top;
+
+pub use output::{print_json, print_text, say};

@@ -1,0 +1,20 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+use std::time::Duration;
+
+pub(crate) use shoal_auth::limits::KEY_FILE_BYTES;
+pub(crate) use shoal_client::limits::{
+    EXEC_AHEAD, EXEC_ALIVE, EXEC_PIECE_BYTES, EXEC_PIECES, EXEC_SILENCE,
+};
+
+/// How long `shoal run` waits for one master that it tells to end the run, before it tells the next. Ours.
+pub const CLIENT_KILL: Duration = Duration::from_secs(5);
+
+/// How soon the command line looks again while something happens.
+pub const CLIENT_POLL_MIN: Duration = Duration::from_millis(15);
+/// How soon it looks again while nothing happens.
+pub const CLIENT_POLL_MAX: Duration = Duration::from_millis(250);
+/// How long `shoal run` waits for its tasks to start before it says so on a terminal.
+pub const CLIENT_WORD: Duration = Duration::from_secs(3);
+/// How long `shoal run` bears failing answers before it gives up.
+pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);

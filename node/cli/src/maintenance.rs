@@ -1,0 +1,142 @@
+//! `shoal maintenance`: when machines are away, and taking them down and up.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_host::clock;
+use shoal_host::failure::Failure;
+use shoal_http::query::encode;
+
+use crate::flags::{OutputForm, seconds};
+use crate::list::confirm;
+use crate::output::{Column, calendar, print_list, text_at};
+
+/// `shoal maintenance`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum MaintenanceCommand {
+    /// List the machines that are planned to be away, and those that are.
+    List,
+    /// Plan a time for a machine; frameworks see it in their offers. Nothing is ended by it.
+    Schedule(ScheduleFlags),
+    /// Drop the plan for a machine.
+    Cancel(MachineFlags),
+    /// Take a machine down that was planned for: its agents are removed, their tasks are lost.
+    Down(MachineFlags),
+    /// Let the agents of a machine that was down come back.
+    Up(MachineFlags),
+}
+
+/// `shoal maintenance schedule`.
+#[derive(Args, Clone, Debug)]
+pub struct ScheduleFlags {
+    /// How long from now it begins.
+    #[arg(long = "in", value_name = "SECONDS", value_parser = seconds, default_value = "0")]
+    pub after: Duration,
+    /// How long it takes; unknown without it.
+    #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
+    pub duration: Option<Duration>,
+    /// Its hostname or address, or an agent on it by id or name.
+    pub machine: String,
+}
+
+/// The other commands.
+#[derive(Args, Clone, Debug)]
+pub struct MachineFlags {
+    /// Its hostname or address, or an agent on it by id or name.
+    pub machine: String,
+}
+
+/// `shoal maintenance`.
+///
+/// # Errors
+/// What the API says.
+pub fn run(
+    client: &Client,
+    form: OutputForm,
+    command: Option<&MaintenanceCommand>,
+) -> Result<(), Failure> {
+    match command {
+        None | Some(MaintenanceCommand::List) => list(client, form),
+        Some(MaintenanceCommand::Schedule(flags)) => {
+            let start = clock::calendar().as_seconds() + flags.after.as_secs_f64();
+            let duration = flags.duration.map(|duration| duration.as_secs_f64());
+            let body = json!({ "start": start, "duration": duration });
+            let document = order(client, &flags.machine, "schedule", &body)?;
+            let line = format!(
+                "machine {} is planned to be away from {}\n",
+                machine(&document),
+                calendar(Some(start))
+            );
+            confirm(form, &document, &line)
+        }
+        Some(MaintenanceCommand::Cancel(flags)) => {
+            let document = order(client, &flags.machine, "cancel", &json!({}))?;
+            let line = format!("machine {} stays\n", machine(&document));
+            confirm(form, &document, &line)
+        }
+        Some(MaintenanceCommand::Down(flags)) => {
+            let document = order(client, &flags.machine, "down", &json!({}))?;
+            let (machine, tasks) = (machine(&document), text_at(&document, "/tasks"));
+            let line = format!("machine {machine} is down, with {tasks} tasks\n");
+            confirm(form, &document, &line)
+        }
+        Some(MaintenanceCommand::Up(flags)) => {
+            let document = order(client, &flags.machine, "up", &json!({}))?;
+            let line = format!(
+                "machine {} is up: its agents may come back\n",
+                machine(&document)
+            );
+            confirm(form, &document, &line)
+        }
+    }
+}
+
+fn order(client: &Client, machine: &str, verb: &str, body: &Value) -> Result<Value, Failure> {
+    let path = format!("/shoal/v1/maintenance/{}/{verb}", encode(machine));
+    client.post(&path, body)
+}
+
+/// How a machine is called: by its hostname, or else its address.
+fn machine(row: &Value) -> String {
+    let hostname = text_at(row, "/hostname");
+    if hostname.is_empty() {
+        return text_at(row, "/ip");
+    }
+    hostname
+}
+
+fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "MACHINE",
+            cell: machine,
+        },
+        Column {
+            heading: "MODE",
+            cell: |row| text_at(row, "/mode"),
+        },
+        Column {
+            heading: "FROM",
+            cell: |row| calendar(row["start"].as_f64()),
+        },
+        Column {
+            heading: "SECONDS",
+            cell: |row| {
+                let seconds = row["duration"].as_f64();
+                seconds.map_or_else(String::new, |seconds| seconds.to_string())
+            },
+        },
+        Column {
+            heading: "AGENTS",
+            cell: |row| {
+                let agents = row["agents"].as_array().into_iter().flatten();
+                let names: Vec<String> = agents.map(|agent| text_at(agent, "/name")).collect();
+                names.join(" ")
+            },
+        },
+    ];
+    let document = client.get("/shoal/v1/maintenance")?;
+    print_list(form, &document, "machines", &columns)
+}

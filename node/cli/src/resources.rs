@@ -1,0 +1,315 @@
+//! `shoal reserve`, `shoal unreserve` and `shoal volumes`: what agents' resources are reserved for.
+//!
+//! They ask a master's operator API of Mesos, which changes them in one step or not at all.
+
+use serde_json::{Value, json};
+use shoal_api::Resources;
+use shoal_client::client::{Client, speaker};
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_mesos::resources::to_json;
+
+use crate::flags::OutputForm;
+use crate::list::confirm;
+use crate::output::{Column, print_list, printable, text_at};
+use crate::resource_flags::{CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand};
+
+/// `shoal reserve`.
+///
+/// # Errors
+/// What the API says.
+pub fn reserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Result<(), Failure> {
+    let agent = Agent::named(client, &flags.agent)?;
+    let mut resources = read(&flags.resources)?;
+    for resource in &mut resources {
+        let mut reservation = json!({ "type": "DYNAMIC", "role": flags.role });
+        // A master holds those who prove who they are to it.
+        if let Some(principal) = flags.principal.as_deref().or(speaker()) {
+            reservation["principal"] = json!(principal);
+        }
+        resource["reservations"] = json!([reservation]);
+    }
+    let changed = agent.change(client, "RESERVE_RESOURCES", "resources", &resources);
+    changed.map_err(
+        |failure| match failure.error.contains(" does not contain ") {
+            // The API's words begin with all that the agent has.
+            true => Failure {
+                error: format!(
+                    "agent {} has not that much free: {}",
+                    agent.name, flags.resources
+                ),
+                ..failure
+            },
+            false => failure,
+        },
+    )?;
+    let document = json!({ "agent": agent.id, "resources": resources });
+    let line = format!(
+        "reserved {} for {} on {}\n",
+        flags.resources, flags.role, agent.name
+    );
+    confirm(form, &document, &line)
+}
+
+/// `shoal unreserve`.
+///
+/// # Errors
+/// What the API says; the agent has no such reservation.
+pub fn unreserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Result<(), Failure> {
+    let agent = Agent::named(client, &flags.agent)?;
+    let mut resources = read(&flags.resources)?;
+    let reserved = agent.reserved(client)?;
+    for resource in &mut resources {
+        let alike = |own: &&Value| {
+            let top = own["reservations"].as_array().and_then(|all| all.last());
+            let top = top.unwrap_or(&Value::Null);
+            own["name"] == resource["name"]
+                && own["disk"]["persistence"].is_null()
+                && own["scalar"]["value"].as_f64() >= resource["scalar"]["value"].as_f64()
+                && top["type"] == "DYNAMIC"
+                && top["role"] == *flags.role
+                && (flags.principal.is_none() || top["principal"] == json!(flags.principal))
+        };
+        let Some(own) = reserved.iter().find(alike) else {
+            return Err(Failure::new(
+                Exit::NotFound,
+                format!(
+                    "agent {} has not that much {} dynamically reserved for {}, volumes apart",
+                    agent.name,
+                    text_at(resource, "/name"),
+                    flags.role
+                ),
+                "`shoal volumes` lists volumes; their disk is free to unreserve once they are destroyed",
+            ));
+        };
+        for field in ["reservations", "disk"] {
+            if !own[field].is_null() {
+                resource[field] = own[field].clone();
+            }
+        }
+    }
+    agent.change(client, "UNRESERVE_RESOURCES", "resources", &resources)?;
+    let document = json!({ "agent": agent.id, "resources": resources });
+    let line = format!(
+        "freed {} of {} on {}\n",
+        flags.resources, flags.role, agent.name
+    );
+    confirm(form, &document, &line)
+}
+
+/// `shoal volumes`.
+///
+/// # Errors
+/// What the API says.
+pub fn volumes(
+    client: &Client,
+    form: OutputForm,
+    command: Option<&VolumesCommand>,
+) -> Result<(), Failure> {
+    match command {
+        None | Some(VolumesCommand::List) => list(client, form),
+        Some(VolumesCommand::Create(flags)) => create(client, form, flags),
+        Some(VolumesCommand::Destroy(flags)) => destroy(client, form, flags),
+    }
+}
+
+fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let document = client.get("/shoal/v1/agents?volumes=true")?;
+    let document = json!({ "volumes": document["volumes"] });
+    let column = |heading, cell| Column { heading, cell };
+    let columns = [
+        column("VOLUME", |row: &Value| text_at(row, "/volume")),
+        column("AGENT", |row: &Value| text_at(row, "/agent")),
+        column("STATUS", |row: &Value| text_at(row, "/agent_status")),
+        column("ROLE", |row: &Value| text_at(row, "/role")),
+        column("MIB", |row: &Value| text_at(row, "/size_mib")),
+        column("PATH", |row: &Value| text_at(row, "/path")),
+        column("SHARED", |row: &Value| text_at(row, "/shared")),
+    ];
+    print_list(form, &document, "volumes", &columns)
+}
+
+fn create(client: &Client, form: OutputForm, flags: &CreateVolumeFlags) -> Result<(), Failure> {
+    let agent = Agent::named(client, &flags.agent)?;
+    let fits = |own: &&Value| {
+        own["name"] == "disk"
+            && own["disk"]["persistence"].is_null()
+            && role_of(own) == flags.role
+            && own["scalar"]["value"].as_f64() >= Some(flags.size)
+    };
+    let Some(mut volume) = agent.reserved(client)?.iter().find(fits).cloned() else {
+        return Err(Failure::new(
+            Exit::NotFound,
+            format!(
+                "agent {} has no {} MiB of disk in one piece that are reserved for {}",
+                agent.name, flags.size, flags.role
+            ),
+            "`shoal reserve --role ROLE AGENT disk:MIB` first",
+        ));
+    };
+    let mut persistence = json!({ "id": flags.volume });
+    if let Some(principal) = flags.principal.as_deref().or(speaker()) {
+        persistence["principal"] = json!(principal);
+    }
+    volume["scalar"] = json!({ "value": flags.size });
+    volume["disk"]["persistence"] = persistence;
+    volume["disk"]["volume"] = json!({ "mode": "RW", "container_path": flags.path });
+    if flags.shared {
+        volume["shared"] = json!({});
+    }
+    agent.change(client, "CREATE_VOLUMES", "volumes", &[volume.clone()])?;
+    let document = json!({ "agent": agent.id, "volume": volume });
+    let line = format!(
+        "created volume {} on {}\n",
+        printable(&flags.volume),
+        agent.name
+    );
+    confirm(form, &document, &line)
+}
+
+fn destroy(client: &Client, form: OutputForm, flags: &DestroyVolumeFlags) -> Result<(), Failure> {
+    let agent = Agent::named(client, &flags.agent)?;
+    let mut volumes = agent.volumes(client)?;
+    volumes.retain(|volume| {
+        volume["disk"]["persistence"]["id"] == *flags.volume
+            && flags
+                .role
+                .as_ref()
+                .is_none_or(|role| role_of(volume) == role)
+    });
+    let [volume] = &volumes[..] else {
+        let (exit, hint) = match volumes.is_empty() {
+            true => (Exit::NotFound, "`shoal volumes list` shows what there is"),
+            false => (Exit::Usage, "say whose it is with --role"),
+        };
+        let (count, name) = (volumes.len(), &agent.name);
+        let id = printable(&flags.volume);
+        let why = format!("agent {name} has {count} volumes of the id '{id}'");
+        return Err(Failure::new(exit, why, hint));
+    };
+    let volumes = std::slice::from_ref(volume);
+    agent.change(client, "DESTROY_VOLUMES", "volumes", volumes)?;
+    let document = json!({ "agent": agent.id, "volume": volume });
+    let line = format!(
+        "destroyed volume {} on {}\n",
+        printable(&flags.volume),
+        agent.name
+    );
+    confirm(form, &document, &line)
+}
+
+/// For whom a resource is reserved.
+fn role_of(resource: &Value) -> &str {
+    let top = resource["reservations"]
+        .as_array()
+        .and_then(|all| all.last());
+    top.and_then(|top| top["role"].as_str()).unwrap_or_default()
+}
+
+/// Resources as Mesos' JSON has them.
+fn read(text: &str) -> Result<Vec<Value>, Failure> {
+    let wrong = |why: String| {
+        Failure::new(
+            Exit::Usage,
+            format!("'{text}' is no list of resources: {why}"),
+            "such as 'cpus:2;mem:512;ports:[31000-31005]'",
+        )
+    };
+    let resources = Resources::parse(text).map_err(|error| wrong(error.to_string()))?;
+    if resources.is_empty() || !resources.is_plain() {
+        return Err(wrong(
+            "names and amounts are expected, and at least one; amounts have three decimals"
+                .to_owned(),
+        ));
+    }
+    Ok(to_json(&resources))
+}
+
+/// An agent of the cluster.
+struct Agent {
+    id: String,
+    name: String,
+}
+
+impl Agent {
+    fn all(client: &Client) -> Result<Vec<Agent>, Failure> {
+        let document = client.get("/shoal/v1/agents")?;
+        let rows = document["agents"].as_array().into_iter().flatten();
+        let agents = rows.map(|row| Agent {
+            id: text_at(row, "/id"),
+            name: printable(&text_at(row, "/name")),
+        });
+        Ok(agents.collect())
+    }
+
+    /// By its id, or its name.
+    fn named(client: &Client, name: &str) -> Result<Agent, Failure> {
+        let mut all = Agent::all(client)?;
+        all.retain(|agent| agent.id == name || agent.name == name);
+        let count = all.len();
+        match all.pop() {
+            Some(one) if count == 1 => Ok(one),
+            _ => Err(Failure::new(
+                Exit::NotFound,
+                format!("{count} agents are called '{}'", printable(name)),
+                "`shoal agents` lists them with their ids",
+            )),
+        }
+    }
+
+    /// Its reserved resources, volumes among them.
+    fn reserved(&self, client: &Client) -> Result<Vec<Value>, Failure> {
+        let document = client.get(&format!("/slaves?slave_id={}", encode(&self.id)))?;
+        if document.pointer("/slaves/0").is_none() {
+            return Err(Failure::new(
+                Exit::Failed,
+                format!(
+                    "agent {} is away: what it has can be changed once it is back",
+                    self.name
+                ),
+                "`shoal gone AGENT` says that it never will be; then all of that is forgotten",
+            ));
+        }
+        let roles = document.pointer("/slaves/0/reserved_resources_full");
+        let roles = roles.and_then(Value::as_object).into_iter().flatten();
+        let lists = roles.filter_map(|(_, list)| list.as_array());
+        // Listings say each reservation twice, in the old form and the new.
+        let modern = |resource: &Value| {
+            let mut resource = resource.clone();
+            if let Some(fields) = resource.as_object_mut() {
+                fields.remove("role");
+                fields.remove("reservation");
+            }
+            resource
+        };
+        Ok(lists.flatten().map(modern).collect())
+    }
+
+    fn volumes(&self, client: &Client) -> Result<Vec<Value>, Failure> {
+        let mut all = self.reserved(client)?;
+        all.retain(|resource| !resource["disk"]["persistence"].is_null());
+        Ok(all)
+    }
+
+    /// Calls a master's operator API about resources of this agent.
+    fn change(
+        &self,
+        client: &Client,
+        kind: &str,
+        field: &str,
+        resources: &[Value],
+    ) -> Result<(), Failure> {
+        let call = json!({
+            "type": kind,
+            (kind.to_ascii_lowercase()): { "agent_id": { "value": self.id }, (field): resources },
+        });
+        let changed = client.post("/api/v1", &call).map(|_| ());
+        changed.map_err(|mut failure| {
+            // Mesos' API gives no hints.
+            if failure.error.starts_with("the API answered 409") {
+                failure.hint = "`shoal tasks` and `shoal volumes` list what uses it".to_owned();
+            }
+            failure
+        })
+    }
+}

@@ -1,0 +1,501 @@
+//! `shoal run`: creates a run, copies what its tasks write, and ends with them.
+//!
+//! The cluster is asked on threads of their own, so that a question without an answer keeps no signal
+//! waiting. What deliberately does not live here: how one file of a task is read.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::{JoinSet, spawn_blocking};
+
+use crate::flags::{OutputForm, RunFlags};
+use crate::limits;
+use crate::output::{print_json, print_text, say, text_at};
+use crate::tasks::{Log, Piece};
+
+/// What a shell gives for a program that is ended by the signal of a pipe without a reader.
+const BROKEN_PIPE: u8 = 128 + 13;
+
+/// One task of a run, as this command follows it.
+#[derive(Debug)]
+struct Follow {
+    task: String,
+    out: Log,
+    err: Log,
+    started: bool,
+    /// Terminal state seen; what is left is output.
+    ended: Option<Value>,
+    copied: bool,
+}
+
+impl Follow {
+    fn new(task: &str) -> Follow {
+        Follow {
+            task: task.to_owned(),
+            out: Log::new("stdout"),
+            err: Log::new("stderr"),
+            started: false,
+            ended: None,
+            copied: false,
+        }
+    }
+}
+
+/// `shoal run`: creates the run, copies its output, gives its exit code.
+///
+/// # Errors
+/// [`Exit::RunFailed`] if Shoal failed; a bad request keeps [`Exit::Usage`].
+pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Failure> {
+    let wanted = request(flags);
+    if flags.detach {
+        let created = client.post("/shoal/v1/runs", &wanted).map_err(as_run)?;
+        match form {
+            OutputForm::Json => print_json(&created)?,
+            OutputForm::Table => print_text(&(tasks_of(&created).join("\n") + "\n"))?,
+        }
+        return Ok(0);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::new(Exit::RunFailed, format!("cannot start: {error}"), ""))?;
+    let outcome = runtime.block_on(attend(client, wanted));
+    // A question that still waits for its answer must not hold up the end.
+    runtime.shutdown_background();
+    outcome.map_err(as_run)
+}
+
+fn tasks_of(created: &Value) -> Vec<String> {
+    let tasks = created["tasks"].as_array().into_iter().flatten();
+    tasks
+        .filter_map(|task| task.as_str().map(str::to_owned))
+        .collect()
+}
+
+fn request(flags: &RunFlags) -> Value {
+    let name = flags.name.clone().unwrap_or_else(|| {
+        let program = flags.command.first().or(flags.image.as_ref());
+        let program = program.and_then(|program| program.rsplit('/').next());
+        let program = program.unwrap_or_default();
+        // What stands behind these in the name of an image is its tag or digest.
+        let program = program.split([':', '@']).next().unwrap_or_default();
+        let safe = program
+            .chars()
+            .filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
+        let safe: String = safe.take(32).collect();
+        if safe.is_empty() {
+            "run".to_owned()
+        } else {
+            safe
+        }
+    });
+    let environment: Vec<Value> = flags
+        .env
+        .iter()
+        .map(|(name, value)| json!({ "name": name, "value": value }))
+        .collect();
+    json!({
+        "name": name,
+        "command": flags.command,
+        "environment": environment,
+        "resources": format!("cpus:{};mem:{}", flags.cpus, flags.mem),
+        "count": flags.count,
+        "image": flags.image,
+        "priority": flags.priority,
+    })
+}
+
+/// The task's code is what `run` returns, so its own failures have one code apart.
+pub(super) fn as_run(failure: Failure) -> Failure {
+    let exit = match failure.exit {
+        Exit::Usage => Exit::Usage,
+        Exit::Failed | Exit::NoMaster | Exit::NotFound | Exit::Gone | Exit::RunFailed => {
+            Exit::RunFailed
+        }
+    };
+    Failure { exit, ..failure }
+}
+
+/// What the user wants of a run that goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wish {
+    /// Ctrl-C: end the tasks; once more: end this command.
+    Interrupt,
+    /// TERM: the same.
+    Terminate,
+    /// The terminal is gone: end both.
+    HungUp,
+}
+
+impl Wish {
+    /// What a shell gives for a program that is ended by such a signal.
+    fn code(self) -> u8 {
+        match self {
+            Wish::HungUp => 128 + 1,
+            Wish::Interrupt => 128 + 2,
+            Wish::Terminate => 128 + 15,
+        }
+    }
+}
+
+/// The signals that tell wishes.
+struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+    /// None where it is ignored, as `nohup` wants it.
+    hang_up: Option<Signal>,
+}
+
+impl Signals {
+    fn listen() -> Result<Signals, Failure> {
+        let listen = |kind| {
+            let failed = |error| format!("cannot listen for signals: {error}");
+            signal(kind).map_err(|error| Failure::new(Exit::RunFailed, failed(error), ""))
+        };
+        let hang_up = SignalKind::hangup();
+        Ok(Signals {
+            hang_up: match is_ignored(hang_up) {
+                true => None,
+                false => Some(listen(hang_up)?),
+            },
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+        })
+    }
+
+    async fn wish(&mut self) -> Wish {
+        let hung_up = async {
+            match &mut self.hang_up {
+                Some(signal) => signal.recv().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            _ = self.interrupt.recv() => Wish::Interrupt,
+            _ = self.terminate.recv() => Wish::Terminate,
+            _ = hung_up => Wish::HungUp,
+        }
+    }
+}
+
+/// Whether this process was started with that signal ignored.
+fn is_ignored(kind: SignalKind) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask >> (kind.as_raw_value() - 1) & 1 == 1)
+}
+
+/// Creates a run and stays with it until its tasks have ended, or the user wants no more of it.
+async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
+    let mut signals = Signals::listen()?;
+    let asked = client.clone();
+    let mut created = spawn_blocking(move || asked.post("/shoal/v1/runs", &wanted));
+    let mut early = None;
+    let created = loop {
+        tokio::select! {
+            created = &mut created => break created.expect("asking does not panic")?,
+            wish = signals.wish() => match early {
+                None => early = Some(wish),
+                Some(_) => return Err(Failure::new(
+                    Exit::RunFailed,
+                    "gave up before the cluster answered: the run may exist",
+                    "`shoal ps` lists its tasks, `shoal kill TASK` ends one",
+                )),
+            },
+        }
+    };
+    let tasks = tasks_of(&created);
+    let path = format!("/shoal/v1/runs/{}", encode(&text_at(&created, "/run")));
+    let follow = tasks.iter().map(|task| Follow::new(task)).collect();
+    // What this command ends with if its tasks end before they begin, as was wanted.
+    let wanted: Arc<OnceLock<u8>> = Arc::default();
+    let (asked, at, code) = (client.clone(), path.clone(), Arc::clone(&wanted));
+    let mut ended = spawn_blocking(move || follow_run(&asked, &at, follow, &code));
+    let mut kills = JoinSet::new();
+    let (mut ending, mut hung_up) = (false, false);
+    let mut next = early;
+    loop {
+        let wish = match next.take() {
+            Some(wish) => wish,
+            None => tokio::select! {
+                code = &mut ended => return code.expect("following does not panic"),
+                Some(killed) = kills.join_next() => {
+                    killed.expect("asking does not panic")?;
+                    if hung_up {
+                        return Ok(Wish::HungUp.code());
+                    }
+                    continue;
+                }
+                wish = signals.wish() => wish,
+            },
+        };
+        if wish != Wish::HungUp && ending {
+            return Err(given_up(&tasks));
+        }
+        ending = true;
+        let _first = wanted.set(wish.code());
+        hung_up |= wish == Wish::HungUp;
+        let (client, path) = (client.clone(), path.clone());
+        kills.spawn_blocking(move || end(&client, &path));
+    }
+}
+
+fn given_up(tasks: &[String]) -> Failure {
+    let (error, hint) = match tasks {
+        [task] => (
+            format!("gave up on task {task}, which may still run"),
+            format!("`shoal kill {task}` ends it"),
+        ),
+        _ => (
+            format!("gave up on {} tasks, which may still run", tasks.len()),
+            "`shoal ps` lists them, `shoal kill TASK` ends one".to_owned(),
+        ),
+    };
+    Failure::new(Exit::RunFailed, error, hint)
+}
+
+/// Tells a run to end, until a master has heard it. To say it twice does no harm, so that no master is
+/// waited for long.
+fn end(client: &Client, path: &str) -> Result<(), Failure> {
+    let mut patience = Patience::default();
+    loop {
+        for address in client.addresses() {
+            let client = Client::impatient(address.clone(), limits::CLIENT_KILL);
+            let killed = client.post(&format!("{path}/kill"), &json!({}));
+            if patience.judge(killed.map(|_| true))? {
+                return Ok(());
+            }
+        }
+        std::thread::sleep(limits::CLIENT_POLL_MAX);
+    }
+}
+
+/// Copies what the tasks write until all have ended; gives the exit code.
+fn follow_run(
+    client: &Client,
+    path: &str,
+    mut tasks: Vec<Follow>,
+    wanted: &OnceLock<u8>,
+) -> Result<u8, Failure> {
+    let mut pause = limits::CLIENT_POLL_MIN;
+    let mut patience = Patience::default();
+    let mut word = Word::new();
+    loop {
+        let mut unwritable = None;
+        let looked = advance(client, path, &mut tasks, &mut unwritable);
+        // Who wrote this into a pipe of a shell would have been ended, too.
+        if let Some(error) = unwritable {
+            end(client, path)?;
+            return match error.kind() {
+                io::ErrorKind::BrokenPipe => Ok(BROKEN_PIPE),
+                _ => Err(Failure::new(
+                    Exit::RunFailed,
+                    format!("cannot write the output: {error}"),
+                    "the run is being ended",
+                )),
+            };
+        }
+        let progress = patience.judge(looked)?;
+        word.say(&tasks);
+        if tasks.iter().all(|task| task.copied) {
+            return Ok(exit_code(&tasks, wanted.get().copied()));
+        }
+        pause = match progress {
+            true => limits::CLIENT_POLL_MIN,
+            false => (pause * 2).min(limits::CLIENT_POLL_MAX),
+        };
+        std::thread::sleep(pause);
+    }
+}
+
+/// What is said when a run does not begin, once.
+#[derive(Debug)]
+struct Word {
+    due: Option<Instant>,
+}
+
+impl Word {
+    fn new() -> Word {
+        Word {
+            due: Some(Instant::now() + limits::CLIENT_WORD),
+        }
+    }
+
+    fn say(&mut self, tasks: &[Follow]) {
+        if self.due.is_none_or(|due| Instant::now() < due) {
+            return;
+        }
+        self.due = None;
+        let waits = |task: &&Follow| !task.started && task.ended.is_none();
+        let waiting = tasks.iter().filter(waits).count();
+        if let Some(first) = tasks.iter().find(waits) {
+            let (all, task) = (tasks.len(), &first.task);
+            say(format_args!(
+                "shoal: {waiting} of {all} tasks wait; `shoal explain {task}` says for what"
+            ));
+        }
+    }
+}
+
+/// How long answers have failed; a cluster that changes its leader is not given up on.
+#[derive(Debug, Default)]
+struct Patience {
+    since: Option<Instant>,
+}
+
+impl Patience {
+    fn judge(&mut self, result: Result<bool, Failure>) -> Result<bool, Failure> {
+        match result {
+            Ok(progress) => {
+                self.since = None;
+                Ok(progress)
+            }
+            Err(failure) => match failure.exit {
+                Exit::NoMaster | Exit::Failed | Exit::NotFound => {
+                    let since = *self.since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > limits::CLIENT_PATIENCE {
+                        return Err(failure);
+                    }
+                    Ok(false)
+                }
+                Exit::Usage | Exit::Gone | Exit::RunFailed => Err(failure),
+            },
+        }
+    }
+}
+
+/// Looks at the run once and copies what its tasks wrote; true if anything changed.
+fn advance(
+    client: &Client,
+    path: &str,
+    tasks: &mut [Follow],
+    unwritable: &mut Option<io::Error>,
+) -> Result<bool, Failure> {
+    let document = client.get(path)?;
+    let none = Vec::new();
+    let rows = document["tasks"].as_array().unwrap_or(&none);
+    let mut progress = false;
+    for task in tasks.iter_mut().filter(|task| !task.copied) {
+        let Some(row) = rows.iter().find(|row| row["id"] == *task.task) else {
+            continue;
+        };
+        if !task.started && row["started"] == true {
+            task.started = true;
+            progress = true;
+        }
+        if task.ended.is_none() && row["terminal"] == true {
+            task.ended = Some(row.clone());
+            progress = true;
+        }
+        progress |= copy_output(client, task, unwritable)?;
+        if unwritable.is_some() {
+            break;
+        }
+    }
+    Ok(progress)
+}
+
+fn copy_output(
+    client: &Client,
+    task: &mut Follow,
+    unwritable: &mut Option<io::Error>,
+) -> Result<bool, Failure> {
+    if !task.started {
+        task.copied = task.ended.is_some();
+        return Ok(task.copied);
+    }
+    let mut progress = false;
+    let mut complete = true;
+    for log in [&mut task.out, &mut task.err] {
+        loop {
+            let piece = match log.copy(client, &task.task) {
+                // Killed before it was started: there is nothing to copy.
+                Err(failure) if task.ended.is_some() && failure.exit == Exit::NotFound => {
+                    Piece::End
+                }
+                other => other?,
+            };
+            match piece {
+                Piece::More => progress = true,
+                Piece::Waiting => {
+                    complete = false;
+                    break;
+                }
+                Piece::End => break,
+                Piece::Unwritable(error) => {
+                    *unwritable = Some(error);
+                    return Ok(progress);
+                }
+            }
+        }
+    }
+    if complete && task.ended.is_some() {
+        task.copied = true;
+    }
+    Ok(progress)
+}
+
+/// The first code that is not zero. A task that never ran has none: its end was `wanted`, with that code, or
+/// it is 125 and a word about it.
+fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
+    let mut code = 0;
+    for task in tasks {
+        let end = task.ended.as_ref().expect("a copied task has ended");
+        let one = match (end.pointer("/exit/code"), end.pointer("/exit/signal")) {
+            (Some(Value::Number(n)), _) => n.as_u64().and_then(|n| u8::try_from(n).ok()),
+            (_, Some(Value::Number(n))) => n
+                .as_u64()
+                .and_then(|n| u8::try_from(n.saturating_add(128)).ok()),
+            _ => None,
+        };
+        let wanted = wanted.filter(|_| end["state"] == "TASK_KILLED");
+        let one = one.or(wanted).unwrap_or_else(|| {
+            let (state, message) = (text_at(end, "/state"), text_at(end, "/message"));
+            let task = &task.task;
+            say(format_args!(
+                "shoal: task {task} ended as {state}: {message}"
+            ));
+            Exit::RunFailed.code()
+        });
+        if code == 0 {
+            code = one;
+        }
+    }
+    code
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ended(end: Value) -> Follow {
+        Follow {
+            started: true,
+            ended: Some(end),
+            copied: true,
+            ..Follow::new("t")
+        }
+    }
+
+    #[test]
+    fn codes_and_signals_come_through() {
+        let code = |end, wanted| exit_code(&[ended(end)], wanted);
+        assert_eq!(code(json!({"exit": {"code": 3}}), None), 3);
+        assert_eq!(code(json!({"exit": {"signal": 9}}), Some(130)), 137);
+        assert_eq!(code(json!({"state": "TASK_LOST"}), Some(130)), 125);
+        assert_eq!(code(json!({"state": "TASK_KILLED"}), Some(130)), 130);
+        assert_eq!(code(json!({"state": "TASK_KILLED"}), None), 125);
+        let both = [
+            ended(json!({"exit": {"code": 0}})),
+            ended(json!({"exit": {"code": 7}})),
+        ];
+        assert_eq!(exit_code(&both, None), 7);
+    }
+}

@@ -1,0 +1,9 @@
+//! A blocking client of the HTTP API, and the wire types that it shares with the server.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod client;
+pub mod exec;
+pub mod limits;
+pub mod stream;

@@ -1,0 +1,182 @@
+//! Values that are right each for itself and make no sense together.
+
+use std::net::SocketAddr;
+
+use shoal_agent_shell::settings::isolation::Isolator;
+use shoal_host::roles::NodeRoles;
+use shoal_membership::{Policy, Profile};
+
+use crate::layers::Layers;
+use crate::problem::Problem;
+use crate::settings::Settings;
+
+/// A key, what is wrong with its value, and what to do.
+type Found = (&'static str, String, String);
+
+/// Everything that makes no sense.
+pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
+    let listeners = listeners(settings);
+    let mut found = Vec::new();
+    // Nobody is told where DNS is answered.
+    let dns = settings.dns.map(|address| ("dns", address));
+    let all: Vec<(&'static str, SocketAddr)> = listeners.iter().copied().chain(dns).collect();
+    if !settings.insecure {
+        // Whoever has no key can do nothing on the gossip's port, if all must have one.
+        let sealed = settings.gossip_encryption.0 == Policy::Required;
+        let mut reachable = all.clone();
+        reachable.retain(|(key, _)| !(sealed && *key == "gossip"));
+        found.extend(open(&reachable));
+    }
+    found.extend(shared(&all));
+    found.extend(unreachable(settings, &listeners));
+    let usual = match settings.gossip.ip().is_loopback() {
+        true => Profile::Local,
+        false => Profile::Lan,
+    };
+    let profile = settings.gossip_profile.map_or(usual, |profile| profile.0);
+    if let Err(error) = crate::node::tuning(settings).fits(profile) {
+        found.push((
+            "gossip_probe_interval",
+            format!("the gossip's times make no sense together: {error}"),
+            "leave gossip_probe_interval and gossip_probe_timeout to gossip_profile, or choose a timeout of at \
+             most a third of the interval"
+                .to_owned(),
+        ));
+    }
+    if settings.bootstrap_expect.is_some() && !NodeRoles::of(&settings.roles).master {
+        found.push((
+            "bootstrap_expect",
+            "bootstrap_expect is for masters only, and this node is none".to_owned(),
+            "add master to roles, or leave bootstrap_expect out".to_owned(),
+        ));
+    }
+    if !settings.authenticate.is_empty() && settings.credentials.is_none() {
+        found.push((
+            "authenticate",
+            "authenticate is set, and nobody is known who could prove anything".to_owned(),
+            "name a file with principals and their secrets as credentials".to_owned(),
+        ));
+    }
+    found.extend(capabilities(settings));
+    if settings.gossip_key.is_some() && settings.gossip_key_file.is_some() {
+        found.push((
+            "gossip_key",
+            "gossip_key and gossip_key_file are both set".to_owned(),
+            "leave one of them out".to_owned(),
+        ));
+    }
+    let problem = |(key, error, hint)| Problem {
+        origin: layers.origin(key),
+        key: Some(key),
+        error,
+        hint,
+    };
+    found.into_iter().map(problem).collect()
+}
+
+/// Rights that tasks would not get, or that nobody looks at.
+fn capabilities(settings: &Settings) -> Option<Found> {
+    let both = (
+        settings.effective_capabilities,
+        settings.bounding_capabilities,
+    );
+    let isolators = settings.isolation.as_deref().unwrap_or_default();
+    let (key, error, hint) = match both {
+        (None, None) => return None,
+        (Some(own), Some(most)) if !own.is_within(most) => (
+            "effective_capabilities",
+            format!("effective_capabilities '{own}' are not among bounding_capabilities '{most}'"),
+            "give tasks none by default that they may not have",
+        ),
+        (own, _) if !isolators.contains(&Isolator::Capabilities) => (
+            own.map_or("bounding_capabilities", |_| "effective_capabilities"),
+            "tasks are to have certain capabilities, and isolation does not say linux/capabilities"
+                .to_owned(),
+            "add linux/capabilities to isolation",
+        ),
+        (_, _) => return None,
+    };
+    Some((key, error, hint.to_owned()))
+}
+
+/// Listeners that strangers can reach.
+fn open(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
+    let open = listeners
+        .iter()
+        .filter(|(_, address)| !address.ip().is_loopback());
+    let told = open.map(|(key, address)| {
+        (
+            *key,
+            format!("{key} {address} can be reached by other machines, and nothing authenticates them"),
+            "anybody who reaches these ports can run commands here as this user: listen on \
+             loopback, or add --insecure (insecure = true) if the network itself keeps strangers out"
+                .to_owned(),
+        )
+    });
+    told.collect()
+}
+
+/// Listeners that would take each other's port.
+fn shared(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
+    let mut found = Vec::new();
+    for (at, (key, address)) in listeners.iter().enumerate() {
+        let mut before = listeners[..at].iter();
+        if let Some((other, taken)) = before.find(|(_, other)| clash(*address, *other)) {
+            found.push((
+                *key,
+                format!("{key} is {address}, and so is {other} ({taken})"),
+                format!("give {key} another port"),
+            ));
+        }
+    }
+    found
+}
+
+/// Addresses that would be told to others and mean nothing to them.
+fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
+    let mut found = Vec::new();
+    for (key, address) in listeners {
+        let (advertise, unset) = match *key {
+            "gossip" => ("advertise_gossip", settings.advertise_gossip.is_none()),
+            "peer" => ("advertise_peer", settings.advertise_peer.is_none()),
+            "http" => ("advertise_http", settings.advertise_http.is_none()),
+            _ => (
+                "advertise_agent_http",
+                settings.advertise_agent_http.is_none(),
+            ),
+        };
+        if unset && address.ip().is_unspecified() {
+            found.push((
+                *key,
+                format!("{key} is {address}, which others cannot reach"),
+                format!("say by {advertise} how they reach this node"),
+            ));
+        }
+    }
+    let gossip = settings.advertise_gossip;
+    if let Some(address) = gossip.filter(|address| address.ip().is_unspecified()) {
+        found.push((
+            "advertise_gossip",
+            format!("advertise_gossip is {address}, which others cannot reach"),
+            "name the address that other nodes send to".to_owned(),
+        ));
+    }
+    found
+}
+
+/// What a node of these roles listens on.
+pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
+    let roles = NodeRoles::of(&settings.roles);
+    let mut list = vec![("gossip", settings.gossip), ("peer", settings.peer)];
+    list.push(("http", settings.http));
+    if roles.agent {
+        list.push(("agent_http", settings.agent_http));
+    }
+    list
+}
+
+/// Whether one process cannot listen on both. Port 0 is any free one.
+fn clash(one: SocketAddr, other: SocketAddr) -> bool {
+    let everywhere = one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || everywhere)
+}

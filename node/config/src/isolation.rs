@@ -1,0 +1,158 @@
+//! By what an agent keeps its tasks apart, in the words of Mesos' `--isolation` where that has one.
+
+use std::path::PathBuf;
+
+use shoal_agent_shell::settings::isolation::{HostPath, Isolator};
+use shoal_api::isolation::CapabilitySet;
+
+use crate::key::{Setting, Shape};
+
+impl Setting for Vec<Isolator> {
+    const SHAPE: Shape = Shape::List;
+    const RANGE: &'static str = "some of `cgroups/cpu`, `cgroups/cfs`, `cgroups/mem`, \
+                                 `cgroups/pids=N`, `cgroups/cpuset`, `cgroups/blkio`, \
+                                 `cgroups/blkio/weight`, `linux/nnp`, `linux/capabilities`, \
+                                 `linux/seccomp`, `linux/landlock`, `namespaces`, `namespaces/user=FIRST`, \
+                                 `network/none`, `network/ports` and `filesystem/linux`, or `posix` for \
+                                 plain processes";
+    const PLACEHOLDER: &'static str = "ISOLATOR";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let found: Vec<Isolator> = texts
+            .iter()
+            .map(|text| Isolator::parse(text))
+            .collect::<Result<_, _>>()?;
+        let plain = |isolator: &Isolator| *isolator == Isolator::Posix;
+        if found.iter().any(plain) && !found.iter().all(plain) {
+            return Err("`posix` means that there is nothing else".to_owned());
+        }
+        Ok(found)
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.iter().map(Isolator::to_string).collect()
+    }
+}
+
+impl Setting for Vec<HostPath> {
+    const SHAPE: Shape = Shape::List;
+    const RANGE: &'static str = "absolute paths; with `:ro` tasks can only read there";
+    const PLACEHOLDER: &'static str = "PATH";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let path = |text: &String| {
+            let (path, read_only) = match text.strip_suffix(":ro") {
+                Some(path) => (path, true),
+                None => (text.as_str(), false),
+            };
+            match path.starts_with('/') && !path.contains('\0') {
+                true => Ok(HostPath {
+                    path: PathBuf::from(path),
+                    read_only,
+                }),
+                false => Err(format!("'{text}' is no absolute path")),
+            }
+        };
+        texts.iter().map(path).collect()
+    }
+
+    fn texts(&self) -> Vec<String> {
+        let text = |host: &HostPath| {
+            let end = if host.read_only { ":ro" } else { "" };
+            format!("{}{end}", host.path.display())
+        };
+        self.iter().map(text).collect()
+    }
+}
+
+/// What stands for a set without any: a list without words says nothing.
+const NO_CAPABILITY: &str = "none";
+
+impl Setting for CapabilitySet {
+    const SHAPE: Shape = Shape::List;
+    const RANGE: &'static str =
+        "names of capabilities, as `NET_RAW` or `CAP_NET_RAW`, or `none` for not a single one";
+    const PLACEHOLDER: &'static str = "CAPABILITY";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let mut set = CapabilitySet::default();
+        if texts == [NO_CAPABILITY] {
+            return Ok(set);
+        }
+        for text in texts {
+            let name = text.to_uppercase();
+            let one = CapabilitySet::named(name.strip_prefix("CAP_").unwrap_or(&name));
+            set.0 |= one.ok_or_else(|| format!("'{text}' is no capability"))?.0;
+        }
+        Ok(set)
+    }
+
+    fn texts(&self) -> Vec<String> {
+        match self.0 {
+            0 => vec![NO_CAPABILITY.to_owned()],
+            _ => self.names().map(str::to_owned).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn capabilities_have_names() {
+        let read = |texts: &[&str]| {
+            let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
+            <CapabilitySet as Setting>::read(&texts)
+        };
+        let some = read(&["cap_net_raw", "CHOWN"]).unwrap();
+        assert_eq!(some.texts(), ["CHOWN", "NET_RAW"]);
+        assert_eq!(read(&["none"]).unwrap().texts(), ["none"]);
+        assert!(read(&["none", "CHOWN"]).is_err() && read(&["ROOT"]).is_err());
+    }
+
+    fn read(texts: &[&str]) -> Result<Vec<Isolator>, String> {
+        let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
+        Setting::read(&texts)
+    }
+
+    #[test]
+    fn what_is_written_is_read_again() {
+        let all = [
+            "cgroups/cpu",
+            "cgroups/cfs",
+            "cgroups/mem",
+            "cgroups/pids=7",
+            "cgroups/cpuset",
+            "cgroups/blkio",
+            "cgroups/blkio/weight",
+            "linux/nnp",
+            "namespaces",
+            "linux/capabilities",
+            "linux/seccomp",
+            "linux/landlock",
+            "namespaces/user=100000",
+            "network/none",
+            "network/ports",
+            "filesystem/linux",
+        ];
+        assert_eq!(read(&all).unwrap().texts(), all);
+        assert_eq!(read(&["docker/runtime"]), Ok(vec![Isolator::Images]));
+        assert_eq!(read(&["posix/cpu", "posix/mem"]), read(&["posix", "posix"]));
+        assert_eq!(
+            read(&["cgroups/pids"]),
+            Ok(vec![Isolator::Pids(shoal_agent_shell::limits::TASK_PIDS)])
+        );
+        for bad in [
+            "",
+            "cgroups",
+            "cgroups/pids=0",
+            "cgroups/pids=x",
+            "cgroups/mem=7",
+            "namespaces/user=1000",
+        ] {
+            assert!(read(&[bad]).is_err(), "{bad}");
+        }
+        assert!(read(&["posix", "cgroups/mem"]).is_err());
+    }
+}

@@ -1,0 +1,164 @@
+//! What one node is told: flags, environment and file, checked and completed.
+//!
+//! [`settings`] is the one table of all keys; [`layers`] puts the sources over each other; [`check`]
+//! refuses what makes no sense together; [`reload`] does it again while the node runs.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod attributes;
+pub mod check;
+pub mod docker;
+pub mod event_handlers;
+pub mod file;
+pub mod flags;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+pub mod given_tags;
+pub mod gossip;
+pub mod gpus;
+pub mod images;
+pub mod isolation;
+pub mod key;
+pub mod layers;
+pub mod limits;
+pub mod network;
+pub mod node;
+pub mod problem;
+pub mod reference;
+pub mod resource_names;
+pub mod settings;
+pub mod storage;
+pub mod zone;
+
+use std::path::Path;
+
+use shoal_gossip_shell::keyring;
+use shoal_host::failure::Failure;
+
+use flags::NodeFlags;
+use layers::Layers;
+use node::{read_acls, read_channels, read_credentials, read_limits};
+use problem::{Problem, Problems};
+use settings::Settings;
+
+/// Settings, and where each of them comes from.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    /// What holds.
+    pub settings: Settings,
+    /// Who said so.
+    pub layers: Layers,
+}
+
+/// What holds for a node that is started with these flags in the environment of this process.
+///
+/// # Errors
+/// Everything that is wrong.
+pub fn load(flags: &NodeFlags) -> Result<Loaded, Problems> {
+    checked(Layers::gather(flags, |name| std::env::var_os(name)))
+}
+
+/// What a file says, with nothing from flags and environment.
+///
+/// # Errors
+/// Everything that is wrong with it.
+pub fn load_file(file: &Path) -> Result<Loaded, Problems> {
+    checked(Layers::of_file(file))
+}
+
+/// Everything that is wrong with the files that the settings name, which a node would refuse at its start.
+pub fn files(loaded: &Loaded) -> Vec<Problem> {
+    let settings = &loaded.settings;
+    let limits = settings.rate_limits.clone().map(read_limits);
+    let acls = settings.acls.as_ref().map(read_acls);
+    let keys = settings.gossip_key_file.as_ref();
+    let keys = keys.map(|file| keyring::file::read_given(&file.0));
+    let read = [
+        ("rate_limits", limits.transpose().map(drop)),
+        ("credentials", read_credentials(settings).map(drop)),
+        ("acls", acls.transpose().map(drop)),
+        ("notify", read_channels(settings.notify.clone()).map(drop)),
+        ("gossip_key_file", keys.transpose().map(drop)),
+    ];
+    let problem = |(key, read): (&'static str, Result<(), Failure>)| {
+        let failure = read.err()?;
+        Some(Problem {
+            origin: loaded.layers.origin(key),
+            key: Some(key),
+            error: failure.error,
+            hint: failure.hint,
+        })
+    };
+    read.into_iter().filter_map(problem).collect()
+}
+
+pub fn checked(layers: Layers) -> Result<Loaded, Problems> {
+    let settings = Settings::of(&layers).map_err(Problems)?;
+    let found = check::contradictions(&settings, &layers);
+    match found.is_empty() {
+        true => Ok(Loaded { settings, layers }),
+        false => Err(Problems(found)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node::NodeConfig;
+    use shoal_api::agent::HostPort;
+    use shoal_host::failure::Exit;
+
+    fn config(arguments: &[&str]) -> Result<NodeConfig, Failure> {
+        let all = [&["--name", "n", "--config="][..], arguments].concat();
+        NodeConfig::of(load(&NodeFlags::of(&all))?.settings)
+    }
+
+    #[test]
+    fn an_open_listener_needs_a_word() {
+        let failure = config(&["--peer", "0.0.0.0:7947"]).unwrap_err();
+        assert_eq!(failure.exit, Exit::Usage);
+        let text = failure.to_string();
+        assert!(
+            text.contains("--peer: ") && text.contains("add --insecure"),
+            "{text}"
+        );
+        assert!(text.contains("advertise_peer"), "both are told: {text}");
+        let failure = config(&["--peer", "0.0.0.0:7947", "--insecure"]).unwrap_err();
+        assert!(failure.hint.contains("advertise_peer"), "{failure}");
+        let open = [
+            "--peer",
+            "0.0.0.0:7947",
+            "--insecure",
+            "--advertise-peer",
+            "a:7947",
+        ];
+        assert_eq!(
+            config(&open).unwrap().peer.advertise,
+            HostPort::new("a", 7947)
+        );
+        assert!(config(&["--peer", "[::1]:7947"]).is_ok());
+        assert!(
+            config(&["--agent-http", "0.0.0.0:5051"]).is_ok(),
+            "no agent listens there"
+        );
+    }
+
+    #[test]
+    fn two_listeners_do_not_share_a_port() {
+        let failure = config(&["--http", "127.0.0.1:7947"]).unwrap_err();
+        assert!(failure.error.contains("so is peer"), "{failure}");
+        assert!(config(&["--http", "127.0.0.2:7947"]).is_ok());
+        assert!(config(&["--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]).is_ok());
+    }
+
+    #[test]
+    fn only_masters_bootstrap() {
+        let failure = config(&["--bootstrap-expect", "3"]).unwrap_err();
+        assert!(
+            failure.error.starts_with("--bootstrap-expect: "),
+            "{failure}"
+        );
+        assert!(config(&["--bootstrap-expect", "3", "--roles", "agent,master"]).is_ok());
+    }
+}

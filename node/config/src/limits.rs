@@ -1,0 +1,15 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+pub(crate) use shoal_auth::limits::ACLS_BYTES;
+pub(crate) use shoal_gossip_shell::limits::HANDLERS;
+
+/// Bytes in a configuration file. More: refused. Ours.
+pub const CONFIG_FILE_BYTES: u64 = 1024 * 1024;
+/// Mistakes in a configuration file that are told, the first ones: more come of a file that is something
+/// else. Ours.
+pub const CONFIG_PROBLEMS: usize = 50;
+
+/// Interfaces on which a node looks for others. More: refused at its start.
+pub const INTERFACES: usize = 16;
+/// Names of resources in one value of the configuration; more are refused. Ours: as many as shares count.
+pub const RESOURCE_NAMES: usize = 16;

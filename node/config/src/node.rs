@@ -1,0 +1,382 @@
+//! The complete configuration of a node, with defaults detected and referenced files read.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_agent::Share;
+use shoal_agent_shell::runtime::{Ends, Storage};
+use shoal_agent_shell::settings::docker::Daemon;
+use shoal_agent_shell::settings::isolation::Holding;
+use shoal_agent_shell::settings::network::Networking;
+use shoal_api::agent::HostPort;
+use shoal_api::isolation::Capabilities;
+use shoal_api::member::Tags;
+use shoal_api::{Attribute, FaultDomain, Name, Resources};
+use shoal_auth::acls::Acls;
+use shoal_auth::credentials::{Credentials, Realm};
+use shoal_auth::document;
+use shoal_auth::rate_limits::RateLimits;
+use shoal_gossip_shell::handlers::HandlerSpec;
+use shoal_gossip_shell::keyring;
+use shoal_gossip_shell::tags::Advertised;
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::machine::Machine;
+use shoal_host::roles::NodeRoles;
+use shoal_images::Sources;
+use shoal_master::RemovalRate;
+use shoal_master_shell::drive::settings::MasterSettings;
+use shoal_master_shell::notify::Channels;
+use shoal_membership::{Label, Profile, Tuning};
+use shoal_serve_native::dns::zone::Zone;
+
+use crate::images::Providers;
+use crate::limits::ACLS_BYTES;
+use crate::settings::Settings;
+use crate::{gossip, gpus, key};
+
+/// A listener: where it binds, and how others reach it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listen {
+    /// Bound here.
+    pub bind: SocketAddr,
+    /// Told to others.
+    pub advertise: HostPort,
+}
+
+/// One node's configuration.
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    /// Its label.
+    pub name: Name,
+    /// Where everything durable is; absolute.
+    pub data: PathBuf,
+    /// What it is.
+    pub roles: NodeRoles,
+    /// Gossip addresses to join through; resolved when they are used.
+    pub join: Vec<HostPort>,
+    /// A file with further ones, that is watched.
+    pub join_file: Option<PathBuf>,
+    /// Interfaces on which others are found by multicast DNS.
+    pub mdns: Vec<String>,
+    /// Gossip binds here.
+    pub gossip: SocketAddr,
+    /// Gossip is reached here.
+    pub gossip_advertise: SocketAddr,
+    /// The peer port.
+    pub peer: Listen,
+    /// The API.
+    pub http: Listen,
+    /// The agent's API; bound on agents only.
+    pub agent_http: Listen,
+    /// Where DNS is answered, if it is.
+    pub dns: Option<SocketAddr>,
+    /// The domain that it is answered for.
+    pub dns_domain: Zone,
+    /// For the first start of a master.
+    pub bootstrap_expect: Option<u8>,
+    /// How long a master must be dead until a spare takes its place.
+    pub replace_dead: Duration,
+    /// After how long an unanswered offer is taken back; never without it.
+    pub offer_timeout: Option<Duration>,
+    /// Names of resources that do not count for shares.
+    pub unshared: Vec<Arc<str>>,
+    /// How fast agents that stay away become unreachable at most.
+    pub removal_rate: Option<RemovalRate>,
+    /// Who may call the API; everybody without it.
+    pub credentials: Option<Arc<Credentials>>,
+    /// Who may do what; everybody everything without it.
+    pub acls: Option<Arc<Acls>>,
+    /// Where people are told of their jobs.
+    pub notify: Channels,
+    /// Where Prometheus is asked for what services need.
+    pub prometheus: Option<http::Uri>,
+    /// How many calls frameworks may make.
+    pub rate_limits: Option<RateLimits>,
+    /// What the agent offers.
+    pub resources: Resources,
+    /// How the agent isolates its tasks.
+    pub isolation: Holding,
+    /// How the agent looks after its disk.
+    pub storage: Storage,
+    /// Whether the agent tells what tasks have used.
+    pub ends: Ends,
+    /// How much the agent lends of what its tasks hold and do not use.
+    pub oversubscribe: Option<Share>,
+    /// What distinguishes the agent.
+    pub attributes: Vec<Attribute>,
+    /// Where it stands, if it says so.
+    pub domain: Option<FaultDomain>,
+    /// The gossip's label.
+    pub cluster: Label,
+    /// How patient the gossip is; by its address without it.
+    pub gossip_profile: Option<Profile>,
+    /// What is other than the profile says.
+    pub gossip_tuning: Tuning,
+    /// How long failed members are remembered.
+    pub gossip_keep_failed: Duration,
+    /// How long members that left are remembered.
+    pub gossip_keep_left: Duration,
+    /// Tags that others find it by.
+    pub tags: Tags,
+    /// Scripts that run on what happens among the members.
+    pub event_handlers: Vec<HandlerSpec>,
+    /// Whether it is told the events of before it joined.
+    pub replay_events: bool,
+    /// Whether it joins those that it knew, though it left for good.
+    pub rejoin_after_leave: bool,
+    /// Who must have a key of the gossip, and where keys come from.
+    pub keys: keyring::Given,
+    /// Whether strangers may reach it.
+    pub insecure: bool,
+}
+
+impl NodeConfig {
+    /// The settings of this node's master.
+    pub fn master_settings(&self) -> MasterSettings {
+        MasterSettings {
+            http: self.http.advertise.clone(),
+            peer: self.peer.advertise.clone(),
+            domain: self.domain.clone(),
+            tuning: shoal_master::Tuning {
+                replace_dead: self.replace_dead,
+                offer_timeout: self.offer_timeout,
+                removal_rate: self.removal_rate,
+                unshared: self.unshared.clone(),
+                ..shoal_master::Tuning::default()
+            },
+        }
+    }
+
+    /// The settings that this node publishes in its gossip tags.
+    pub fn advertised(&self) -> Advertised {
+        Advertised {
+            roles: self.roles,
+            http: self.http.advertise.clone(),
+            agent_http: self.agent_http.advertise.clone(),
+            peer: self.peer.advertise.clone(),
+            domain: self.domain.clone(),
+            bootstrap_expect: self.bootstrap_expect,
+        }
+    }
+
+    /// Whether it is told where others are.
+    pub fn joins(&self) -> bool {
+        !self.join.is_empty() || self.join_file.is_some() || !self.mdns.is_empty()
+    }
+}
+
+impl NodeConfig {
+    /// Completes settings by what the machine says.
+    ///
+    /// # Errors
+    /// [`Exit::Usage`] with what to do, or [`Exit::Failed`] if the machine does not tell.
+    pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
+        let roles = NodeRoles::of(&settings.roles);
+        let data = std::path::absolute(&settings.data).map_err(|error| {
+            Failure::new(
+                Exit::Usage,
+                format!("data {} is no path: {error}", settings.data.display()),
+                "",
+            )
+        })?;
+        let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
+        let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
+        let isolation = holding(&settings);
+        let resources = match settings.resources {
+            Some(resources) => resources,
+            None if roles.agent => detect(&data)?.share(0, 1),
+            None => Resources::new(),
+        };
+        let resources = match roles.agent {
+            true => gpus::offered(resources, &isolation.gpus)?,
+            false => resources,
+        };
+        let rate_limits = settings.rate_limits.map(read_limits).transpose()?;
+        let acls = settings.acls.map(|source| read_acls(&source)).transpose()?;
+        Ok(NodeConfig {
+            name: settings.name.map_or_else(host_name, Ok)?,
+            data,
+            roles,
+            join: settings.join,
+            join_file: settings.join_file.map(|file| file.0),
+            mdns: settings.mdns.0,
+            gossip: settings.gossip,
+            gossip_advertise: settings.advertise_gossip.unwrap_or(settings.gossip),
+            peer: listen(settings.peer, settings.advertise_peer),
+            http: listen(settings.http, settings.advertise_http),
+            agent_http: listen(settings.agent_http, settings.advertise_agent_http),
+            dns: settings.dns,
+            dns_domain: settings.dns_domain,
+            bootstrap_expect: settings.bootstrap_expect.map(|size| size.0),
+            replace_dead: settings.replace_dead.duration(),
+            offer_timeout: settings.offer_timeout.map(|seconds| seconds.duration()),
+            unshared: settings.fair_sharing_excluded_resource_names.0,
+            removal_rate: settings.agent_removal_rate_limit.map(|limit| limit.rate),
+            credentials,
+            acls,
+            notify: read_channels(settings.notify)?,
+            prometheus: settings.prometheus.map(|server| server.0),
+            rate_limits,
+            resources,
+            isolation,
+            storage,
+            ends: match settings.task_usage {
+                true => Ends::Measured,
+                false => Ends::Plain,
+            },
+            oversubscribe: settings.oversubscribe.map(|percent| percent.0),
+            attributes: settings.attributes.map_or(vec![], |it| it.list().to_vec()),
+            domain: settings.domain,
+            cluster: settings.cluster,
+            gossip_profile: settings.gossip_profile.map(|profile| profile.0),
+            gossip_tuning,
+            gossip_keep_failed: settings.gossip_keep_failed.duration(),
+            gossip_keep_left: settings.gossip_keep_left.duration(),
+            tags: settings.tags.get().clone(),
+            event_handlers: settings.event_handlers,
+            replay_events: settings.replay_events,
+            rejoin_after_leave: settings.rejoin_after_leave,
+            keys,
+            insecure: settings.insecure,
+        })
+    }
+}
+
+fn holding(settings: &Settings) -> Holding {
+    Holding {
+        isolators: settings.isolation.clone(),
+        capabilities: Capabilities {
+            effective: settings.effective_capabilities,
+            bounding: settings.bounding_capabilities,
+        },
+        core_bytes: settings.task_core_size.map(|size| size.0),
+        host_paths: settings.host_paths.clone(),
+        gpus: settings.gpu_devices.clone(),
+        secrets: settings.secrets_dir.clone(),
+        networks: Networking {
+            bridge: settings.network_bridge_name.clone(),
+            subnet: settings.network_bridge_subnet,
+            configs: settings.network_cni_config_dir.clone(),
+            plugins: settings.network_cni_plugins_dir.clone(),
+        },
+        images: match settings.image_providers {
+            Providers::Docker => Some(Sources {
+                places: settings.docker_registry.clone(),
+                logins: settings.docker_config.clone(),
+                plain: settings.insecure_registries.0.clone(),
+            }),
+            Providers::Nobody => None,
+        },
+        daemon: settings.docker.clone().map(|client| Daemon {
+            client,
+            socket: settings.docker_socket.clone(),
+            logins: settings.docker_config.clone(),
+        }),
+    }
+}
+
+fn storage(settings: &Settings) -> Storage {
+    Storage {
+        log_bytes: settings.task_log_size.0,
+        machine_log: settings.task_log_forward.clone(),
+        enforces_quota: settings.enforce_container_disk_quota,
+        kept: settings.gc_delay.time,
+        headroom: settings.gc_disk_headroom.0,
+        fetched_bytes: settings.fetcher_cache_size.0,
+    }
+}
+
+pub fn read_credentials(settings: &Settings) -> Result<Option<Arc<Credentials>>, Failure> {
+    let realms = match &settings.authenticate[..] {
+        [] => &Realm::OF_PRINCIPALS[..],
+        some => some,
+    };
+    let file = settings.credentials.as_ref();
+    let read = file.map(|file| Credentials::read(&file.0, realms).map(Arc::new));
+    read.transpose()
+        .map_err(|why| Failure::new(Exit::Usage, format!("credentials: {why}"), ""))
+}
+
+pub fn read_channels(file: Option<key::NotifyFile>) -> Result<Channels, Failure> {
+    let channels = file.map(|file| Channels::read(&file.0)).transpose();
+    channels.map(Option::unwrap_or_default).map_err(|why| {
+        let hint = "docs/how-to/jobs.md has a working example";
+        Failure::new(Exit::Usage, format!("notify: {why}"), hint)
+    })
+}
+
+pub fn read_limits(source: key::LimitsSource) -> Result<RateLimits, Failure> {
+    RateLimits::parse(&source.0)
+        .map_err(|why| Failure::new(Exit::Usage, format!("rate_limits: {why}"), ""))
+}
+
+pub fn read_acls(source: &key::AclsSource) -> Result<Arc<Acls>, Failure> {
+    let text = document::read(&source.0, ACLS_BYTES);
+    let acls = text.and_then(|text| Acls::parse(&text));
+    acls.map(Arc::new).map_err(|why| {
+        let hint = "docs/how-to/authorization.md has a working example";
+        Failure::new(Exit::Usage, format!("acls: {why}"), hint)
+    })
+}
+
+pub fn tuning(settings: &Settings) -> Tuning {
+    let time = |millis: Option<gossip::Millis>| millis.map(gossip::Millis::duration);
+    let count = |few: Option<gossip::Few>| few.map(|few| few.0);
+    Tuning {
+        probe_interval: time(settings.gossip_probe_interval),
+        probe_timeout: time(settings.gossip_probe_timeout),
+        suspicion: time(settings.gossip_suspicion),
+        gossip_interval: time(settings.gossip_interval),
+        gossip_fanout: count(settings.gossip_fanout),
+        retransmit: count(settings.gossip_retransmit),
+        sync_interval: time(settings.gossip_sync_interval),
+        reconnect_interval: time(settings.gossip_reconnect_interval),
+    }
+}
+
+/// Looks at the machine.
+///
+/// # Errors
+/// [`Exit::Failed`] with the key that makes it needless.
+pub fn detect(data: &Path) -> Result<Machine, Failure> {
+    Machine::detect(data).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot find out what this machine has: {error}"),
+            "say what to offer by --resources",
+        )
+    })
+}
+
+/// Resolves a host and port to all its addresses.
+///
+/// # Errors
+/// The resolver's.
+pub fn resolve(address: &HostPort) -> std::io::Result<Vec<SocketAddr>> {
+    Ok((&*address.host, address.port).to_socket_addrs()?.collect())
+}
+
+fn listen(bind: SocketAddr, advertise: Option<HostPort>) -> Listen {
+    Listen {
+        bind,
+        advertise: advertise.unwrap_or_else(|| HostPort::new(&bind.ip().to_string(), bind.port())),
+    }
+}
+
+/// The name of a node that is given none.
+///
+/// # Errors
+/// [`Exit::Usage`] if the machine's name is no name of a node.
+pub fn host_name() -> Result<Name, Failure> {
+    let uname = rustix::system::uname();
+    let text = uname.nodename().to_string_lossy();
+    key::node_name(&text).map_err(|error| {
+        Failure::new(
+            Exit::Usage,
+            format!("the host name is no node name: {error}"),
+            "name the node by --name",
+        )
+    })
+}

@@ -1,0 +1,139 @@
+//! A file of seeds that is watched: one address a line, read again when it changes.
+//!
+//! Whatever fills it (a cloud's list of machines, a configuration manager) need not know when nodes
+//! start. A line that is no address is told and passed over, as is a file that is not there; what a
+//! file no longer names is not forgotten, since members come and go by the gossip.
+
+use std::fmt::Write;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use shoal_api::HostPort;
+use shoal_host::address::parse_host_port;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::Gossip;
+use crate::limits;
+
+/// Watches a file until the gossip ends.
+pub async fn watch(gossip: Gossip, file: PathBuf) {
+    let mut last = Err(String::new());
+    loop {
+        let read = look(file.clone()).await;
+        if read != last {
+            last = read;
+            match &last {
+                Ok(text) => {
+                    let seeds = tell(&file, text);
+                    if gossip.join(seeds).await.is_err() {
+                        return;
+                    }
+                }
+                Err(error) => {
+                    warn!(file = %file.display(), error, "cannot read the seeds yet");
+                }
+            }
+        }
+        tokio::select! {
+            () = sleep(limits::JOIN_FILE_LOOK) => {}
+            () = gossip.over() => return,
+        }
+    }
+}
+
+/// What the file says, on a thread that may wait for a slow disk.
+async fn look(file: PathBuf) -> Result<String, String> {
+    let reading = tokio::task::spawn_blocking(move || read(&file));
+    reading.await.expect("reading a file does not panic")
+}
+
+fn read(file: &Path) -> Result<String, String> {
+    let failed = |error: std::io::Error| error.to_string();
+    // Opening a pipe would wait for somebody to write to it.
+    if !std::fs::metadata(file).map_err(failed)?.is_file() {
+        return Err("it is no regular file".to_owned());
+    }
+    let opened = std::fs::File::open(file).map_err(failed)?;
+    let mut bytes = Vec::new();
+    let most = limits::JOIN_FILE_BYTES;
+    let mut taken = opened.take(most + 1);
+    taken.read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > most {
+        return Err(format!("it has more than {most} bytes"));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The seeds of a text, with a word about what is none.
+fn tell(file: &Path, text: &str) -> Vec<HostPort> {
+    let (mut seeds, wrong) = parse(text);
+    let more = seeds.len().saturating_sub(shoal_membership::limits::SEEDS);
+    seeds.truncate(shoal_membership::limits::SEEDS);
+    info!(file = %file.display(), seeds = seeds.len(), "seeds read");
+    if more > 0 {
+        warn!(file = %file.display(), more, "there are more seeds than a node takes");
+    }
+    let mut told = String::new();
+    for (line, why) in wrong.iter().take(limits::JOIN_FILE_TOLD) {
+        let gap = if told.is_empty() { "" } else { "; " };
+        write!(told, "{gap}line {line}: {why}").expect("a text takes all");
+    }
+    if !wrong.is_empty() {
+        warn!(file = %file.display(), wrong = wrong.len(), lines = told, "some lines are no seeds");
+    }
+    seeds
+}
+
+/// The seeds of a text, and each line that is none with the reason. What follows a `#` is a comment.
+fn parse(text: &str) -> (Vec<HostPort>, Vec<(usize, String)>) {
+    let (mut seeds, mut wrong) = (Vec::new(), Vec::new());
+    for (at, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        if line.is_empty() {
+            continue;
+        }
+        match parse_host_port(line) {
+            Ok(seed) if !seeds.contains(&seed) => seeds.push(seed),
+            Ok(_) => {}
+            Err(why) => {
+                // What a line says may be anything; a log is read on terminals.
+                let plain = why.replace(char::is_control, "?");
+                wrong.push((at + 1, plain));
+            }
+        }
+    }
+    (seeds, wrong)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_lines_are_told_and_the_rest_counts() {
+        let text = "# machines\n10.0.0.1:7946\n\n  db.example:7946  # the host\nno port\n\
+                    [fd00::1]:7946\n10.0.0.1:7946\n10.0.0.1:70000\n\u{1b}[31m\n";
+        let (seeds, wrong) = parse(text);
+        let seeds: Vec<String> = seeds.iter().map(HostPort::to_string).collect();
+        assert_eq!(
+            seeds,
+            ["10.0.0.1:7946", "db.example:7946", "[fd00::1]:7946"]
+        );
+        let lines: Vec<usize> = wrong.iter().map(|(line, _)| *line).collect();
+        assert_eq!(lines, [5, 8, 9]);
+        assert!(wrong.iter().all(|(_, why)| !why.contains('\u{1b}')));
+    }
+
+    #[test]
+    fn what_is_no_file_or_too_long_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(read(folder.path()).unwrap_err().contains("no regular file"));
+        let file = folder.path().join("seeds");
+        assert!(read(&file).is_err());
+        std::fs::write(&file, "#".repeat(limits::JOIN_FILE_BYTES as usize + 1)).unwrap();
+        assert!(read(&file).unwrap_err().contains("more than"));
+        std::fs::write(&file, [b'a', 0xff, b'\n']).unwrap();
+        assert_eq!(parse(&read(&file).unwrap()).1.len(), 1);
+    }
+}

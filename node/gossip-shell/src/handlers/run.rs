@@ -1,0 +1,242 @@
+//! Running a script: one at a time for each handler, with bounds on what is kept of its output.
+//!
+//! As in Serf, a script may take its time, and what it starts beside itself outlives it: nothing is
+//! killed. What deliberately does not live here: when it runs, and what its answer is for.
+
+use std::process::{ExitStatus, Stdio};
+
+use shoal_host::scripts;
+use shoal_membership::AnswerBody;
+use shoal_telemetry::metrics::{catalogue, counter};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, ChildStderr, ChildStdout};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::job::Job;
+use crate::limits;
+
+/// Places for scripts that run, whatever the configuration said when they began.
+static RUNNING: Semaphore = Semaphore::const_new(limits::HANDLERS_RUNNING);
+/// Places for scripts that ended and left something behind that may still write.
+static LEFT_BEHIND: Semaphore = Semaphore::const_new(limits::HANDLERS_LEFT_BEHIND);
+
+fn count(outcome: &'static str) {
+    counter(&catalogue::HANDLER_RUNS, &[outcome]).increment(1);
+}
+
+/// Runs a script to its end, however long that takes, and gives what it wrote to standard output as
+/// an answer, if it wrote anything and succeeded.
+pub async fn run(script: &str, job: &Job) -> Option<AnswerBody> {
+    let _place = RUNNING.acquire().await.expect("it is never closed");
+    let mut child = match spawn(script, job) {
+        Ok(child) => child,
+        Err(error) => {
+            tracing::warn!(script, %error, "cannot run an event handler");
+            count("failed");
+            return None;
+        }
+    };
+    let output = attend(script, &mut child, &job.input).await;
+    if output.code != Some(0) {
+        let said = String::from_utf8_lossy(&output.errors);
+        let said: String = said.trim().chars().take(200).collect();
+        tracing::warn!(script, code = ?output.code, said, "an event handler failed");
+        count("failed");
+        return None;
+    }
+    count("succeeded");
+    answer(script, output.out)
+}
+
+fn spawn(script: &str, job: &Job) -> std::io::Result<Child> {
+    scripts::shell(script)
+        .envs(job.variables.iter().map(|(name, value)| (name, value)))
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+}
+
+struct Output {
+    code: Option<i32>,
+    out: Vec<u8>,
+    errors: Vec<u8>,
+}
+
+/// What a script writes to, and with it whatever it started.
+struct Pipes {
+    out: Option<ChildStdout>,
+    errors: Option<ChildStderr>,
+}
+
+async fn attend(script: &str, child: &mut Child, input: &[u8]) -> Output {
+    let stdin = child.stdin.take();
+    let mut pipes = Pipes {
+        out: child.stdout.take(),
+        errors: child.stderr.take(),
+    };
+    let (mut out, mut errors) = (Vec::new(), Vec::new());
+    let write = async {
+        if let Some(mut stdin) = stdin {
+            // A script need not read what it is given.
+            let _unread = stdin.write_all(input).await;
+        }
+    };
+    let talk = async {
+        tokio::join!(
+            write,
+            head(&mut pipes.out, &mut out),
+            head(&mut pipes.errors, &mut errors)
+        );
+    };
+    let (status, silent) = until_ended(script, child, talk).await;
+    if !silent {
+        read_on(script, pipes);
+    }
+    Output {
+        code: status.and_then(|status| status.code()),
+        out,
+        errors,
+    }
+}
+
+/// Waits for the end of the script itself. False beside it if somebody else still holds its pipes.
+async fn until_ended(
+    script: &str,
+    child: &mut Child,
+    talk: impl Future<Output = ()>,
+) -> (Option<ExitStatus>, bool) {
+    tokio::pin!(talk);
+    let (mut silent, mut slow) = (false, false);
+    let patience = sleep(limits::HANDLER_SLOW);
+    tokio::pin!(patience);
+    let status = loop {
+        tokio::select! {
+            status = child.wait() => break status.ok(),
+            () = &mut talk, if !silent => silent = true,
+            () = &mut patience, if !slow => {
+                slow = true;
+                tracing::warn!(script, "an event handler is slow, and what comes next for it waits");
+                count("slow");
+            }
+        }
+    };
+    if !silent {
+        // What it wrote last may still be on its way.
+        silent = timeout(limits::HANDLER_LAST_WORDS, talk).await.is_ok();
+    }
+    (status, silent)
+}
+
+/// Reads what is written by those whom a script left behind, so that none of them ends by a broken
+/// pipe.
+fn read_on(script: &str, mut pipes: Pipes) {
+    let Ok(place) = LEFT_BEHIND.try_acquire() else {
+        tracing::warn!(
+            script,
+            most = limits::HANDLERS_LEFT_BEHIND,
+            "event handlers left too much behind that may still write: \
+             send the output of what runs on elsewhere"
+        );
+        return;
+    };
+    tokio::spawn(async move {
+        let (mut out, mut errors) = (Vec::new(), Vec::new());
+        tokio::join!(
+            head(&mut pipes.out, &mut out),
+            head(&mut pipes.errors, &mut errors)
+        );
+        drop(place);
+    });
+}
+
+/// Reads a stream to its end and keeps its beginning; the rest is dropped, so that nobody waits.
+async fn head(stream: &mut Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
+    let Some(stream) = stream else {
+        return;
+    };
+    let mut piece = [0_u8; 4096];
+    while let Ok(count @ 1..) = stream.read(&mut piece).await {
+        let room = limits::HANDLER_OUTPUT_BYTES - kept.len();
+        kept.extend_from_slice(&piece[..count.min(room)]);
+    }
+}
+
+fn answer(script: &str, mut out: Vec<u8>) -> Option<AnswerBody> {
+    if out.is_empty() {
+        return None;
+    }
+    let most = shoal_membership::limits::ANSWER_BYTES;
+    if out.len() > most {
+        tracing::warn!(
+            script,
+            bytes = out.len(),
+            most,
+            "the answer of an event handler is cut"
+        );
+        out.truncate(most);
+    }
+    AnswerBody::new(out.into()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(input: &[u8]) -> Job {
+        Job {
+            variables: vec![("SERF_EVENT".to_owned(), "query".to_owned())],
+            input: input.to_vec(),
+            answers: None,
+        }
+    }
+
+    async fn said(script: &str, input: &[u8]) -> Option<String> {
+        let body = run(script, &job(input)).await?;
+        Some(String::from_utf8_lossy(&body.into_bytes()).into_owned())
+    }
+
+    #[tokio::test]
+    async fn a_script_reads_answers_and_is_bounded() {
+        let echo = said("read line; echo \"$SERF_EVENT $line\"", b"hello\n").await;
+        assert_eq!(echo.as_deref(), Some("query hello\n"));
+        assert_eq!(
+            said("exit 3", &vec![b'x'; 1 << 20]).await,
+            None,
+            "unread input"
+        );
+        let much = said("yes | head -c 3000000", b"").await.expect("an answer");
+        assert_eq!(much.len(), shoal_membership::limits::ANSWER_BYTES);
+        assert_eq!(said("/no/such/program", b"").await, None);
+        assert_eq!(said("echo half an answer; exit 1", b"").await, None);
+    }
+
+    /// Time runs as fast as nothing else happens: whatever waited for a script has been over for long.
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_script_is_waited_for() {
+        let slow = said("sleep 0.3; echo at last", b"").await;
+        assert_eq!(slow.as_deref(), Some("at last\n"));
+    }
+
+    #[tokio::test]
+    async fn what_a_script_leaves_behind_runs_on() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (go, went) = (folder.path().join("go"), folder.path().join("went"));
+        // It waits for the word, writes to the script's output, and then elsewhere.
+        let script = format!(
+            "mkfifo {go}; (read word < {go}; echo late; echo \"$word\" > {went}.new; \
+             mv {went}.new {went}) & echo ready",
+            go = go.display(),
+            went = went.display()
+        );
+        assert_eq!(said(&script, b"").await.as_deref(), Some("ready\n"));
+        std::fs::write(&go, "on\n").expect("it reads");
+        let ended = async {
+            while !went.exists() {
+                sleep(std::time::Duration::from_millis(10)).await;
+            }
+        };
+        let patience = std::time::Duration::from_secs(60);
+        assert!(timeout(patience, ended).await.is_ok(), "it was ended");
+    }
+}

@@ -1,0 +1,126 @@
+//! A node that was away while its cluster changed keys: it seals as the others do again, and forgets what
+//! they have forgotten.
+//!
+//! What deliberately does not live here: a way back for a node that has none of the keys in use. Nobody sends
+//! it one: only a key that was taken away could seal that, and it may have been taken away because it leaked.
+
+use std::sync::Arc;
+
+use shoal_api::NodeId;
+use shoal_api::member::{Member, MemberStatus};
+use shoal_auth::key_text;
+use shoal_membership::KeyId;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::cluster::{Told, ask_one};
+use super::{Change, Keys};
+use crate::limits::KEYS_ASK_AGAIN;
+
+/// Keeps the keyring as the cluster has it, until the gossip ends. The receiver tells with which key the
+/// cluster turned out to seal.
+pub async fn follow(mut seals_with: watch::Receiver<Option<KeyId>>, keys: Arc<Keys>) {
+    let mut up_to_date = false;
+    loop {
+        tokio::select! {
+            biased;
+            changed = seals_with.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+                let id = *seals_with.borrow_and_update();
+                if let Some(id) = id {
+                    change(&keys, Change::Use(id)).await;
+                }
+                up_to_date = false;
+            }
+            () = forget_with_others(&keys), if !up_to_date => up_to_date = true,
+        }
+    }
+}
+
+/// Forgets the keys that others were told to forget meanwhile. One of them is asked, once there is one; who
+/// has one key only has nothing to forget.
+async fn forget_with_others(keys: &Arc<Keys>) {
+    let me = keys.gossip.me().id;
+    let mut members = keys.gossip.watch_members();
+    while keys.ids().len() > 1 {
+        let other = neighbour(&members.borrow_and_update(), me);
+        let Some(other) = other else {
+            if members.changed().await.is_err() {
+                return;
+            }
+            continue;
+        };
+        if let Some(told) = ask_one(keys, &other).await {
+            for id in outdated(&keys.ids(), &told) {
+                change(keys, Change::Remove(id)).await;
+            }
+            return;
+        }
+        sleep(KEYS_ASK_AGAIN).await;
+    }
+}
+
+/// The next member by id that can be asked, so that not all ask the same one.
+fn neighbour(members: &[Member], me: NodeId) -> Option<Member> {
+    let can = |member: &&Member| {
+        member.id != me && member.status == MemberStatus::Alive && member.name.is_some()
+    };
+    let next = members.iter().filter(can).find(|member| member.id > me);
+    next.or_else(|| members.iter().find(can)).cloned()
+}
+
+/// Those of a node's own keys that another one was told to forget; never the one that it seals with.
+fn outdated(own: &[String], told: &Told) -> Vec<KeyId> {
+    let forgotten = own.iter().skip(1).filter(|id| told.forgotten.contains(id));
+    forgotten
+        .filter_map(|id| key_text::parse_id(id).ok())
+        .collect()
+}
+
+async fn change(keys: &Arc<Keys>, change: Change) {
+    let keys = Arc::clone(keys);
+    let changed = tokio::task::spawn_blocking(move || keys.change(&change)).await;
+    if let Err(error) = changed.expect("changing a keyring does not panic") {
+        tracing::warn!(%error, "this node's keyring is not as its cluster has it");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{Generation, Name};
+
+    use super::*;
+
+    fn member(id: u128, status: MemberStatus) -> Member {
+        Member {
+            id: NodeId(id),
+            generation: Generation(1),
+            name: Some(Name::new(&format!("n{id}")).unwrap()),
+            gossip: "10.0.0.1:7946".parse().unwrap(),
+            status,
+            tags: shoal_api::member::Tags::new(),
+        }
+    }
+
+    #[test]
+    fn each_asks_the_next_that_lives() {
+        use MemberStatus::{Alive, Failed};
+        let all = [(1, Alive), (2, Failed), (3, Alive)].map(|(id, status)| member(id, status));
+        let asks = |me| neighbour(&all, NodeId(me)).map(|member| member.id.0);
+        assert_eq!([1, 2, 3].map(asks), [Some(3), Some(3), Some(1)]);
+        assert_eq!(neighbour(&all[..2], NodeId(1)), None, "nobody else lives");
+    }
+
+    #[test]
+    fn only_what_was_forgotten_goes_and_never_the_primary_key() {
+        let ids = |ids: [u32; 3]| ids.map(|id| KeyId(id).to_string()).to_vec();
+        let told = Told {
+            forgotten: ids([1, 3, 9]),
+            ..Told::default()
+        };
+        assert_eq!(outdated(&ids([1, 2, 3]), &told), [KeyId(3)]);
+        assert_eq!(outdated(&[], &told), []);
+    }
+}

@@ -1,0 +1,301 @@
+//! The gossip's keys of this node: where they come from, where they are kept, how they change.
+//!
+//! What lives here gives the machine its keys and keeps what it was told on disk, so that a node
+//! that starts again has the keys that it had. What deliberately does not: sealing, which is the
+//! machine's, and how other nodes change theirs.
+
+mod back;
+pub mod cluster;
+pub mod file;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use shoal_auth::key_text;
+use shoal_host::failure::{Exit, Failure};
+use shoal_membership::{Key, KeyId, Keyring, KeyringError, Policy, Secrecy};
+
+use crate::gossip::Gossip;
+use crate::limits::KEYS_FORGOTTEN_TOLD;
+
+pub use back::follow;
+
+/// Where a node keeps its keys, below its data.
+pub const FILE: &str = "keyring.json";
+/// Where it keeps the ids of keys that it had and forgot.
+pub const FORGOTTEN: &str = "keyring-forgotten.json";
+
+/// What the configuration says about keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Given {
+    /// Who must have one.
+    pub policy: Policy,
+    /// A key.
+    pub key: Option<Key>,
+    /// A file with keys.
+    pub file: Option<PathBuf>,
+}
+
+/// Keys, and whether they are not kept so far.
+#[derive(Clone, Debug)]
+pub struct Found {
+    /// Them.
+    pub secrecy: Secrecy,
+    fresh: bool,
+}
+
+impl Found {
+    /// Keeps them below the node's data, if they are not kept so far.
+    ///
+    /// # Errors
+    /// The disk refuses.
+    pub fn keep(self, data: &Path) -> Result<Secrecy, Failure> {
+        if let (true, Some(ring)) = (self.fresh, self.secrecy.keyring()) {
+            file::store(&data.join(FILE), ring)?;
+        }
+        Ok(self.secrecy)
+    }
+}
+
+/// The keys that a node begins with: those it kept, or those it is given. Writes nothing.
+///
+/// # Errors
+/// Keys cannot be read, or there are none and the gossip is to be encrypted.
+pub fn find(data: &Path, given: &Given) -> Result<Found, Failure> {
+    find_beside(file::load(&data.join(FILE))?, told(given)?, data, given)
+}
+
+/// As [`find`], for a node that has these keys already, and is told those.
+fn find_beside(
+    kept: Option<Keyring>,
+    told: Option<Keyring>,
+    data: &Path,
+    given: &Given,
+) -> Result<Found, Failure> {
+    let (ring, fresh) = match (kept, told) {
+        (Some(mut ring), told) => {
+            let told = told.filter(|_| given.policy != Policy::Off);
+            let fresh = match told {
+                Some(told) => take_new(data, &mut ring, &told)?,
+                None => false,
+            };
+            (Some(ring), fresh)
+        }
+        (None, Some(ring)) => (Some(ring), true),
+        (None, None) => (None, false),
+    };
+    if ring.is_some() && given.policy == Policy::Off {
+        tracing::warn!(
+            "there is a key, but gossip_encryption is off: gossip is sent in plain text"
+        );
+    }
+    let secrecy = Secrecy::new(given.policy, ring).map_err(|_| no_key())?;
+    Ok(Found { secrecy, fresh })
+}
+
+/// Takes the keys that the configuration has beside one that shows that they are of this node's cluster: one
+/// that it has, or had until its cluster changed it. They open from here on; which one seals is the
+/// cluster's to say. True if there were any.
+fn take_new(data: &Path, ring: &mut Keyring, told: &Keyring) -> Result<bool, Failure> {
+    let forgotten = file::load_forgotten(&data.join(FORGOTTEN))?;
+    let is_new = |key: &&Key| !ring.has(key) && !forgotten.contains(&key.id());
+    let new: Vec<Key> = told.keys().iter().filter(is_new).cloned().collect();
+    if new.len() == told.keys().len() {
+        return Err(foreign(data, ring, told));
+    }
+    let mut taken = false;
+    for key in new {
+        let id = key.id();
+        match ring.install(key) {
+            Ok(new) => taken |= new,
+            Err(error) => tracing::warn!(%id, %error, "a key of the configuration is not taken"),
+        }
+    }
+    Ok(taken)
+}
+
+/// With keys of which it knows none a node would go on as a member of the cluster that its data is of.
+fn foreign(data: &Path, ring: &Keyring, told: &Keyring) -> Failure {
+    let (id, kept) = (told.primary().id(), data.join(FILE));
+    let kept = kept.display();
+    let old = ring.primary().id();
+    Failure::new(
+        Exit::Failed,
+        format!(
+            "this node never had the key {id} of its configuration, and {kept} holds others ({old}): the data \
+             is of another cluster, or its cluster changed the key while this node was away"
+        ),
+        format!(
+            "for another cluster choose another --data; for a key that was changed: `mv {kept} {kept}.old`, \
+             and start again; to go on with the old keys take the new one out of the configuration"
+        ),
+    )
+}
+
+/// The keys of the configuration.
+fn told(given: &Given) -> Result<Option<Keyring>, Failure> {
+    match (&given.key, &given.file) {
+        (Some(key), _) => Ok(Some(Keyring::new(key.clone()))),
+        (None, Some(path)) => file::read_given(path).map(Some),
+        (None, None) => Ok(None),
+    }
+}
+
+fn no_key() -> Failure {
+    Failure::new(
+        Exit::Usage,
+        "gossip is encrypted, and this node has no key",
+        "make one by `shoal keyring generate` and give it to every node by --gossip-key-file \
+         (gossip_key_file) or SHOAL_GOSSIP_KEY; --gossip-encryption off does without, and whoever \
+         reaches the gossip port is a member then",
+    )
+}
+
+/// Why keys do not change. Nothing changed.
+#[derive(Debug, thiserror::Error)]
+pub enum ChangeError {
+    /// The keyring refuses.
+    #[error(transparent)]
+    Refused(#[from] KeyringError),
+    /// There is no keyring to change.
+    #[error("gossip is not encrypted here: this node has no keyring")]
+    NoKeyring,
+    /// The disk refuses.
+    #[error("{0}")]
+    Disk(String),
+}
+
+/// What is done to a keyring.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Open with this key, too.
+    Install(Key),
+    /// Seal with the key of that id.
+    Use(KeyId),
+    /// Forget the key of that id.
+    Remove(KeyId),
+}
+
+fn apply(ring: &mut Keyring, change: &Change) -> Result<bool, KeyringError> {
+    let of = |ring: &Keyring, id: KeyId| {
+        let found = ring.keys().iter().find(|key| key.id() == id);
+        found.cloned()
+    };
+    match change {
+        Change::Install(key) => ring.install(key.clone()),
+        Change::Use(id) => match of(ring, *id) {
+            Some(key) => ring.use_key(&key),
+            None => Err(KeyringError::Unknown { id: *id }),
+        },
+        Change::Remove(id) => match of(ring, *id) {
+            Some(key) => ring.remove(&key),
+            None => Ok(false),
+        },
+    }
+}
+
+/// The keys of a running node.
+#[derive(Debug)]
+pub struct Keys {
+    file: PathBuf,
+    secrecy: Mutex<Secrecy>,
+    gossip: Gossip,
+}
+
+impl Keys {
+    /// Those that the gossip was started with.
+    pub fn new(data: &Path, secrecy: Secrecy, gossip: Gossip) -> Keys {
+        Keys {
+            file: data.join(FILE),
+            secrecy: Mutex::new(secrecy),
+            gossip,
+        }
+    }
+
+    /// As they are.
+    pub fn secrecy(&self) -> Secrecy {
+        self.lock().clone()
+    }
+
+    /// Changes the keyring, on disk first; says whether that made a difference.
+    ///
+    /// # Errors
+    /// [`ChangeError`].
+    pub fn change(&self, change: &Change) -> Result<bool, ChangeError> {
+        let mut secrecy = self.lock();
+        let mut ring = secrecy.keyring().cloned().ok_or(ChangeError::NoKeyring)?;
+        let changed = apply(&mut ring, change)?;
+        if changed {
+            if let Change::Remove(id) = change {
+                // First: a key that is in neither file would be taken for another cluster's.
+                let path = self.file.with_file_name(FORGOTTEN);
+                file::forget(&path, *id).map_err(|why| ChangeError::Disk(why.error))?;
+            }
+            file::store(&self.file, &ring).map_err(|why| ChangeError::Disk(why.error))?;
+            tracing::info!(primary = %ring.primary().id(), keys = ring.keys().len(), "keyring changed");
+            let new = Secrecy::new(secrecy.policy(), Some(ring)).expect("it has a key");
+            self.gossip.set_secrecy(new.clone());
+            *secrecy = new;
+        }
+        Ok(changed)
+    }
+
+    /// Whether a change could be made.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check(&self, change: &Change) -> Result<(), ChangeError> {
+        let ring = self.secrecy().keyring().cloned();
+        apply(&mut ring.ok_or(ChangeError::NoKeyring)?, change)?;
+        Ok(())
+    }
+
+    /// The ids of its keys, the one that seals first.
+    pub fn ids(&self) -> Vec<String> {
+        let secrecy = self.secrecy();
+        let keys = secrecy.keyring().map_or(&[][..], Keyring::keys);
+        keys.iter().map(|key| key.id().to_string()).collect()
+    }
+
+    /// The ids of keys that it was told to forget, the latest [`KEYS_FORGOTTEN_TOLD`], less those that it was
+    /// given again.
+    pub fn forgotten(&self) -> Vec<String> {
+        let path = self.file.with_file_name(FORGOTTEN);
+        let forgotten = file::load_forgotten(&path).unwrap_or_else(|failure| {
+            tracing::warn!(error = %failure.error, "which keys were forgotten is not told");
+            Vec::new()
+        });
+        let held = self.ids();
+        let ids = forgotten.iter().rev().map(KeyId::to_string);
+        let ids = ids.filter(|id| !held.contains(id));
+        ids.take(KEYS_FORGOTTEN_TOLD).collect()
+    }
+
+    /// Takes another policy, and those keys of the configuration that are new and of this cluster.
+    ///
+    /// # Errors
+    /// As of [`find`] and [`Found::keep`]; everything stays as it was.
+    pub fn reload(&self, given: &Given) -> Result<(), Failure> {
+        let data = self.file.parent().expect("it is below the data");
+        // The file may be on a slow disk, or a pipe: nobody else waits for it.
+        let told = told(given)?;
+        let mut secrecy = self.lock();
+        let kept = secrecy.keyring().cloned();
+        let new = find_beside(kept, told, data, given)?.keep(data)?;
+        if new != *secrecy {
+            tracing::info!(
+                encryption = key_text::policy(new.policy()),
+                keys = new.keyring().map_or(0, |ring| ring.keys().len()),
+                "gossip's encryption changed"
+            );
+            self.gossip.set_secrecy(new.clone());
+            *secrecy = new;
+        }
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Secrecy> {
+        // It is whole at any time: it is replaced, never changed in place.
+        self.secrecy.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

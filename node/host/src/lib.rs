@@ -1,0 +1,25 @@
+//! Access to the local machine and process: clocks, entropy, descriptors, cgroups, shutdown and exit codes.
+//!
+//! The lowest shell crate: it depends on no other shell crate.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod address;
+pub mod backlog;
+pub mod cancel;
+pub mod cgroups;
+pub mod clock;
+pub mod descriptors;
+pub mod entropy;
+pub mod failure;
+pub mod io_runtime;
+pub mod limits;
+pub mod machine;
+pub mod process_stat;
+pub mod program;
+pub mod progress;
+pub mod reserve;
+pub mod roles;
+pub mod scripts;
+pub mod stop;

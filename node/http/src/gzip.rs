@@ -1,0 +1,124 @@
+//! Answers as `gzip` for clients that take it, which makes a long listing ten times shorter.
+//!
+//! What deliberately does not live here: streams, whose events must not wait for each other, and requests
+//! that are compressed.
+
+use std::collections::VecDeque;
+use std::io::Write;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
+use http::{HeaderMap, Response};
+
+use crate::reply::{Pieces, Reply, ReplyBody};
+
+/// Shorter answers stay as they are. Source: libprocess.
+const LEAST_BYTES: u64 = 1024;
+/// What is handed on at once.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Whether a client takes `gzip`.
+pub fn is_accepted(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT_ENCODING).iter();
+    let mut codings = values
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','));
+    codings.any(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, "q=1"));
+        let weight = weight.trim().strip_prefix("q=");
+        let wanted = weight.and_then(|weight| weight.trim().parse().ok());
+        name.trim().eq_ignore_ascii_case("gzip") && wanted.is_some_and(|weight: f32| weight > 0.0)
+    })
+}
+
+/// The same answer, compressed if it is all there and long enough; on a thread of its own, so that no
+/// connection waits for another one's.
+pub async fn packed(reply: Reply) -> Reply {
+    let (mut parts, body) = reply.into_parts();
+    let body = match body {
+        ReplyBody::Whole(Some(bytes)) if bytes.len() as u64 >= LEAST_BYTES => {
+            Pieces::new(vec![bytes], None)
+        }
+        ReplyBody::Pieces(pieces) if pieces.bytes() >= LEAST_BYTES => pieces,
+        ReplyBody::Growing(mut growing, held) => {
+            let mut pieces = Vec::new();
+            while let Some(piece) = growing.recv().await {
+                pieces.push(piece);
+            }
+            Pieces::new(pieces, Some(held))
+        }
+        other => return Response::from_parts(parts, other),
+    };
+    let packing = tokio::task::spawn_blocking(move || body.rewritten(compress));
+    let packed = packing.await.expect("compressing does not panic");
+    let coding = HeaderValue::from_static("gzip");
+    parts.headers.insert(CONTENT_ENCODING, coding);
+    Response::from_parts(parts, ReplyBody::Pieces(packed))
+}
+
+/// Gives back each piece's memory as soon as it is compressed.
+fn compress(pieces: VecDeque<Bytes>) -> Vec<Bytes> {
+    const MEMORY: &str = "memory takes what is written";
+    let mut packed = Vec::new();
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    for piece in pieces {
+        for part in piece.chunks(PIECE_BYTES) {
+            encoder.write_all(part).expect(MEMORY);
+            if encoder.get_ref().len() >= PIECE_BYTES {
+                packed.push(Bytes::from(std::mem::take(encoder.get_mut())));
+            }
+        }
+    }
+    packed.push(Bytes::from(encoder.finish().expect(MEMORY)));
+    packed
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use http::StatusCode;
+    use http_body_util::BodyExt;
+
+    use super::super::reply;
+    use super::*;
+
+    #[test]
+    fn only_who_takes_it_gets_it() {
+        let accepts = |value: &'static str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(value));
+            is_accepted(&headers)
+        };
+        assert!(!is_accepted(&HeaderMap::new()));
+        for yes in ["gzip", "deflate, GZIP;q=0.5", "br;q=1.0, gzip"] {
+            assert!(accepts(yes), "{yes}");
+        }
+        for no in ["", "deflate", "gzip;q=0", "gzip;q=0.0", "gzip;x"] {
+            assert!(!accepts(no), "{no}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_long_answer_is_compressed_and_a_short_one_is_not() {
+        let long: Vec<Bytes> = (0..100_000)
+            .map(|number: u32| Bytes::from(format!("{{\"number\":{number}}},")))
+            .collect();
+        let plain = long.concat();
+        let reply = reply::pieces(StatusCode::OK, "application/json", long, None);
+        let reply = packed(reply).await;
+        assert_eq!(reply.headers()[CONTENT_ENCODING], "gzip");
+        let bytes = reply.into_body().collect().await.unwrap().to_bytes();
+        assert!(bytes.len() * 4 < plain.len(), "{}", bytes.len());
+        let mut read = Vec::new();
+        flate2::read::GzDecoder::new(&bytes[..])
+            .read_to_end(&mut read)
+            .unwrap();
+        assert!(read == plain, "it comes back as it was");
+
+        let short = packed(reply::text(StatusCode::OK, "x".repeat(1000))).await;
+        assert!(!short.headers().contains_key(CONTENT_ENCODING));
+    }
+}

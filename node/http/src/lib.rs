@@ -1,0 +1,12 @@
+//! The HTTP server and the outbound HTTP request, with their limits. Routes and handlers are in `node/serve`.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod body;
+pub mod gzip;
+pub mod limits;
+pub mod query;
+pub mod reply;
+pub mod server;
+pub mod web;

@@ -1,0 +1,45 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+use std::time::Duration;
+
+pub(crate) use shoal_host::limits::{ACCEPT_PAUSE, TCP_UNREAD};
+
+/// HTTP connections of one listener. Full: those that have waited longest for their clients are closed,
+/// one in 64; where all are being answered, the new one gets 503.
+pub const HTTP_CONNECTIONS: usize = 4096;
+/// Connections that wait to be accepted, as far as the system allows. Full: the kernel lets a client try
+/// again after a second. Ours: all agents and frameworks of a cluster may come back at once.
+pub const BACKLOG: u32 = 4096;
+/// Clients that are being told of a 503 of that kind. More: closed without a word.
+pub const HTTP_REFUSALS: usize = 64;
+/// How long telling one may take.
+pub const HTTP_REFUSAL: Duration = Duration::from_secs(1);
+/// Headers of one request. More: 431.
+pub const HTTP_HEADERS: usize = 64;
+/// Bytes that hyper buffers per connection; a longer head: 431.
+pub const HTTP_BUFFER_BYTES: usize = 64 * 1024;
+/// How long a head may take, from its first byte on; the first head, from the connect on. Longer: 408.
+pub const HTTP_HEAD: Duration = Duration::from_secs(65);
+/// How long a connection may idle between requests. Longer: closed. Ours: clients that keep one
+/// connection for their calls, as pymesos does, may have nothing to say for long.
+pub const HTTP_IDLE: Duration = Duration::from_secs(60 * 60);
+/// How long a body may take. Longer: 408.
+pub const HTTP_BODY: Duration = Duration::from_secs(20);
+/// Bytes in a request's body. More: 413. Ours: an accept of 10 000 small tasks fits.
+pub const HTTP_BODY_BYTES: usize = 16 * 1024 * 1024;
+/// Bytes in a body up to which it needs no room: it is bounded by its connection.
+pub const HTTP_SMALL_BODY_BYTES: usize = 64 * 1024;
+/// Bytes in all larger bodies that are being read or answered. More: 503. Ours.
+pub const HTTP_BODIES_BYTES: usize = 256 * 1024 * 1024;
+/// How long a request may wait for its answer. Longer: 503.
+pub const HTTP_REQUEST: Duration = Duration::from_secs(30);
+/// Pieces that wait for the client of one stream. Full: its notices wait.
+pub const HTTP_STREAM_PIECES: usize = 16;
+
+/// How long a client or an agent may read nothing of much that waits for it, before it is cut off.
+pub const UNREAD: Duration = Duration::from_secs(20);
+
+const _: () = assert!(HTTP_BODY.as_secs() < HTTP_HEAD.as_secs());
+
+const _: () = assert!(HTTP_BODY_BYTES < HTTP_BODIES_BYTES / 4);
+const _: () = assert!(HTTP_HEAD.as_secs() < HTTP_IDLE.as_secs());

@@ -1,0 +1,78 @@
+//! How much one image may take, and for how long anybody waits for it.
+
+use std::cell::Cell;
+use std::io;
+use std::path::Path;
+use std::time::Instant;
+
+use shoal_host::cancel::Cancel;
+use shoal_host::reserve::Reserve;
+
+use crate::limits::{self, RESERVE_FILE_BYTES};
+
+/// What is left of it. Shared by all that takes part in one pull, on one thread.
+#[derive(Debug)]
+pub struct Allowance {
+    bytes: Cell<u64>,
+    files: Cell<u64>,
+    until: Instant,
+    cancel: Cancel,
+    reserve: Reserve,
+}
+
+impl Allowance {
+    /// A whole one.
+    pub fn new(home: &Path, cancel: Cancel) -> Allowance {
+        Allowance {
+            bytes: Cell::new(limits::IMAGE_BYTES),
+            files: Cell::new(limits::IMAGE_FILES),
+            until: Instant::now() + limits::PULL_TIME,
+            cancel,
+            reserve: Reserve::of(home),
+        }
+    }
+
+    /// Takes these bytes.
+    ///
+    /// # Errors
+    /// For people: why it must not.
+    pub fn take(&self, bytes: u64) -> io::Result<()> {
+        let refused = |why: String| Err(io::Error::other(why));
+        if self.cancel.is_cancelled() {
+            return refused("nobody wants it any more".to_owned());
+        }
+        if Instant::now() >= self.until {
+            return refused(format!("it takes longer than {:?}", limits::PULL_TIME));
+        }
+        let Some(left) = self.bytes.get().checked_sub(bytes) else {
+            return refused(format!(
+                "it has more than {} bytes, packed and unpacked",
+                limits::IMAGE_BYTES
+            ));
+        };
+        self.bytes.set(left);
+        self.reserve.take(bytes)
+    }
+
+    /// Takes room for the folders on the way to a file, of which none may be there.
+    ///
+    /// # Errors
+    /// For people: the disk is too full.
+    pub fn take_way(&self, path: &[u8]) -> io::Result<()> {
+        let folders = path.split(|byte| *byte == b'/').count() as u64;
+        self.reserve.take(folders * RESERVE_FILE_BYTES)
+    }
+
+    /// Takes a file.
+    ///
+    /// # Errors
+    /// For people: there are too many.
+    pub fn take_file(&self) -> io::Result<()> {
+        let left = self.files.get().checked_sub(1).ok_or_else(|| {
+            io::Error::other(format!("it has more than {} files", limits::IMAGE_FILES))
+        })?;
+        self.files.set(left);
+        self.reserve.take_file()?;
+        self.take(0)
+    }
+}

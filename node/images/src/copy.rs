@@ -1,0 +1,141 @@
+//! Layers put together by copying them, where the kernel has no overlayfs for that, or not on this disk.
+//!
+//! Nobody else writes to any of these folders, and no link is followed.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps};
+use rustix::io::Errno;
+use shoal_agent::image::{Mark, mark};
+
+use crate::allowance::Allowance;
+use crate::limits;
+use crate::remove::remove_tree;
+use crate::tree::OPAQUE;
+
+/// Copies layers over each other, the lowest first, into an empty folder.
+///
+/// # Errors
+/// The disk's, or it is too much.
+pub fn copy(layers: &[PathBuf], to: &Path, allowance: &Allowance) -> io::Result<()> {
+    for layer in layers {
+        copy_layer(layer, to, allowance)?;
+    }
+    Ok(())
+}
+
+fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> {
+    // Files with several names, by the first of them.
+    let mut links: BTreeMap<u64, PathBuf> = BTreeMap::new();
+    let mut folders = vec![PathBuf::new()];
+    while let Some(folder) = folders.pop() {
+        hide(&layer.join(&folder), &to.join(&folder))?;
+        for entry in fs::read_dir(layer.join(&folder))? {
+            let entry = entry?;
+            if mark(entry.file_name().as_bytes()) != Mark::Plain {
+                continue;
+            }
+            let path = folder.join(entry.file_name());
+            let (from, target) = (layer.join(&path), to.join(&path));
+            let about = fs::symlink_metadata(&from)?;
+            allowance.take_file()?;
+            if about.is_dir() {
+                merge_folder(&from, &target, &about)?;
+                folders.push(path);
+                continue;
+            }
+            clear(&target)?;
+            let kind = about.file_type();
+            if kind.is_char_device() {
+                // It says that what was there is gone.
+                continue;
+            }
+            if about.nlink() > 1 {
+                if let Some(first) = links.get(&about.ino()) {
+                    fs::hard_link(first, &target)?;
+                    continue;
+                }
+                if links.len() < limits::LINKS {
+                    links.insert(about.ino(), target.clone());
+                }
+            }
+            if kind.is_symlink() {
+                symlink(fs::read_link(&from)?, &target)?;
+            } else if kind.is_fifo() {
+                let mode = Mode::from_raw_mode(about.mode());
+                rustix::fs::mknodat(CWD, &target, FileType::Fifo, mode, 0)?;
+            } else {
+                allowance.take(fs::copy(&from, &target)?)?;
+            }
+            own(&target, &about)?;
+        }
+    }
+    Ok(())
+}
+
+/// Takes away what a layer says is gone, where the disk took none of the kernel's own words for that.
+fn hide(from: &Path, target: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        match mark(entry?.file_name().as_bytes()) {
+            Mark::Gone(gone) => clear(&target.join(OsStr::from_bytes(gone)))?,
+            Mark::Opaque => {
+                for entry in fs::read_dir(target)? {
+                    clear(&entry?.path())?;
+                }
+            }
+            Mark::Plain | Mark::Nothing => {}
+        }
+    }
+    Ok(())
+}
+
+/// Makes a folder, or takes that of a lower layer, unless this one shows nothing of it.
+fn merge_folder(from: &Path, target: &Path, about: &Metadata) -> io::Result<()> {
+    let mut value = [0; 1];
+    let is_opaque = match rustix::fs::lgetxattr(from, OPAQUE, &mut value[..]) {
+        Ok(length) => length == 1 && value == *b"y",
+        Err(Errno::NODATA | Errno::OPNOTSUPP) => false,
+        Err(error) => return Err(error.into()),
+    };
+    let there = fs::symlink_metadata(target).ok();
+    if there
+        .as_ref()
+        .is_some_and(|there| is_opaque || !there.is_dir())
+    {
+        clear(target)?;
+    }
+    if !target.is_dir() {
+        fs::create_dir(target)?;
+    }
+    own(target, about)?;
+    fs::set_permissions(target, about.permissions())
+}
+
+fn clear(target: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(target) {
+        Ok(there) if there.is_dir() => remove_tree(target),
+        Ok(_) => fs::remove_file(target),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn own(target: &Path, about: &Metadata) -> io::Result<()> {
+    lchown(target, Some(about.uid()), Some(about.gid()))?;
+    let time = Timespec {
+        tv_sec: about.mtime(),
+        tv_nsec: 0,
+    };
+    let times = Timestamps {
+        last_access: time,
+        last_modification: time,
+    };
+    rustix::fs::utimensat(CWD, target, &times, AtFlags::SYMLINK_NOFOLLOW)?;
+    Ok(())
+}

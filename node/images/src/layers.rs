@@ -1,0 +1,349 @@
+//! Layers on the agent's disk: each unpacked once, in a folder that is there only if all of it is right.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use shoal_agent::image::Digest;
+
+use crate::allowance::Allowance;
+use crate::limits;
+use crate::remove::remove_tree;
+
+/// All of them.
+#[derive(Debug)]
+pub struct Layers {
+    /// They are here, by name.
+    folder: PathBuf,
+    /// What is being made, and removed.
+    new: PathBuf,
+    state: Mutex<State>,
+    freed: Condvar,
+    number: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// How many tasks that are being prepared need each.
+    pins: BTreeMap<String, usize>,
+    /// Those that somebody looks for, or unpacks, each with where it comes from.
+    busy: BTreeSet<(String, String)>,
+    /// What an earlier life of the agent had begun, by its names in `new`.
+    left: BTreeSet<String>,
+}
+
+/// Layers that stay as long as this does.
+#[derive(Debug)]
+pub struct Pinned<'a> {
+    store: &'a Layers,
+    names: Vec<String>,
+}
+
+impl Drop for Pinned<'_> {
+    fn drop(&mut self) {
+        let mut state = self.store.state();
+        for name in &self.names {
+            if let Some(count) = state.pins.get_mut(name) {
+                *count -= 1;
+            }
+        }
+        state.pins.retain(|_, count| *count > 0);
+    }
+}
+
+/// Whoever has it looks for a layer at one place, and nobody else does.
+struct Turn<'a> {
+    store: &'a Layers,
+    what: (String, String),
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.store.state().busy.remove(&self.what);
+        self.store.freed.notify_all();
+    }
+}
+
+/// The name of a layer whose first user is that one of the machine.
+pub fn name_of(layer: &Digest, first: Option<u32>) -> String {
+    match first {
+        Some(first) => format!("{}.{first}", layer.hexadecimal()),
+        None => layer.hexadecimal().to_owned(),
+    }
+}
+
+/// The names of an image's layers, the lowest first. One that comes again counts on top alone: all that it has below is
+/// there again, and overlayfs takes no folder twice. Many images have some that are empty, and so alike.
+pub fn names_of(layers: &[Digest], first: Option<u32>) -> Vec<String> {
+    let mut names: Vec<String> = Vec::new();
+    for layer in layers.iter().rev() {
+        let name = name_of(layer, first);
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    names.reverse();
+    names
+}
+
+/// The digest in such a name.
+pub fn digest_in(name: &str) -> &str {
+    name.split('.').next().unwrap_or_default()
+}
+
+impl Layers {
+    /// Those below this folder.
+    pub fn new(home: &Path) -> Layers {
+        let new = home.join("new");
+        let left = names(&new);
+        // No name of theirs is given again: they are removed by it.
+        let last = left
+            .iter()
+            .filter_map(|name| name.parse::<u32>().ok())
+            .max();
+        let state = State {
+            left,
+            ..State::default()
+        };
+        Layers {
+            folder: home.join("layers"),
+            new,
+            state: Mutex::new(state),
+            freed: Condvar::new(),
+            number: AtomicU64::new(last.map_or(0, |last| u64::from(last) + 1)),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes the folders that this takes.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn make(&self) -> io::Result<()> {
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o700);
+        builder.create(&self.folder)?;
+        builder.create(&self.new)
+    }
+
+    /// Where a layer is, if it is there.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Keeps these layers from being removed.
+    pub fn pin(&self, names: Vec<String>) -> Pinned<'_> {
+        let mut state = self.state();
+        for name in &names {
+            *state.pins.entry(name.clone()).or_default() += 1;
+        }
+        drop(state);
+        Pinned { store: self, names }
+    }
+
+    /// Has a layer there: `unpack` fills an empty folder if it is missing. Of those that have it from one place, one
+    /// at a time does that: a registry that trickles must not hold up who has the same layer from another.
+    ///
+    /// # Errors
+    /// For people: what `unpack` says, or the disk.
+    pub fn need(
+        &self,
+        name: &str,
+        allowance: &Allowance,
+        source: &str,
+        unpack: impl FnOnce(&Path) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let _turn = self.turn(name, allowance, source)?;
+        let place = self.path(name);
+        if place.is_dir() {
+            return Ok(());
+        }
+        let failed = |error: io::Error| format!("a layer cannot be written: {error}");
+        let new = self.new_path();
+        DirBuilder::new().mode(0o755).create(&new).map_err(failed)?;
+        let made = unpack(&new).and_then(|()| self.put(&new, &place).map_err(failed));
+        if new.exists() {
+            // Else it is looked at again when old images are.
+            let _left = remove_tree(&new);
+        }
+        made
+    }
+
+    /// Puts a layer in its place, unless somebody else has.
+    fn put(&self, new: &Path, place: &Path) -> io::Result<()> {
+        let _alone = self.state();
+        match place.is_dir() {
+            true => Ok(()),
+            false => fs::rename(new, place),
+        }
+    }
+
+    /// Waits until nobody else has this layer of this place in hand.
+    fn turn(&self, name: &str, allowance: &Allowance, source: &str) -> Result<Turn<'_>, String> {
+        let what = (name.to_owned(), source.to_owned());
+        let mut state = self.state();
+        while !state.busy.insert(what.clone()) {
+            let waited = self.freed.wait_timeout(state, limits::LOOK);
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            allowance.take(0).map_err(|error| error.to_string())?;
+        }
+        Ok(Turn { store: self, what })
+    }
+
+    /// A name for something that is being made, on the same disk.
+    pub fn new_path(&self) -> PathBuf {
+        loop {
+            let number = self.number.fetch_add(1, Ordering::Relaxed);
+            let path = self.new.join(number.to_string());
+            // An earlier life of the agent may have left something.
+            if fs::symlink_metadata(&path).is_err() {
+                return path;
+            }
+        }
+    }
+
+    /// A file without a name, for what is read once.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn scratch(&self) -> io::Result<File> {
+        let path = self.new_path();
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        let file = options.open(&path)?;
+        fs::remove_file(&path)?;
+        Ok(file)
+    }
+
+    /// Removes what `choose` gives back of the names of all layers, being told, too, which of them are being used; says
+    /// how many are gone.
+    ///
+    /// # Errors
+    /// The disk's: some may be left.
+    pub fn remove(
+        &self,
+        choose: impl FnOnce(BTreeSet<String>, &BTreeSet<String>) -> BTreeSet<String>,
+    ) -> io::Result<usize> {
+        let state = self.state();
+        let mut used: BTreeSet<String> = state.pins.keys().cloned().collect();
+        used.extend(state.busy.iter().map(|(name, _)| name.clone()));
+        let mut gone = Vec::new();
+        for name in choose(names(&self.folder), &used) {
+            let place = self.new_path();
+            fs::rename(self.path(&name), &place)?;
+            gone.push(place);
+        }
+        // From here on nobody finds them.
+        drop(state);
+        gone.iter().try_for_each(|place| remove_tree(place))?;
+        Ok(gone.len())
+    }
+
+    /// Removes what was begun and never ended: long ago, or by an earlier life of the agent.
+    pub fn tidy(&self) {
+        let left = std::mem::take(&mut self.state().left);
+        for name in names(&self.new) {
+            let path = self.new.join(&name);
+            let modified = fs::symlink_metadata(&path).and_then(|about| about.modified());
+            let age = modified.ok().and_then(|modified| modified.elapsed().ok());
+            if left.contains(&name) || age.is_some_and(|age: Duration| age > limits::PULL_TIME * 2)
+            {
+                let _left = remove(&path);
+            }
+        }
+    }
+}
+
+/// Removes a folder or a file.
+fn remove(path: &Path) -> io::Result<()> {
+    remove_tree(path).or_else(|_| fs::remove_file(path))
+}
+
+/// What is in a folder; nothing if there is none.
+pub fn names(folder: &Path) -> BTreeSet<String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+    use shoal_host::cancel::Cancel;
+
+    fn store() -> (tempfile::TempDir, Layers) {
+        let home = tempfile::tempdir().unwrap();
+        let layers = Layers::new(home.path());
+        layers.make().unwrap();
+        (home, layers)
+    }
+
+    #[test]
+    fn a_layer_is_unpacked_once_and_whole() {
+        let (home, layers) = store();
+        let allowance = || Allowance::new(home.path(), Cancel::default());
+        let broken = layers.need("a", &allowance(), "here", |folder| {
+            fs::write(folder.join("half"), "x").unwrap();
+            Err("no".to_owned())
+        });
+        assert_eq!(broken, Err("no".to_owned()));
+        assert!(names(&layers.folder).is_empty() && names(&layers.new).is_empty());
+        let (made, all) = (AtomicU64::new(0), Barrier::new(4));
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    all.wait();
+                    let unpack = |folder: &Path| {
+                        made.fetch_add(1, Ordering::Relaxed);
+                        fs::write(folder.join("file"), "x").map_err(|error| error.to_string())
+                    };
+                    layers.need("a", &allowance(), "here", unpack).unwrap();
+                    assert!(layers.path("a").join("file").exists());
+                });
+            }
+        });
+        assert_eq!(made.into_inner(), 1);
+    }
+
+    #[test]
+    fn who_has_a_layer_from_elsewhere_does_not_wait() {
+        let (home, layers) = store();
+        let allowance = || Allowance::new(home.path(), Cancel::default());
+        let write = |folder: &Path, text: &str| {
+            fs::write(folder.join("file"), text).map_err(|error| error.to_string())
+        };
+        let slow = layers.need("a", &allowance(), "slow", |folder| {
+            layers.need("a", &allowance(), "quick", |folder| write(folder, "quick"))?;
+            write(folder, "slow")
+        });
+        assert_eq!(slow, Ok(()));
+        let kept = fs::read_to_string(layers.path("a").join("file")).unwrap();
+        assert_eq!(kept, "quick");
+        assert!(names(&layers.new).is_empty());
+    }
+
+    #[test]
+    fn what_is_needed_is_not_removed() {
+        let (_home, layers) = store();
+        for name in ["a", "b"] {
+            fs::create_dir(layers.path(name)).unwrap();
+        }
+        let pinned = layers.pin(vec!["a".to_owned()]);
+        let all_but = |all: BTreeSet<String>, used: &BTreeSet<String>| &all - used;
+        assert_eq!(layers.remove(all_but).unwrap(), 1);
+        assert!(layers.path("a").is_dir() && !layers.path("b").exists());
+        drop(pinned);
+        assert_eq!(layers.remove(all_but).unwrap(), 1);
+        assert!(names(&layers.new).is_empty());
+    }
+}

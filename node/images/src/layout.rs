@@ -1,0 +1,309 @@
+//! Images on the agent's own disk: folders and archives in the layout of OCI, and what `docker save` writes.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Take};
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use shoal_agent::image::{Descriptor, Digest, Document, ImageName, Parts, of_name, of_platform};
+use tar::EntryType;
+
+use crate::gate::Gate;
+use crate::limits;
+use crate::sum::digest_of;
+
+/// Something with parts by name.
+#[derive(Debug)]
+pub enum Layout {
+    /// A folder.
+    Folder(OwnedFd),
+    /// An archive: where each part begins in it, and how long it is.
+    Archive(File, BTreeMap<String, (u64, u64)>),
+}
+
+/// What an image is made of, as far as that is known before its layers are read.
+#[derive(Debug)]
+pub struct Draft<Layer> {
+    /// Its configuration, as it is.
+    pub config: Vec<u8>,
+    /// The lowest first.
+    pub layers: Vec<Layer>,
+}
+
+/// A layer in a folder or an archive.
+#[derive(Debug)]
+pub struct Part {
+    /// Its name there.
+    pub name: String,
+    /// Its digest and length, where that is told.
+    pub known: Option<(Digest, u64)>,
+}
+
+/// One image of an archive of Docker's. Source: `docker save`, `manifest.json`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Saved {
+    config: String,
+    #[serde(default)]
+    repo_tags: Option<Vec<String>>,
+    layers: Vec<String>,
+}
+
+/// Who says which image something is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// The name of its file or folder, if there is but one in it.
+    File,
+    /// It does so itself.
+    Own,
+}
+
+/// Where in a folder an image of this name may be. Source: Mesos, `--docker_registry`, for the first.
+pub fn places(folder: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
+    let whole = name.to_string();
+    let mut places = vec![
+        (folder.join(format!("{whole}.tar")), Naming::File),
+        (folder.join(&whole), Naming::File),
+        (folder.join(format!("{}.tar", name.repository)), Naming::Own),
+        (folder.join(&name.repository), Naming::Own),
+        (folder.to_owned(), Naming::Own),
+    ];
+    // A digest does not tell under which tag its image is kept.
+    if let Some((untagged, _)) = whole.split_once('@') {
+        let tagged = tagged(&folder.join(untagged)).into_iter();
+        places.extend(tagged.map(|path| (path, Naming::Own)));
+    }
+    places
+}
+
+/// The folders and archives of this name with any tag.
+fn tagged(untagged: &Path) -> Vec<PathBuf> {
+    let name = untagged.file_name().and_then(|name| name.to_str());
+    let (Some(folder), Some(name)) = (untagged.parent(), name) else {
+        return Vec::new();
+    };
+    let start = format!("{name}:");
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&start));
+    let paths = named.map(|entry| entry.path());
+    let mut paths: Vec<PathBuf> = paths
+        .filter(|path| path.is_dir() || path.extension().is_some_and(|kind| kind == "tar"))
+        .collect();
+    paths.sort();
+    paths
+}
+
+impl Layout {
+    /// Opens a folder or an archive; nothing if there is none.
+    ///
+    /// # Errors
+    /// For people: it cannot be read.
+    pub fn open(path: &Path) -> io::Result<Option<Layout>> {
+        let about = match fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            about => about?,
+        };
+        if about.is_dir() {
+            let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+            let folder = rustix::fs::openat(CWD, path, flags, Mode::empty())?;
+            let layout = Layout::Folder(folder);
+            // Any other folder has images in it, perhaps, and is none.
+            let is_one = layout.part("index.json")?.is_some();
+            return Ok(is_one.then_some(layout));
+        }
+        let file = File::open(path)?;
+        let parts = index(&file)?;
+        Ok(Some(Layout::Archive(file, parts)))
+    }
+
+    /// A part, from its beginning to its end; nothing if there is none.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn part(&self, name: &str) -> io::Result<Option<Take<File>>> {
+        match self {
+            Layout::Folder(folder) => {
+                let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+                let within = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+                match openat2(folder, name, flags, Mode::empty(), within) {
+                    Err(Errno::NOENT) => Ok(None),
+                    file => Ok(Some(File::from(file?).take(u64::MAX))),
+                }
+            }
+            Layout::Archive(file, parts) => {
+                let Some((offset, length)) = parts.get(name) else {
+                    return Ok(None);
+                };
+                // One at a time is read, as copies of a descriptor share their place.
+                let mut file = file.try_clone()?;
+                file.seek(SeekFrom::Start(*offset))?;
+                Ok(Some(file.take(*length)))
+            }
+        }
+    }
+
+    /// What the image of this name is made of; nothing if there is none.
+    ///
+    /// # Errors
+    /// For people: it cannot be read, or not be had.
+    pub fn draft(&self, name: &ImageName, naming: Naming) -> Result<Option<Draft<Part>>, String> {
+        if let Some(document) = self.document::<Document>("index.json")? {
+            return self.of_oci(document, name, naming);
+        }
+        match self.document::<Vec<Saved>>("manifest.json")? {
+            Some(all) => self.of_docker(all, name, naming),
+            None => Err("it has neither an index.json nor a manifest.json".to_owned()),
+        }
+    }
+
+    fn of_oci(
+        &self,
+        mut document: Document,
+        name: &ImageName,
+        naming: Naming,
+    ) -> Result<Option<Draft<Part>>, String> {
+        for depth in 0..limits::LISTS {
+            match document.parts()? {
+                Parts::Image(config, layers) => {
+                    let config = self.blob(&config)?;
+                    let layers = layers.into_iter().map(|layer| Part {
+                        name: blob_name(&layer.digest),
+                        known: Some((layer.digest, layer.size)),
+                    });
+                    let layers = layers.collect();
+                    return Ok(Some(Draft { config, layers }));
+                }
+                Parts::List(list) => {
+                    let is_named = depth > 0 || (naming == Naming::File && list.len() == 1);
+                    let list = if is_named { list } else { of_name(list, name) };
+                    if list.is_empty() {
+                        return Ok(None);
+                    }
+                    let next = of_platform(list, std::env::consts::ARCH)?;
+                    document = parse(&self.blob(&next)?)?;
+                }
+            }
+        }
+        Err("its manifest stands in too many lists".to_owned())
+    }
+
+    fn of_docker(
+        &self,
+        all: Vec<Saved>,
+        name: &ImageName,
+        naming: Naming,
+    ) -> Result<Option<Draft<Part>>, String> {
+        let wanted = name.to_string();
+        let is_it = |saved: &Saved| saved.repo_tags.iter().flatten().any(|tag| *tag == wanted);
+        let is_named = naming == Naming::File && all.len() == 1;
+        let Some(saved) = all.into_iter().find(|saved| is_named || is_it(saved)) else {
+            return Ok(None);
+        };
+        let config = self
+            .part(&saved.config)
+            .map_err(|error| error.to_string())?;
+        let config = config.ok_or("its configuration is missing")?;
+        let layers = saved.layers.into_iter();
+        Ok(Some(Draft {
+            config: read(config)?,
+            layers: layers.map(|name| Part { name, known: None }).collect(),
+        }))
+    }
+
+    fn document<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, String> {
+        let part = self.part(name).map_err(|error| error.to_string())?;
+        part.map(|part| parse(&read(part)?)).transpose()
+    }
+
+    fn blob(&self, wanted: &Descriptor) -> Result<Vec<u8>, String> {
+        let part = self.part(&blob_name(&wanted.digest));
+        let part = part.map_err(|error| error.to_string())?;
+        let bytes = read(part.ok_or_else(|| format!("{} is missing", wanted.digest))?)?;
+        check(&bytes, &wanted.digest)?;
+        Ok(bytes)
+    }
+}
+
+fn blob_name(digest: &Digest) -> String {
+    format!("blobs/sha256/{}", digest.hexadecimal())
+}
+
+fn read(part: Take<File>) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let length = part
+        .take(limits::DOCUMENT_BYTES + 1)
+        .read_to_end(&mut bytes);
+    match length.map_err(|error| error.to_string())? as u64 {
+        length if length > limits::DOCUMENT_BYTES => Err(format!(
+            "a document of it has more than {} bytes",
+            limits::DOCUMENT_BYTES
+        )),
+        _ => Ok(bytes),
+    }
+}
+
+/// Reads a document of an image.
+///
+/// # Errors
+/// For people.
+pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(bytes)
+        .map_err(|error| format!("a document of it cannot be read: {error}"))
+}
+
+/// Looks whether something is what it should be.
+///
+/// # Errors
+/// For people: it is not.
+pub fn check(bytes: &[u8], wanted: &Digest) -> Result<(), String> {
+    match digest_of(bytes) {
+        came if came == *wanted => Ok(()),
+        came => Err(format!("{wanted} is wanted, and {came} came")),
+    }
+}
+
+/// Where the files of an archive begin, and how long they are. Some of Docker's link layers to others that are alike.
+fn index(file: &File) -> io::Result<BTreeMap<String, (u64, u64)>> {
+    let packed = || io::Error::other("it is no archive by tar; a packed one has to be unpacked");
+    let (mut parts, mut links) = (BTreeMap::new(), Vec::new());
+    let (gate, keeper) = Gate::new(BufReader::new(file));
+    let mut archive = tar::Archive::new(gate);
+    let mut entries = archive.entries_with_seek()?;
+    let mut is_first = true;
+    loop {
+        keeper.shut();
+        let Some(entry) = entries.next() else {
+            break;
+        };
+        let entry = entry.map_err(|error| if is_first { packed() } else { error })?;
+        is_first = false;
+        if parts.len() + links.len() >= limits::ARCHIVE_FILES {
+            return Err(io::Error::other("it has too many files"));
+        }
+        let path = entry.path()?.to_string_lossy().into_owned();
+        let path = path.trim_start_matches("./").to_owned();
+        match entry.header().entry_type() {
+            EntryType::Regular | EntryType::Continuous => {
+                parts.insert(path, (entry.raw_file_position(), entry.size()));
+            }
+            EntryType::Symlink | EntryType::Link => {
+                let target = entry.link_name()?.unwrap_or_default();
+                links.push((path, target.to_string_lossy().into_owned()));
+            }
+            _ => {}
+        }
+    }
+    for (path, target) in links {
+        // `../ID/layer.tar`, from a folder beside that.
+        let target = target.trim_start_matches("../");
+        if let Some(place) = parts.get(target).copied() {
+            parts.insert(path, place);
+        }
+    }
+    Ok(parts)
+}

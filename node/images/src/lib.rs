@@ -1,0 +1,266 @@
+//! Container images: where they come from, where they are kept, and the files that a task has of one.
+//!
+//! ```text
+//! images/known/…      what is known of an image, by the digest of its name
+//! images/layers/…     layers, by digest, each unpacked once; nobody writes to them
+//! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
+//! images/roots/…      one folder for each task: its layers, and what it changed
+//! images/mounts/…     mount points for the tasks of all images
+//! ```
+//!
+//! What lives here does the reading and writing. What an image's documents mean, and which images go, is decided in
+//! `shoal_agent::image`; the mounts are made by the keeper, in the task's own namespace. Whoever made an image, and
+//! whoever has it, is not trusted with anything but what its task may do.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+mod allowance;
+mod copy;
+mod gate;
+mod layers;
+mod layout;
+pub mod limits;
+mod login;
+mod pull;
+mod registry;
+mod remove;
+mod root;
+mod sources;
+mod spare;
+mod sum;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod unpack;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant, SystemTime};
+
+use serde::{Deserialize, Serialize};
+use shoal_agent::image::{Digest, ImageName, Known, Owner, Process, unneeded};
+use shoal_api::limits::STATUS_MESSAGE_BYTES;
+use shoal_api::{ContainerId, Image};
+use shoal_host::cancel::Cancel;
+
+use self::allowance::Allowance;
+use self::layers::{Layers, digest_in, names_of};
+use self::spare::Spare;
+use self::sum::digest_of;
+
+pub use self::gate::Gate;
+pub use self::remove::remove_tree;
+pub use self::root::Root;
+pub use self::sources::{Place, Sources};
+
+/// The images of an agent.
+#[derive(Debug)]
+pub struct Images {
+    home: PathBuf,
+    sources: Sources,
+    layers: Layers,
+    /// Whether the kernel stacks layers on this disk; not known before a task needs it.
+    stacks: OnceLock<bool>,
+    spare: Spare,
+}
+
+/// What is known of an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    name: String,
+    /// The lowest first.
+    layers: Vec<Digest>,
+    process: Process,
+}
+
+/// Where they are in an agent's folder.
+fn home_in(data: &Path) -> PathBuf {
+    data.join("images")
+}
+
+/// Where the changes are that a task of an agent made to its image, if it has one.
+pub fn changes(data: &Path, container: ContainerId) -> PathBuf {
+    root::changes(&home_in(data), container)
+}
+
+impl Images {
+    /// Those of an agent with this folder.
+    pub fn new(data: &Path, sources: Sources) -> Images {
+        let home = home_in(data);
+        Images {
+            layers: Layers::new(&home),
+            home,
+            sources,
+            stacks: OnceLock::new(),
+            spare: Spare::default(),
+        }
+    }
+
+    /// The folder with a task's files.
+    pub fn folder(&self, container: ContainerId) -> PathBuf {
+        root::folder(&self.home, container)
+    }
+
+    /// What a task has of its image; nothing if it has none.
+    pub fn root(&self, container: ContainerId) -> Option<Root> {
+        root::known(&self.home, container)
+    }
+
+    /// Who a task is by its image, in the image's numbers; nobody in particular if that is root.
+    ///
+    /// # Errors
+    /// For people: the image has no such user.
+    pub fn owner(&self, root: &Root) -> Result<Option<Owner>, String> {
+        root.owner(&self.layers)
+    }
+
+    /// Has the files of a task ready, and pulls its image if that is not here. `first` is the machine's user that is
+    /// root there; the machine's own without it. Blocks; must be called on a thread of the runtime that may.
+    ///
+    /// # Errors
+    /// For people: why it cannot be had, and what to do.
+    pub fn provide(
+        &self,
+        wanted: &Image,
+        container: ContainerId,
+        first: Option<u32>,
+        cancel: &Cancel,
+    ) -> Result<Root, String> {
+        let failed = |why: String| {
+            // Some of it may be what a stranger wrote, at any length.
+            let why = &why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)];
+            format!("its image '{}' cannot be had: {why}", wanted.name)
+        };
+        let disk = |error: io::Error| failed(error.to_string());
+        let name = ImageName::parse(&wanted.name)?;
+        let allowance = Allowance::new(&self.home, cancel.clone());
+        let known = self.record(&name).filter(|_| !wanted.fresh);
+        let known = known.and_then(|record| {
+            let names = names_of(&record.layers, first);
+            let pinned = self.layers.pin(names.clone());
+            let is_here = names.iter().all(|name| self.layers.path(name).is_dir());
+            is_here.then_some((record, pinned))
+        });
+        let (record, _pinned) = match known {
+            Some(known) => known,
+            None => {
+                self.layers.make().map_err(disk)?;
+                (self.pull(wanted, &name, first, &allowance)).map_err(&failed)?
+            }
+        };
+        self.touch(&name);
+        let root = Root {
+            layers: names_of(&record.layers, first),
+            process: record.process,
+            stacked: 0,
+        };
+        let with = (&self.stacks, &self.spare, &allowance);
+        root::make(&self.home, container, &self.layers, root, first, with).map_err(disk)
+    }
+
+    fn record_path(&self, name: &ImageName) -> PathBuf {
+        let digest = digest_of(name.to_string().as_bytes());
+        let file = format!("{}.json", digest.hexadecimal());
+        self.home.join("known").join(file)
+    }
+
+    fn record(&self, name: &ImageName) -> Option<Record> {
+        let text = fs::read(self.record_path(name)).ok()?;
+        serde_json::from_slice(&text).ok()
+    }
+
+    /// Writes down what is known of an image, as a whole or not at all.
+    fn keep(&self, name: &ImageName, record: &Record) -> io::Result<()> {
+        let path = self.record_path(name);
+        fs::create_dir_all(self.home.join("known"))?;
+        let new = self.layers.new_path();
+        fs::write(&new, serde_json::to_vec(record)?)?;
+        fs::rename(new, path)
+    }
+
+    /// Takes note that a task wants it.
+    fn touch(&self, name: &ImageName) {
+        let file = File::options().append(true).open(self.record_path(name));
+        // Only the order in which images go depends on it.
+        let _older = file.and_then(|file| file.set_modified(SystemTime::now()));
+    }
+
+    /// Removes the files of a task that is over. If its folder is kept for the next one, says where, and how many
+    /// layers are stacked in it.
+    pub fn leave(&self, container: ContainerId) -> Option<(PathBuf, u32)> {
+        // Out of the way first: it may be started again before all of them are gone.
+        let own = self.folder(container);
+        let aside = root::set_aside(&own, &self.layers);
+        let renewed = (aside != own).then(|| root::renew(&aside));
+        let (kept, unneeded) = match renewed.flatten() {
+            Some(root) => {
+                let kept = Some((aside.clone(), root.stacked));
+                (kept, self.spare.keep(root, aside, Instant::now()))
+            }
+            None => (None, Some(aside)),
+        };
+        if let Some(Err(error)) = unneeded.as_deref().map(remove_tree) {
+            tracing::warn!(%container, %error, "the files of a task cannot be removed, which is tried again");
+        }
+        kept
+    }
+
+    /// Removes the files of tasks that are not `known`.
+    pub fn sweep(&self, known: &BTreeSet<ContainerId>) {
+        for folder in self.spare.stale(Instant::now()) {
+            // Then it goes as all that was begun and never ended.
+            let _later = remove_tree(&folder);
+        }
+        let gone = root::sweep(&self.home, &self.layers, known);
+        if gone > 0 {
+            tracing::debug!(gone, "removed the files of tasks that are over");
+        }
+    }
+
+    /// Removes images that no task wanted for so long, `kept` ones apart, with the layers that nobody else needs.
+    ///
+    /// # Errors
+    /// The disk's: some may be left.
+    pub fn prune(&self, age: Duration, kept: &BTreeSet<String>) -> io::Result<()> {
+        self.layers.tidy();
+        let records = self.home.join("known");
+        let gone = self.layers.remove(|all, pinned| {
+            let used = &root::used(&self.home) | pinned;
+            let known: Vec<Known> = layers::names(&records)
+                .into_iter()
+                .filter_map(|file| known(&records.join(file), &all))
+                .collect();
+            let unneeded = unneeded(&known, all, &used, kept, age);
+            for name in &unneeded.images {
+                if let Ok(name) = ImageName::parse(name) {
+                    let _gone = fs::remove_file(self.record_path(&name));
+                    tracing::info!(image = %name, "removed an image that no task wants");
+                }
+            }
+            unneeded.layers
+        })?;
+        if gone > 0 {
+            tracing::info!(layers = gone, "removed layers that no image needs");
+        }
+        Ok(())
+    }
+}
+
+/// An image by its record, with those of all layers that are its own, whoever is root there.
+fn known(record: &Path, all: &BTreeSet<String>) -> Option<Known> {
+    let modified = fs::metadata(record).and_then(|about| about.modified());
+    let record: Record = serde_json::from_slice(&fs::read(record).ok()?).ok()?;
+    let is_own = |name: &&String| {
+        let digest = digest_in(name);
+        (record.layers.iter()).any(|layer| layer.hexadecimal() == digest)
+    };
+    Some(Known {
+        layers: all.iter().filter(is_own).cloned().collect(),
+        name: record.name,
+        idle: modified.ok()?.elapsed().unwrap_or_default(),
+    })
+}

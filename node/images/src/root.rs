@@ -1,0 +1,334 @@
+//! The files of one task: the layers of its image, and what it changes of them, in a folder that only the agent's user
+//! can look into. The keeper has them seen as one, in the task's own namespace, so that nothing of it stays mounted.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Read as _};
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown, symlink,
+};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::{Instant, SystemTime};
+
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
+use rustix::mount::FsOpenFlags;
+use serde::{Deserialize, Serialize};
+use shoal_agent::image::{Owner, Process, find_user};
+use shoal_api::ContainerId;
+
+use crate::allowance::Allowance;
+use crate::copy::copy;
+use crate::layers::Layers;
+use crate::limits;
+use crate::remove::remove_tree;
+use crate::spare::Spare;
+use crate::tree::OPAQUE;
+
+/// What is remembered of a task's image, as long as the task's files are there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Root {
+    /// Names of its layers, the lowest first.
+    pub layers: Vec<String>,
+    /// What the image says of its process.
+    pub process: Process,
+    /// How many folders the keeper puts together: one more, with mount points; none if the layers are copied.
+    pub stacked: u32,
+}
+
+/// The file that has it.
+const ABOUT: &str = "image.json";
+/// The folder with what a task changed.
+const CHANGES: &str = "changes";
+/// The one that the kernel needs beside it.
+const WORK: &str = "work";
+/// The folder in which all is seen as one.
+const FILES: &str = "root";
+
+/// Folders that each task has, most of them for what is mounted there; from the outside in.
+const MOUNT_POINTS: [&str; 8] = [
+    "dev",
+    "etc",
+    "mnt",
+    "mnt/mesos",
+    "mnt/mesos/sandbox",
+    "proc",
+    "sys",
+    "tmp",
+];
+/// The same of files. Each is there if the machine has it.
+const MOUNTED_FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
+
+/// The folder for the files of a task, of an agent with this folder.
+pub fn folder(home: &Path, container: ContainerId) -> PathBuf {
+    home.join("roots").join(container.to_string())
+}
+
+/// Where the changes are that a task made to its image.
+pub fn changes(home: &Path, container: ContainerId) -> PathBuf {
+    folder(home, container).join(CHANGES)
+}
+
+/// What is known of a task's files; nothing if there are none.
+pub fn known(home: &Path, container: ContainerId) -> Option<Root> {
+    about(&folder(home, container))
+}
+
+fn about(own: &Path) -> Option<Root> {
+    serde_json::from_slice(&fs::read(own.join(ABOUT)).ok()?).ok()
+}
+
+/// Has the files of a task ready, whose image has these layers; `first` owns what the image's root does. Whether the
+/// kernel stacks layers here is found out once; where it does, a folder that another task left will do.
+///
+/// # Errors
+/// The disk's, or a copy of the layers would be too much.
+pub fn make(
+    home: &Path,
+    container: ContainerId,
+    store: &Layers,
+    mut root: Root,
+    first: Option<u32>,
+    (stacks, spare, allowance): (&OnceLock<bool>, &Spare, &Allowance),
+) -> io::Result<Root> {
+    let own = folder(home, container);
+    remove_tree(&set_aside(&own, store))?;
+    let layers: Vec<PathBuf> = root.layers.iter().map(|name| store.path(name)).collect();
+    let is_stacked = !layers.is_empty() && *stacks.get_or_init(|| can_stack(home));
+    if is_stacked {
+        root.stacked = u32::try_from(layers.len() + 1).expect("an image has few layers");
+    }
+    let left = spare.take(&root, Instant::now());
+    if left.is_some_and(|left| hand_on(&left, &own).is_ok()) {
+        return Ok(root);
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(&own)?;
+    // Before anything uses them: whoever removes layers reads it.
+    fs::write(own.join(ABOUT), serde_json::to_vec(&root)?)?;
+    let make = |name: &str| make_folder(&own.join(name), first);
+    make(FILES)?;
+    if is_stacked {
+        let lowest = mount_points(home, store, first)?;
+        for (number, layer) in layers.iter().rev().chain([&lowest]).enumerate() {
+            symlink(layer, own.join(number.to_string()))?;
+        }
+        make(CHANGES)?;
+        make(WORK)?;
+    } else {
+        copy(&layers, &own.join(FILES), allowance)?;
+    }
+    Ok(root)
+}
+
+fn make_folder(path: &Path, first: Option<u32>) -> io::Result<()> {
+    DirBuilder::new().mode(0o755).create(path)?;
+    first.map_or(Ok(()), |_| chown(path, first, first))
+}
+
+/// Makes the folder of an ended task as good as new, and says for which image; nothing if it cannot be. Its task could
+/// reach nothing of it but the two folders that are replaced here, and whatever is left of that task has the old ones.
+pub fn renew(own: &Path) -> Option<Root> {
+    let root = about(own).filter(|root| root.stacked > 0)?;
+    // The last that was made of it: one that was never whole has none.
+    fs::metadata(own.join(WORK)).ok()?;
+    let owner = fs::metadata(own.join(FILES)).ok()?.uid();
+    for name in [CHANGES, WORK] {
+        let path = own.join(name);
+        remove_tree(&path).ok()?;
+        make_folder(&path, Some(owner).filter(|owner| *owner != 0)).ok()?;
+    }
+    Some(root)
+}
+
+/// Takes the folder of a task out of the way, so that nobody else removes or renews it meanwhile; says where it is.
+pub fn set_aside(own: &Path, store: &Layers) -> PathBuf {
+    let aside = own.exists().then(|| store.new_path());
+    let aside = aside.filter(|aside| hand_on(own, aside).is_ok());
+    aside.unwrap_or_else(|| own.to_owned())
+}
+
+/// Gives a folder another name. It is young then, so that nobody who tidies up there takes it.
+fn hand_on(old: &Path, new: &Path) -> io::Result<()> {
+    File::open(old)?.set_modified(SystemTime::now())?;
+    fs::rename(old, new)
+}
+
+/// A folder with the mount points that an image may lack, to be seen below its layers; made once for all tasks with this
+/// root. The keeper makes what is missing, which takes longer than to mount something there.
+fn mount_points(home: &Path, store: &Layers, first: Option<u32>) -> io::Result<PathBuf> {
+    let place = home.join("mounts").join(first.unwrap_or(0).to_string());
+    if place.is_dir() {
+        return Ok(place);
+    }
+    let new = store.new_path();
+    let files = MOUNTED_FILES.iter();
+    let files = files.filter(|name| Path::new("/").join(name).exists());
+    fs::create_dir(&new)?;
+    for name in MOUNT_POINTS.iter().chain(files) {
+        let path = new.join(name);
+        match MOUNT_POINTS.contains(name) {
+            true => fs::create_dir(&path)?,
+            false => fs::write(&path, "")?,
+        }
+        let mode = if *name == "tmp" { 0o1777 } else { 0o755 };
+        chown(&path, first, first)?;
+        fs::set_permissions(&path, Permissions::from_mode(mode))?;
+    }
+    fs::create_dir_all(home.join("mounts"))?;
+    match fs::rename(&new, &place) {
+        // Another task was as quick.
+        Err(_) if place.is_dir() => remove_tree(&new)?,
+        moved => moved?,
+    }
+    Ok(place)
+}
+
+/// Removes the files of tasks that are not known, and have not just been made; says how many are gone.
+pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usize {
+    let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
+    let roots = home.join("roots");
+    let is_young = |path: &Path| {
+        let modified = fs::metadata(path).and_then(|about| about.modified());
+        let age = modified.ok().and_then(|modified| modified.elapsed().ok());
+        age.is_none_or(|age| age < limits::ROOT_YOUNG)
+    };
+    let mut gone = 0;
+    for name in crate::layers::names(&roots) {
+        let path = roots.join(&name);
+        if known.contains(&name) || is_young(&path) {
+            continue;
+        }
+        match remove_tree(&set_aside(&path, store)) {
+            Ok(()) => gone += 1,
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "the files of a task cannot be removed");
+            }
+        }
+    }
+    gone
+}
+
+/// The names of all layers that tasks use.
+pub fn used(home: &Path) -> BTreeSet<String> {
+    let roots = home.join("roots");
+    let names = crate::layers::names(&roots).into_iter();
+    let abouts = names.filter_map(|name| about(&roots.join(name)));
+    abouts.flat_map(|root| root.layers).collect()
+}
+
+/// Whether the kernel stacks folders of this disk, with changes on top. It is tried out, and nothing is mounted.
+fn can_stack(home: &Path) -> bool {
+    let tried = || -> io::Result<()> {
+        let trial = home.join("trial");
+        remove_tree(&trial)?;
+        for name in ["lower", "upper", "work"] {
+            fs::create_dir_all(trial.join(name))?;
+        }
+        // The kernel takes short paths only.
+        let folder = File::open(&trial)?;
+        let path = |name: &str| format!("/proc/self/fd/{}/{name}", folder.as_raw_fd());
+        let system = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
+        for (option, name) in [
+            ("lowerdir", "lower"),
+            ("upperdir", "upper"),
+            ("workdir", "work"),
+        ] {
+            rustix::mount::fsconfig_set_string(&system, option, path(name))?;
+        }
+        // As the keeper does it; and without that the whole disk would be synced here.
+        rustix::mount::fsconfig_set_flag(&system, "volatile")?;
+        rustix::mount::fsconfig_create(&system)?;
+        drop(system);
+        remove_tree(&trial)
+    };
+    match tried() {
+        Ok(()) => true,
+        Err(error) => {
+            tracing::info!(%error, "no overlayfs on this disk: the files of images are copied for each task");
+            false
+        }
+    }
+}
+
+impl Root {
+    /// Who its process is by the image; nobody in particular if that is root, or is not said.
+    ///
+    /// # Errors
+    /// For people: the image has no such user.
+    pub fn owner(&self, store: &Layers) -> Result<Option<Owner>, String> {
+        let user = self.process.user.as_deref().unwrap_or_default();
+        if matches!(user, "" | "root" | "0" | "0:0") {
+            return Ok(None);
+        }
+        let (users, groups) = (self.text(store, "passwd"), self.text(store, "group"));
+        find_user(user, &users, &groups).map(Some)
+    }
+
+    /// A file below `/etc`, as the layers show it together; empty if there is none.
+    fn text(&self, store: &Layers, name: &str) -> String {
+        for layer in self.layers.iter().rev() {
+            let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+            let folder = rustix::fs::openat(CWD, store.path(layer), flags, Mode::empty());
+            match folder.map(|folder| look(&folder, name)) {
+                Ok(Seen::Text(text)) => return text,
+                Ok(Seen::Gone) => return String::new(),
+                Ok(Seen::Nothing) | Err(_) => {}
+            }
+        }
+        String::new()
+    }
+}
+
+/// What one layer says of a file.
+enum Seen {
+    Text(String),
+    /// Nothing below counts.
+    Gone,
+    Nothing,
+}
+
+fn look(layer: &OwnedFd, name: &str) -> Seen {
+    let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let open = |path: &str, flags: OFlags| {
+        let flags = flags | OFlags::CLOEXEC;
+        openat2(layer, path, flags, Mode::empty(), within)
+    };
+    let path = format!("etc/{name}");
+    let kind = open(&path, OFlags::PATH).and_then(|file| {
+        let stat = rustix::fs::fstat(&file)?;
+        Ok(FileType::from_raw_mode(stat.st_mode))
+    });
+    match kind {
+        Ok(FileType::RegularFile) => {
+            let mut text = Vec::new();
+            let file = open(&path, OFlags::RDONLY | OFlags::NONBLOCK).map(File::from);
+            let read = file.map(|file| file.take(limits::TEXT_BYTES).read_to_end(&mut text));
+            match read {
+                Ok(Ok(_)) => Seen::Text(String::from_utf8_lossy(&text).into_owned()),
+                Ok(Err(_)) | Err(_) => Seen::Gone,
+            }
+        }
+        Ok(_) => Seen::Gone,
+        Err(Errno::NOENT) => {
+            let mut value = [0; 1];
+            let folder = open("etc", OFlags::RDONLY | OFlags::DIRECTORY);
+            let opaque = folder.and_then(|etc| rustix::fs::fgetxattr(&etc, OPAQUE, &mut value[..]));
+            match (
+                opaque,
+                rustix::fs::statat(layer, "etc", AtFlags::SYMLINK_NOFOLLOW),
+            ) {
+                (Ok(_), _) => Seen::Gone,
+                // It is no folder here, so that no layer below shows what it has in one.
+                (Err(_), Ok(etc))
+                    if FileType::from_raw_mode(etc.st_mode) != FileType::Directory =>
+                {
+                    Seen::Gone
+                }
+                (Err(_), _) => Seen::Nothing,
+            }
+        }
+        Err(_) => Seen::Nothing,
+    }
+}

@@ -1,0 +1,88 @@
+//! Folders that ended tasks had for their files, kept for the next ones with the same image: to make one takes the disk
+//! longer than to write a launch down.
+//!
+//! What lives here: which there are, and for how long. What deliberately does not: what is in them; `root` knows that.
+
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use crate::limits;
+use crate::root::Root;
+
+/// All of them. Nothing is written down: those of an earlier life go with all else that it had begun.
+#[derive(Debug, Default)]
+pub struct Spare(Mutex<Vec<Kept>>);
+
+#[derive(Debug)]
+struct Kept {
+    root: Root,
+    folder: PathBuf,
+    until: Instant,
+}
+
+impl Spare {
+    fn all(&self) -> MutexGuard<'_, Vec<Kept>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps one; gives back the oldest if there are too many then.
+    pub fn keep(&self, root: Root, folder: PathBuf, now: Instant) -> Option<PathBuf> {
+        let until = now + limits::SPARE_ROOT_FOR;
+        let mut all = self.all();
+        all.push(Kept {
+            root,
+            folder,
+            until,
+        });
+        (all.len() > limits::SPARE_ROOTS).then(|| all.remove(0).folder)
+    }
+
+    /// The newest one for this image, which nobody else gets.
+    pub fn take(&self, root: &Root, now: Instant) -> Option<PathBuf> {
+        let mut all = self.all();
+        let fits = |kept: &Kept| kept.root == *root && now < kept.until;
+        let at = all.iter().rposition(fits)?;
+        Some(all.remove(at).folder)
+    }
+
+    /// Gives back those that nobody took in time.
+    pub fn stale(&self, now: Instant) -> Vec<PathBuf> {
+        let mut all = self.all();
+        let stale = all.extract_if(.., |kept| kept.until <= now);
+        stale.map(|kept| kept.folder).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_agent::image::Process;
+
+    use super::*;
+
+    fn root(layer: &str) -> Root {
+        Root {
+            layers: vec![layer.to_owned()],
+            process: Process::default(),
+            stacked: 2,
+        }
+    }
+
+    #[test]
+    fn each_folder_is_given_out_once_and_only_for_its_image() {
+        let (spare, now) = (Spare::default(), Instant::now());
+        let folder = |number: usize| PathBuf::from(number.to_string());
+        for number in 0..limits::SPARE_ROOTS {
+            assert_eq!(spare.keep(root("a"), folder(number), now), None);
+        }
+        assert_eq!(spare.keep(root("b"), "b".into(), now), Some(folder(0)));
+        assert_eq!(spare.take(&root("c"), now), None);
+        assert_eq!(spare.take(&root("b"), now), Some("b".into()));
+        assert_eq!(spare.take(&root("b"), now), None);
+        assert!(spare.stale(now).is_empty());
+        let later = now + limits::SPARE_ROOT_FOR;
+        assert_eq!(spare.take(&root("a"), later), None);
+        assert_eq!(spare.stale(later).len(), limits::SPARE_ROOTS - 1);
+        assert_eq!(spare.take(&root("a"), now), None);
+    }
+}

@@ -1,0 +1,61 @@
+//! Reading with a sum, and within an allowance.
+
+use std::io::{self, Read};
+
+use ring::digest::{Context, SHA256};
+use shoal_agent::image::Digest;
+
+use crate::allowance::Allowance;
+
+/// Reads, and knows what was read.
+pub struct Summed<'a, R> {
+    inner: R,
+    sum: Context,
+    length: u64,
+    allowance: &'a Allowance,
+}
+
+impl<'a, R: Read> Summed<'a, R> {
+    /// From here on.
+    pub fn new(inner: R, allowance: &'a Allowance) -> Summed<'a, R> {
+        Summed {
+            inner,
+            sum: Context::new(&SHA256),
+            length: 0,
+            allowance,
+        }
+    }
+
+    /// Reads what is left, and says the digest and the length of all of it.
+    ///
+    /// # Errors
+    /// The reader's, or the allowance is used up.
+    pub fn finish(mut self) -> io::Result<(Digest, u64)> {
+        io::copy(&mut self, &mut io::sink())?;
+        Ok((digest(self.sum), self.length))
+    }
+}
+
+impl<R: Read> Read for Summed<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.inner.read(buffer)?;
+        self.sum.update(&buffer[..length]);
+        self.length += length as u64;
+        self.allowance.take(length as u64)?;
+        Ok(length)
+    }
+}
+
+/// The digest that was summed up.
+pub fn digest(sum: Context) -> Digest {
+    let digits = sum.finish();
+    let digits = digits.as_ref().iter().map(|byte| format!("{byte:02x}"));
+    Digest::of_hexadecimal(&digits.collect::<String>()).expect("SHA-256 has as many digits")
+}
+
+/// The digest of these bytes.
+pub fn digest_of(bytes: &[u8]) -> Digest {
+    let mut sum = Context::new(&SHA256);
+    sum.update(bytes);
+    digest(sum)
+}

@@ -1,0 +1,598 @@
+//! Images as strangers make them, from folders, archives, and a registry that is played here.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde_json::{Value, json};
+use tar::EntryType;
+
+use crate::copy::copy;
+use crate::tree::Tree;
+use crate::unpack::{Expected, unpack};
+use crate::*;
+
+const TASK: ContainerId = ContainerId(7);
+
+/// What stands in a layer: a path as it is, its kind, and its content or where it leads.
+type Entry<'a> = (&'a str, EntryType, &'a str);
+
+const FILE: EntryType = EntryType::Regular;
+const FOLDER: EntryType = EntryType::Directory;
+
+/// Whether this test can do what an agent with images does.
+fn is_root() -> bool {
+    let is_root = rustix::process::getuid().is_root();
+    if !is_root {
+        // Past the capture of the test's output: a skipped test must be seen.
+        let line =
+            "test images was skipped: the files of an image belong to others, which takes root\n";
+        drop(std::io::Write::write_all(
+            &mut std::io::stderr(),
+            line.as_bytes(),
+        ));
+    }
+    is_root
+}
+
+/// Writes names as no honest program would. All are for everybody, and want to run as their owner.
+fn layer(entries: &[Entry<'_>]) -> Vec<u8> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for (path, kind, content) in entries {
+        let mut header = tar::Header::new_ustar();
+        header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
+        header.set_entry_type(*kind);
+        header.set_mode(0o6755);
+        header.set_uid(5);
+        header.set_gid(6);
+        header.set_mtime(1_000);
+        let content = match kind {
+            EntryType::Symlink | EntryType::Link => {
+                header.set_link_name_literal(content).unwrap();
+                ""
+            }
+            _ => *content,
+        };
+        header.set_size(content.len() as u64);
+        header.set_cksum();
+        archive.append(&header, content.as_bytes()).unwrap();
+    }
+    archive.into_inner().unwrap()
+}
+
+fn unpacked(home: &Path, layer: &[u8], expected: Expected<'_>) -> Result<PathBuf, String> {
+    let folder = home.join(digest_of(layer).hexadecimal());
+    fs::create_dir_all(&folder).unwrap();
+    let allowance = Allowance::new(home, Cancel::default());
+    let tree = Tree::new(&folder, None).unwrap();
+    let done = unpack(layer, expected, tree, &allowance);
+    done.map(|()| folder).map_err(|error| error.to_string())
+}
+
+fn plain(home: &Path, entries: &[Entry<'_>]) -> Result<PathBuf, String> {
+    let layer = layer(entries);
+    let digest = digest_of(&layer);
+    let expected = Expected {
+        packed: None,
+        plain: &digest,
+    };
+    unpacked(home, &layer, expected)
+}
+
+#[test]
+fn a_layer_never_leaves_its_folder() {
+    if !is_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let outside = home.path().join("outside");
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("file"), "kept").unwrap();
+    let (out, file) = (outside.to_str().unwrap(), outside.join("file"));
+    let (file, link) = (file.to_str().unwrap(), EntryType::Symlink);
+    let taken = [
+        ("../../up", FILE, "x"),
+        ("/absolute", FILE, "x"),
+        ("way", link, "../../../.."),
+        ("way/file", FILE, "x"),
+        ("file", link, file),
+        ("file", FILE, "x"),
+        ("null", EntryType::Char, ""),
+        ("disk", EntryType::Block, ""),
+    ];
+    let folder = plain(home.path(), &taken).unwrap();
+    for name in ["up", "absolute", "file"] {
+        let about = fs::symlink_metadata(folder.join(name)).unwrap();
+        assert!(about.is_file(), "{name}");
+        assert_eq!((about.uid(), about.gid(), about.mtime()), (5, 6, 1_000));
+        assert_eq!(about.permissions().mode() & 0o7777, 0o755);
+    }
+    assert!(!folder.join("null").exists() && !folder.join("disk").exists());
+    for refused in [
+        &[("way", link, out), ("way/new", FILE, "x")][..],
+        &[("way", link, out), ("way/.wh.file", FILE, "")],
+        &[("way", link, out), ("way/.wh..wh..opq", FILE, "")],
+        &[("name", EntryType::Link, file)],
+        &[("name", EntryType::Link, "../outside/file")],
+        &[("a/..", FILE, "x")],
+        &[("a", FOLDER, ""), ("a", FILE, "x")],
+    ] {
+        assert!(plain(home.path(), refused).is_err(), "{refused:?}");
+    }
+    assert_eq!(fs::read_to_string(file).unwrap(), "kept");
+    assert_eq!(layers::names(&outside), BTreeSet::from(["file".to_owned()]));
+}
+
+#[test]
+fn only_what_was_promised_is_taken() {
+    if !is_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let (right, other) = (layer(&[("a", FILE, "1")]), digest_of(b"other"));
+    let digest = digest_of(&right);
+    let take = |layer: &[u8], packed, plain| {
+        let done = unpacked(home.path(), layer, Expected { packed, plain });
+        done.err().unwrap_or_default()
+    };
+    let length = right.len() as u64;
+    assert_eq!(take(&right, Some((&digest, length)), &digest), "");
+    let why = take(&right, None, &other);
+    assert!(why.contains("the image's configuration says"), "{why}");
+    for packed in [(&other, length), (&digest, length + 1)] {
+        let why = take(&right, Some(packed), &digest);
+        assert!(why.contains("the manifest says"), "{why}");
+    }
+    let why = take(&[0x28, 0xb5, 0x2f, 0xfd, 0], None, &digest);
+    assert!(why.contains("zstd"), "{why}");
+    assert!(!take(&right[..700], None, &digest).is_empty());
+}
+
+/// An archive of one block may stand for more than any disk has.
+#[test]
+fn what_is_not_in_the_archive_counts_too() {
+    let mut header = tar::Header::new_gnu();
+    // Nobody wants it, so that it would be read and not written.
+    header.set_path(".wh..wh.a").unwrap();
+    header.set_entry_type(EntryType::GNUSparse);
+    header.set_size(0);
+    let (length, gnu) = (limits::IMAGE_BYTES + 1, header.as_gnu_mut().unwrap());
+    gnu.set_real_size(length);
+    gnu.sparse[0].set_offset(length);
+    gnu.sparse[0].set_length(0);
+    header.set_cksum();
+    let (home, digest) = (tempfile::tempdir().unwrap(), digest_of(header.as_bytes()));
+    let expected = Expected {
+        packed: None,
+        plain: &digest,
+    };
+    let why = unpacked(home.path(), header.as_bytes(), expected).unwrap_err();
+    assert!(why.contains("it has more than"), "{why}");
+}
+
+#[test]
+fn layers_hide_what_is_below_them() {
+    if !is_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let low = [
+        ("gone", FILE, "1"),
+        ("kept", FILE, "1"),
+        ("full/old", FILE, "1"),
+        ("again/old", FILE, "1"),
+        ("turned", FILE, "1"),
+    ];
+    let high = [
+        (".wh.gone", FILE, ""),
+        ("full/.wh..wh..opq", FILE, ""),
+        ("full/new", FILE, "2"),
+        (".wh.again", FILE, ""),
+        ("again", FOLDER, ""),
+        ("again/new", FILE, "2"),
+        ("turned", FOLDER, ""),
+        ("other", EntryType::Link, "again/new"),
+    ];
+    let both = [&low[..], &high].map(|entries| plain(home.path(), entries).unwrap());
+    let whole = home.path().join("whole");
+    fs::create_dir(&whole).unwrap();
+    let allowance = Allowance::new(home.path(), Cancel::default());
+    copy(&both, &whole, &allowance).unwrap();
+    let names = |folder: &str| {
+        let names = layers::names(&whole.join(folder));
+        names.into_iter().collect::<Vec<String>>().join(" ")
+    };
+    assert_eq!(names(""), "again full kept other turned");
+    assert_eq!(
+        (names("full"), names("again")),
+        ("new".into(), "new".into())
+    );
+    assert_eq!(names("turned"), "");
+    let about = |name: &str| fs::metadata(whole.join(name)).unwrap();
+    assert_eq!(about("other").ino(), about("again/new").ino());
+    assert_ne!(
+        about("other").ino(),
+        fs::metadata(both[1].join("other")).unwrap().ino()
+    );
+}
+
+/// The configuration of an image with these layers.
+fn config(layers: &[Vec<u8>], process: &Value) -> Vec<u8> {
+    let layers = layers.iter().map(|layer| digest_of(layer).to_string());
+    let root = json!({ "type": "layers", "diff_ids": layers.collect::<Vec<String>>() });
+    let config = json!({ "config": process, "rootfs": root });
+    config.to_string().into_bytes()
+}
+
+/// What `docker save` writes.
+fn saved(name: &str, layers: &[Vec<u8>], process: &Value) -> Vec<u8> {
+    let names: Vec<String> = (0..layers.len())
+        .map(|n| format!("{n}/layer.tar"))
+        .collect();
+    let manifest = json!([{ "Config": "c.json", "RepoTags": [name], "Layers": names }]);
+    let mut archive = tar::Builder::new(Vec::new());
+    let documents = [
+        ("c.json".to_owned(), config(layers, process)),
+        (
+            "manifest.json".to_owned(),
+            manifest.to_string().into_bytes(),
+        ),
+    ];
+    for (name, bytes) in names.into_iter().zip(layers.to_vec()).chain(documents) {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        archive.append_data(&mut header, name, &bytes[..]).unwrap();
+    }
+    archive.into_inner().unwrap()
+}
+
+/// The parts of an image by their digests, and the document that leads to them.
+fn parts(layers: &[Vec<u8>], process: &Value) -> (Value, BTreeMap<String, Vec<u8>>) {
+    let mut all = BTreeMap::new();
+    let mut add = |kind: &str, bytes: Vec<u8>| {
+        let digest = digest_of(&bytes).to_string();
+        let kind = format!("application/vnd.oci.image.{kind}");
+        let one = json!({ "mediaType": kind, "digest": digest, "size": bytes.len() });
+        all.insert(digest, bytes);
+        one
+    };
+    let mut packed = Vec::new();
+    for layer in layers {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        gzip.write_all(layer).unwrap();
+        packed.push(add("layer.v1.tar+gzip", gzip.finish().unwrap()));
+    }
+    let config = add("config.v1+json", config(layers, process));
+    let manifest = json!({ "schemaVersion": 2, "config": config, "layers": packed });
+    let manifest = add("manifest.v1+json", manifest.to_string().into_bytes());
+    (json!({ "schemaVersion": 2, "manifests": [manifest] }), all)
+}
+
+/// An agent that has images from this folder.
+fn agent(home: &Path, images: &Path) -> Images {
+    let sources = Sources {
+        places: vec![Place::Folder(images.to_owned())],
+        ..Sources::default()
+    };
+    Images::new(home, sources)
+}
+
+#[test]
+fn a_digest_finds_what_is_kept_under_a_tag() {
+    let images = tempfile::tempdir().unwrap();
+    let folder = images.path().join("shop/app:2");
+    fs::create_dir_all(&folder).unwrap();
+    let name = format!("shop/app@{}", digest_of(b""));
+    let name = ImageName::parse(&name).unwrap();
+    let places = layout::places(images.path(), &name);
+    assert!(places.iter().any(|(place, _)| *place == folder));
+}
+
+#[test]
+fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
+    if !is_root() {
+        return;
+    }
+    let (home, images) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let base = layer(&[("etc/passwd", FILE, "web:x:33:34::/:/bin/sh\n")]);
+    let layers = [base.clone(), layer(&[("a", FILE, "1")])];
+    let process = json!({ "User": "web", "Entrypoint": ["/a"] });
+    fs::write(
+        images.path().join("saved.tar"),
+        saved("saved:1", &layers, &process),
+    )
+    .unwrap();
+    let (index, blobs) = parts(&[base], &Value::Null);
+    let folder = images.path().join("shop/app:2");
+    fs::create_dir_all(folder.join("blobs/sha256")).unwrap();
+    fs::write(folder.join("index.json"), index.to_string()).unwrap();
+    for (digest, bytes) in &blobs {
+        fs::write(folder.join("blobs").join(digest.replace(':', "/")), bytes).unwrap();
+    }
+    let agent = agent(home.path(), images.path());
+    let provide =
+        |name: &str, task| agent.provide(&Image::named(name), task, None, &Cancel::default());
+    let root = provide("saved:1", TASK).unwrap();
+    assert_eq!(agent.root(TASK), Some(root.clone()));
+    let owner = agent.owner(&root).unwrap().unwrap();
+    assert_eq!((owner.uid, owner.gid), (33, 34));
+    if root.stacked > 0 {
+        let lowest = agent.folder(TASK).join((root.stacked - 1).to_string());
+        let mode = |name: &str| fs::metadata(lowest.join(name)).unwrap().mode() & 0o7777;
+        assert_eq!((mode("mnt/mesos/sandbox"), mode("tmp")), (0o755, 0o1777));
+        assert!(!lowest.join("a").exists(), "it is no layer");
+    }
+    let why = provide("saved:2", ContainerId(8)).unwrap_err();
+    assert!(
+        why.contains("'saved:2'") && why.contains("does not have it"),
+        "{why}"
+    );
+    let other = provide("shop/app:2", ContainerId(8)).unwrap();
+    assert_eq!(other.layers, root.layers[..1]);
+    agent.leave(ContainerId(8));
+    // A task keeps its layers, and a name its image.
+    let left = || layers::names(&home.path().join("images/layers")).len();
+    let prune = |kept: &[&str]| {
+        let kept = kept.iter().map(ToString::to_string).collect();
+        agent.prune(Duration::ZERO, &kept).unwrap();
+    };
+    prune(&[]);
+    assert_eq!(
+        (
+            left(),
+            layers::names(&home.path().join("images/known")).len()
+        ),
+        (2, 0)
+    );
+    agent.leave(TASK);
+    provide("shop/app:2", TASK).unwrap();
+    agent.leave(TASK);
+    prune(&["shop/app:2"]);
+    assert_eq!(left(), 1);
+    // It is there without the folder that it came from.
+    fs::remove_dir_all(images.path()).unwrap();
+    provide("shop/app:2", TASK).unwrap();
+    agent.leave(TASK);
+    prune(&[]);
+    assert_eq!((left(), agent.root(TASK)), (0, None));
+}
+
+#[test]
+fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
+    if !is_root() {
+        return;
+    }
+    let (agent, _folders) = with_image();
+    let provide = |task, first| {
+        let root = agent.provide(&Image::named("a:1"), task, first, &Cancel::default());
+        let number = fs::metadata(agent.folder(task)).unwrap().ino();
+        (root.unwrap(), number)
+    };
+    let (root, number) = provide(TASK, Some(70_000));
+    if root.stacked == 0 {
+        // Without overlayfs each has a copy, and none is kept.
+        return;
+    }
+    for name in ["changes", "work"] {
+        let folder = agent.folder(TASK).join(name);
+        fs::create_dir_all(folder.join("deep/secret")).unwrap();
+        std::os::unix::fs::chown(folder, Some(70_033), None).unwrap();
+    }
+    let folder = fs::File::open(agent.folder(TASK)).unwrap();
+    agent.leave(TASK);
+    folder.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    assert_ne!(
+        provide(ContainerId(8), None).1,
+        number,
+        "its root is another"
+    );
+    let next = ContainerId(9);
+    assert_eq!(provide(next, Some(70_000)), (root.clone(), number));
+    for name in ["changes", "work"] {
+        let folder = agent.folder(next).join(name);
+        assert!(layers::names(&folder).is_empty());
+        assert_eq!(fs::metadata(folder).unwrap().uid(), 70_000);
+    }
+    agent.sweep(&BTreeSet::new());
+    assert_eq!(agent.root(next), Some(root), "it has just been made");
+}
+
+/// An agent with the image `a:1`, and the folders that they are in.
+fn with_image() -> (Images, [tempfile::TempDir; 2]) {
+    let (home, images) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let image = saved("a:1", &[layer(&[("a", FILE, "1")])], &Value::Null);
+    fs::write(images.path().join("a.tar"), image).unwrap();
+    (agent(home.path(), images.path()), [home, images])
+}
+
+#[test]
+fn a_folder_that_is_left_while_its_task_starts_again_is_kept_whole_or_not_at_all() {
+    if !is_root() {
+        return;
+    }
+    let (agent, _folders) = with_image();
+    let provide = || agent.provide(&Image::named("a:1"), TASK, None, &Cancel::default());
+    if provide().unwrap().stacked == 0 {
+        // Without overlayfs each has a copy, and none is kept.
+        return;
+    }
+    let mut seen = 0;
+    let whole = layers::names(&agent.folder(TASK));
+    let together = std::sync::Barrier::new(2);
+    for round in 0..300 {
+        provide().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                together.wait();
+                (0..round * 20).for_each(|_| std::hint::spin_loop());
+                agent.leave(TASK);
+            });
+            together.wait();
+            // It fails if its new folder is the one that is left.
+            drop(provide());
+        });
+        for kept in agent.spare.stale(Instant::now() + limits::SPARE_ROOT_FOR) {
+            assert_eq!(layers::names(&kept), whole, "in round {round}");
+            remove_tree(&kept).unwrap();
+            seen += 1;
+        }
+    }
+    assert!(seen > 0, "none was ever kept");
+}
+
+#[test]
+fn what_an_earlier_life_had_begun_goes_at_once() {
+    let (earlier, [home, images]) = with_image();
+    earlier.layers.make().unwrap();
+    let begin = |agent: &Images| {
+        let path = agent.layers.new_path();
+        fs::create_dir_all(path.join("half")).unwrap();
+        path
+    };
+    let old = begin(&earlier);
+    let later = agent(home.path(), images.path());
+    let own = begin(&later);
+    later.prune(Duration::MAX, &BTreeSet::new()).unwrap();
+    assert!(!old.exists() && own.exists());
+}
+
+/// A registry that gives nothing without a token, and sends its parts from elsewhere, where connections break.
+struct Registry {
+    /// The document that leads to the others.
+    index: Vec<u8>,
+    blobs: BTreeMap<String, Vec<u8>>,
+    here: String,
+    elsewhere: String,
+    /// Where each request came, for what, and what showed who asks.
+    heard: Mutex<Vec<String>>,
+}
+
+/// What somebody asks for, who that is, and from which byte on.
+fn asked(stream: TcpStream) -> io::Result<(String, String, usize)> {
+    let mut lines = BufReader::new(stream).lines();
+    let first = lines.next().transpose()?.unwrap_or_default();
+    let path = first.split(' ').nth(1).unwrap_or_default().to_owned();
+    let (mut login, mut from) = (String::new(), 0);
+    for line in lines {
+        let line = line?;
+        let Some((name, value)) = line.split_once(": ") else {
+            break;
+        };
+        match name.to_lowercase().as_str() {
+            "authorization" => value.clone_into(&mut login),
+            "range" => {
+                let digits = value.trim_matches(|letter: char| !letter.is_ascii_digit());
+                from = digits.parse().unwrap();
+            }
+            _ => {}
+        }
+    }
+    Ok((path, login, from))
+}
+
+impl Registry {
+    fn answer(&self, mut stream: TcpStream, is_here: bool) -> io::Result<()> {
+        let (path, login, from) = asked(stream.try_clone()?)?;
+        let last = path.rsplit('/').next().unwrap_or_default();
+        let place = if is_here { "here" } else { "elsewhere" };
+        let line = format!("{place} {path} {login}");
+        let mut heard = self.heard.lock().unwrap();
+        let is_first = !heard.contains(&line);
+        heard.push(line);
+        drop(heard);
+        let (none, token) = (Vec::new(), br#"{ "token": "t0k3n" }"#.to_vec());
+        let scope = "/token?service=images&scope=repository%3Ashop%2Fapp%3Apull";
+        let (status, header, body) = match (is_here, login.as_str()) {
+            (false, _) if from > 0 => ("206 Partial Content", String::new(), &self.blobs[last]),
+            (false, _) => ("200 OK", String::new(), &self.blobs[last]),
+            (true, "Basic YTpi") if path == scope => ("200 OK", String::new(), &token),
+            (true, "Bearer t0k3n") if last == "1" => ("200 OK", String::new(), &self.index),
+            (true, "Bearer t0k3n") if path.contains("/manifests/") => {
+                ("200 OK", String::new(), &self.blobs[last])
+            }
+            (true, "Bearer t0k3n") => {
+                let to = format!("location: http://{}/{last}\r\n", self.elsewhere);
+                ("307 Temporary Redirect", to, &none)
+            }
+            (true, _) => {
+                let wanted = format!(
+                    "www-authenticate: Bearer realm=\"http://{}/token\",service=\"images\",\
+                     scope=\"repository:shop/app:pull\"\r\n",
+                    self.here
+                );
+                ("401 Unauthorized", wanted, &none)
+            }
+        };
+        let is_layer = body.starts_with(&[0x1f, 0x8b]);
+        let rest = body.get(from..).unwrap_or_default();
+        let length = rest.len();
+        write!(
+            stream,
+            "HTTP/1.1 {status}\r\n{header}content-length: {length}\r\n\r\n"
+        )?;
+        let sent = if is_first && is_layer {
+            length / 2
+        } else {
+            length
+        };
+        stream.write_all(&rest[..sent])
+    }
+}
+
+#[test]
+fn a_registry_is_told_who_asks_and_may_break_off() {
+    if !is_root() {
+        return;
+    }
+    let listeners = ["127.0.0.1:0", "127.0.0.2:0"].map(|at| TcpListener::bind(at).unwrap());
+    let [here, elsewhere] = [0, 1].map(|n: usize| listeners[n].local_addr().unwrap().to_string());
+    let (index, blobs) = parts(&[layer(&[("a", FILE, "1")])], &Value::Null);
+    let registry = Arc::new(Registry {
+        index: index.to_string().into_bytes(),
+        blobs,
+        here: here.clone(),
+        elsewhere,
+        heard: Mutex::default(),
+    });
+    for (listener, is_here) in listeners.into_iter().zip([true, false]) {
+        let registry = Arc::clone(&registry);
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                // Whoever is not answered says so.
+                let _broken = registry.answer(stream.unwrap(), is_here);
+            }
+        });
+    }
+    let home = tempfile::tempdir().unwrap();
+    let agent = Arc::new(agent(home.path(), home.path()));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let provide = |login: Option<Value>| {
+        let image = Image {
+            login: login.map(|login| Bytes::from(login.to_string())),
+            ..Image::named(&format!("{here}/shop/app:1"))
+        };
+        let agent = Arc::clone(&agent);
+        let work = move || agent.provide(&image, TASK, None, &Cancel::default());
+        runtime.block_on(runtime.spawn_blocking(work)).unwrap()
+    };
+    let why = provide(None).unwrap_err();
+    assert!(why.contains("the agent has no login"), "{why}");
+    let login = json!({ "auths": { (here.as_str()): { "auth": "YTpi" } } });
+    let root = provide(Some(login)).unwrap();
+    let file = agent.layers.path(&root.layers[0]).join("a");
+    assert_eq!(fs::read_to_string(file).unwrap(), "1");
+    let heard = registry.heard.lock().unwrap();
+    let elsewhere = heard.iter().filter(|line| line.starts_with("elsewhere"));
+    // The configuration, and the layer twice.
+    assert_eq!(elsewhere.clone().count(), 3, "{heard:?}");
+    // Nobody else is shown what the registry is.
+    assert!(
+        elsewhere.clone().all(|line| line.ends_with(' ')),
+        "{heard:?}"
+    );
+}

@@ -1,0 +1,132 @@
+//! Layers: unpacked while their digests are taken, and believed only if those are right.
+
+use std::io::{self, BufRead as _, BufReader, Read};
+
+use flate2::bufread::MultiGzDecoder;
+use shoal_agent::image::{Digest, Mark, ZSTD, mark};
+use tar::EntryType;
+
+use crate::allowance::Allowance;
+use crate::gate::Gate;
+use crate::sum::Summed;
+use crate::tree::{About, Tree};
+
+/// How files begin that are packed.
+const GZIP: &[u8] = &[0x1f, 0x8b];
+const ZSTANDARD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+
+/// What a layer must be.
+#[derive(Clone, Copy, Debug)]
+pub struct Expected<'a> {
+    /// As it is packed, where that is known: its digest and length.
+    pub packed: Option<(&'a Digest, u64)>,
+    /// As it is unpacked.
+    pub plain: &'a Digest,
+}
+
+/// Unpacks a layer into a folder. Nobody may use that if this fails.
+///
+/// # Errors
+/// For people: it is another one, or cannot be read, or has too much in it.
+pub fn unpack(
+    from: impl Read,
+    expected: Expected<'_>,
+    mut tree: Tree,
+    allowance: &Allowance,
+) -> io::Result<()> {
+    let mut packed = BufReader::new(Summed::new(from, allowance));
+    let start = packed.fill_buf()?;
+    let (is_gzip, is_zstd) = (start.starts_with(GZIP), start.starts_with(ZSTANDARD));
+    if is_zstd {
+        return Err(io::Error::other(ZSTD));
+    }
+    let (plain, _) = match is_gzip {
+        true => unpack_plain(MultiGzDecoder::new(&mut packed), &mut tree, allowance)?,
+        false => unpack_plain(&mut packed, &mut tree, allowance)?,
+    };
+    // What was read ahead has been summed already.
+    let (digest, length) = packed.into_inner().finish()?;
+    if let Some((wanted, size)) = expected.packed
+        && (digest != *wanted || length != size)
+    {
+        return Err(io::Error::other(format!(
+            "a layer is not what the manifest says: {wanted} with {size} bytes is wanted, {digest} with {length} came"
+        )));
+    }
+    if plain != *expected.plain {
+        return Err(io::Error::other(format!(
+            "a layer is not what the image's configuration says: {} is wanted, {plain} came",
+            expected.plain
+        )));
+    }
+    tree.finish()
+}
+
+fn unpack_plain(
+    from: impl Read,
+    tree: &mut Tree,
+    allowance: &Allowance,
+) -> io::Result<(Digest, u64)> {
+    let mut from = Summed::new(from, allowance);
+    unpack_files(&mut from, tree, allowance)?;
+    from.finish()
+}
+
+fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::Result<()> {
+    let (gate, keeper) = Gate::new(from);
+    let mut archive = tar::Archive::new(gate);
+    let mut entries = archive.entries()?;
+    loop {
+        keeper.shut();
+        let Some(entry) = entries.next() else {
+            return Ok(());
+        };
+        let mut entry = entry?;
+        keeper.open();
+        allowance.take_file()?;
+        if entry.header().entry_type() == EntryType::GNUSparse {
+            // Its holes are not in the archive, and are read and written as zeroes all the same.
+            allowance.take(entry.size())?;
+        }
+        let path = entry.path_bytes().into_owned();
+        allowance.take_way(&path)?;
+        add(&mut entry, &path, tree).map_err(|error| {
+            let path = String::from_utf8_lossy(&path).into_owned();
+            io::Error::new(error.kind(), format!("'{}': {error}", path.escape_debug()))
+        })?;
+        io::copy(&mut entry, &mut io::sink())?;
+    }
+}
+
+fn add(entry: &mut tar::Entry<'_, impl Read>, path: &[u8], tree: &mut Tree) -> io::Result<()> {
+    let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+    match mark(name) {
+        Mark::Plain => {}
+        Mark::Opaque => return tree.hide_all(path),
+        Mark::Gone(gone) => return tree.hide(path, gone),
+        Mark::Nothing => return Ok(()),
+    }
+    let header = entry.header();
+    let about = About {
+        // Some programs leave a field empty that has nothing to say.
+        owner: (header.uid().unwrap_or(0), header.gid().unwrap_or(0)),
+        mode: header.mode()?,
+        modified: header.mtime()?,
+    };
+    let target = || {
+        let target = entry.link_name_bytes().map(std::borrow::Cow::into_owned);
+        target.ok_or_else(|| io::Error::other("it is a link that points nowhere"))
+    };
+    match header.entry_type() {
+        EntryType::Directory => tree.folder(path, about),
+        EntryType::Symlink => tree.link(path, &target()?, about),
+        EntryType::Link => tree.hard_link(path, &target()?),
+        EntryType::Fifo => tree.pipe(path, about),
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            tree.file(path, about, entry)
+        }
+        // A task has the devices that its agent gives it, and comments are for nobody.
+        EntryType::Char | EntryType::Block | EntryType::XGlobalHeader => Ok(()),
+        other => Err(io::Error::other(format!("it is of type {other:?}"))),
+    }
+}

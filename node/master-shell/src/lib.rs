@@ -1,0 +1,13 @@
+//! Runs the master state machine: its thread, disk and peer connections, the event buffer and notifications.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod drive;
+pub mod events;
+pub mod limits;
+pub mod metrics;
+pub mod notify;
+pub mod outputs;
+pub mod status_cache;
+pub mod tunnels;

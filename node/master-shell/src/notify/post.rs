@@ -1,0 +1,55 @@
+//! News as one HTTP request to a stranger.
+
+use http::header::CONTENT_TYPE;
+use http::{Request, Uri};
+use shoal_http::web;
+
+/// Posts JSON; any status of success will do. A URL may hold a secret, so that no error repeats it.
+///
+/// # Errors
+/// What went wrong, for people.
+pub async fn post(url: &Uri, headers: &[(&str, String)], body: Vec<u8>) -> Result<(), String> {
+    let path = url.path_and_query().map_or("/", |path| path.as_str());
+    let mut request = Request::post(path).header(CONTENT_TYPE, "application/json");
+    for (name, value) in headers {
+        request = request.header(*name, value);
+    }
+    let answer = web::ask(url, request, body).await?;
+    match answer.status().is_success() {
+        true => Ok(()),
+        false => Err(format!("it answered {}", answer.status())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_user_in_the_url_is_told_to_the_server() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let here = listener.local_addr().unwrap();
+        let url = format!("http://ops:a%40b@{here}/jobs").parse().unwrap();
+        let heard = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut head = Vec::new();
+            while !head.ends_with(b"{}") {
+                assert!(stream.read_buf(&mut head).await.unwrap() > 0);
+            }
+            let answer = b"HTTP/1.1 204 No Content\r\n\r\n";
+            stream.write_all(answer).await.unwrap();
+            String::from_utf8(head).unwrap()
+        };
+        let (posted, head) = tokio::join!(post(&url, &[], b"{}".to_vec()), heard);
+        posted.unwrap();
+        assert!(head.contains(&format!("host: {here}\r\n")), "{head}");
+        // ops:a@b
+        assert!(
+            head.contains("authorization: Basic b3BzOmFAYg==\r\n"),
+            "{head}"
+        );
+    }
+}

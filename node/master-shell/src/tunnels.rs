@@ -1,0 +1,148 @@
+//! Connections that agents open to this master when it wants to ask them something: about files, processes,
+//! commands. Agents are never dialled, so that they may stand behind anything that lets them out.
+//!
+//! The wish goes by the agent's session, with a number that nobody guesses; the agent dials, says the number,
+//! and then answers HTTP. What deliberately does not live here: what is asked, and who may ask it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use shoal_api::session::Tunnel;
+use shoal_api::{AgentId, HostPort};
+use shoal_host::entropy;
+use shoal_peer::{Connection, Stream};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use crate::drive::mailbox::Mailbox;
+use crate::limits;
+
+/// Why an agent cannot be asked.
+#[derive(Debug, thiserror::Error)]
+pub enum Unreached {
+    /// It did not call.
+    #[error("agent {0} cannot be reached: it opened no connection")]
+    Silent(AgentId),
+    /// Too many wait for theirs.
+    #[error("too many requests wait for agents; ask again in a moment")]
+    Busy,
+    /// It called, and then the connection broke.
+    #[error("agent {0} broke the connection: {1}")]
+    Broken(AgentId, hyper::Error),
+}
+
+/// Those who wait for a connection, by the number that it has to say.
+type Waiting = BTreeMap<u128, oneshot::Sender<Stream>>;
+
+/// The tunnels of one master. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Tunnels {
+    /// How agents reach this node.
+    here: HostPort,
+    waiting: Arc<Mutex<Waiting>>,
+}
+
+impl Tunnels {
+    /// Of a master with this peer address.
+    pub fn new(here: HostPort) -> Tunnels {
+        Tunnels {
+            here,
+            waiting: Arc::default(),
+        }
+    }
+
+    /// An agent called.
+    pub async fn arrived(&self, mut connection: Connection) {
+        // It says its number at once.
+        let first = timeout(limits::PEER_HANDSHAKE, connection.reader.next()).await;
+        let Ok(Ok(Some(number))) = first else {
+            return;
+        };
+        let number = <[u8; 16]>::try_from(&number[..]).map(u128::from_be_bytes);
+        let waits = number.ok().and_then(|number| self.lock().remove(&number));
+        if let (Some(waits), Ok(stream)) = (waits, connection.into_stream()) {
+            // Who has given up closes it by this.
+            drop(waits.send(stream));
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks an agent. One that changes its master meanwhile is told again.
+    ///
+    /// # Errors
+    /// [`Unreached`].
+    pub async fn ask(
+        &self,
+        master: &Mailbox,
+        agent: AgentId,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, Unreached> {
+        let mut asker = self.open(master, agent).await?;
+        let broken = |error| Unreached::Broken(agent, error);
+        asker.send_request(request).await.map_err(broken)
+    }
+
+    async fn open(
+        &self,
+        master: &Mailbox,
+        agent: AgentId,
+    ) -> Result<SendRequest<Full<Bytes>>, Unreached> {
+        let number = entropy::bits();
+        let (send, mut stream) = oneshot::channel();
+        {
+            let mut waiting = self.lock();
+            if waiting.len() >= limits::TUNNELS {
+                return Err(Unreached::Busy);
+            }
+            waiting.insert(number, send);
+        }
+        // Whoever is cancelled waits no more, too.
+        let _place = Place(self, number);
+        let tunnel = Tunnel {
+            to: self.here.clone(),
+            number,
+        };
+        let deadline = Instant::now() + limits::TUNNEL_WAIT;
+        while Instant::now() < deadline {
+            let tunnel = tunnel.clone();
+            let told = shoal_master::Request::OpenTunnel { agent, tunnel };
+            // What counts is that the agent comes.
+            let _told = master.ask(told).await;
+            if let Ok(Ok(stream)) = timeout(limits::TUNNEL_AGAIN, &mut stream).await {
+                return converse(stream)
+                    .await
+                    .map_err(|error| Unreached::Broken(agent, error));
+            }
+        }
+        Err(Unreached::Silent(agent))
+    }
+}
+
+/// Speaks HTTP on a stream until either side has had enough.
+async fn converse(stream: Stream) -> Result<SendRequest<Full<Bytes>>, hyper::Error> {
+    let (asker, connection) = handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(async move {
+        if let Err(error) = connection.with_upgrades().await {
+            tracing::debug!(%error, "a tunnel to an agent ended badly");
+        }
+    });
+    Ok(asker)
+}
+
+/// A place among those who wait.
+struct Place<'a>(&'a Tunnels, u128);
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
+}

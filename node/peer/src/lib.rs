@@ -1,0 +1,28 @@
+//! The peer port: Raft, forwarding and agent sessions between nodes, behind one handshake.
+//!
+//! What deliberately does not live here: the meaning of payloads, and any decision that rests on
+//! them. A connection is accepted, refused or broken; that is all.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+mod connection;
+mod frame;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+mod handshake;
+mod identity;
+pub mod limits;
+mod link;
+mod listener;
+mod methods;
+pub mod tunnel;
+
+pub use connection::{Connection, FrameReader, FrameWriter, ReadError, Stream};
+pub use handshake::{DialError, dial};
+pub use identity::{HandshakeError, Identity, PeerIdentity};
+pub use link::{Link, LinkEvent};
+pub use listener::serve;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,474 @@
+//! What calls do to resources, and as whom their tasks run: asked about before the ledger hears of it.
+//!
+//! Source: facts 3.16. A framework is asked about under the principal that it subscribed with.
+
+use std::sync::Arc;
+
+use shoal_api::call::{Call, Launch};
+use shoal_api::operation::{Change, Flawed, Operation, Step};
+use shoal_api::service::{DeploymentId, TaskTemplate};
+use shoal_api::{
+    FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceSpec,
+    TaskId, TaskSpec, Weight,
+};
+use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
+use shoal_builtin::Services;
+use shoal_master::State;
+use shoal_mesos::resources::asked_about;
+use shoal_offers::{AgentOrder, QuotaChange};
+
+use crate::visibility::Seen;
+
+/// Whether somebody may change resources so.
+///
+/// # Errors
+/// [`Denied`], by the first resource that is refused.
+pub fn change(
+    policy: &Policy,
+    principal: Option<&Principal>,
+    change: &Change,
+) -> Result<(), Denied> {
+    match refused(policy, principal, change) {
+        None => Ok(()),
+        Some(refused) => Err(refused.denied),
+    }
+}
+
+/// What of a change somebody may not do.
+struct Refused<'a> {
+    denied: Denied,
+    /// The first resource that is refused, with what names it in the lists, if that is how it was asked about.
+    resource: Option<(&'a Resource, Option<&'a str>)>,
+}
+
+fn refused<'a>(
+    policy: &Policy,
+    principal: Option<&Principal>,
+    change: &'a Change,
+) -> Option<Refused<'a>> {
+    let (list, resources, name): (_, _, fn(&Resource) -> Option<&str>) = match change {
+        Change::Reserve(all) => (List::ReserveResources, all, role_of),
+        Change::Unreserve(all) => (List::UnreserveResources, all, reserver_of),
+        Change::Create(all) => (List::CreateVolumes, all, role_of),
+        Change::Destroy(all) => (List::DestroyVolumes, all, creator_of),
+        Change::Grow { volume, .. } | Change::Shrink { volume, .. } => {
+            (List::ResizeVolumes, volume, role_of)
+        }
+        Change::Exchange { source, target } => {
+            let denied = exchange(policy, principal, source, target).err()?;
+            let resource = None;
+            return Some(Refused { denied, resource });
+        }
+    };
+    resources.iter().find_map(|resource| {
+        let name = name(resource);
+        let object = name.map_or(Object::Everything, Object::Named);
+        let denied = policy.ask(list, principal, object).err()?;
+        let resource = Some((resource, name));
+        Some(Refused { denied, resource })
+    })
+}
+
+/// Whether somebody may undo reservations down to what both have, and then make the others. Source: Mesos.
+fn exchange(
+    policy: &Policy,
+    principal: Option<&Principal>,
+    source: &Resources,
+    target: &Resources,
+) -> Result<(), Denied> {
+    let (before, after) = (reservations(source), reservations(target));
+    let both = before.iter().zip(after).take_while(|(old, new)| old == new);
+    let both = both.count();
+    before[both..].iter().rev().try_for_each(|old| {
+        let maker = old.principal.as_ref().map(Principal::as_str);
+        let object = maker.map_or(Object::Everything, Object::Named);
+        policy.ask(List::UnreserveResources, principal, object)
+    })?;
+    // What changes nothing takes offers back all the same, so it is asked about, too.
+    let kept = match before == after {
+        true => both.saturating_sub(1),
+        false => both,
+    };
+    after[kept..].iter().try_for_each(|new| {
+        let object = Object::Named(new.role.as_str());
+        policy.ask(List::ReserveResources, principal, object)
+    })
+}
+
+/// Those of each of the resources: the ledger refuses what differs in them.
+fn reservations(resources: &Resources) -> &[Reservation] {
+    let first = resources.iter().next();
+    let terms = first.and_then(|resource| resource.terms.as_deref());
+    terms.map_or(&[][..], |terms| &terms.reservations)
+}
+
+fn role_of(resource: &Resource) -> Option<&str> {
+    resource.terms.as_ref()?.role().map(Role::as_str)
+}
+
+fn reserver_of(resource: &Resource) -> Option<&str> {
+    let top = resource.terms.as_ref()?.reservations.last()?;
+    top.principal.as_ref().map(Principal::as_str)
+}
+
+fn creator_of(resource: &Resource) -> Option<&str> {
+    let volume = resource.terms.as_ref()?.volume()?;
+    volume.principal.as_ref().map(Principal::as_str)
+}
+
+/// Whether somebody may remove a framework: it is known by its principal.
+///
+/// # Errors
+/// [`Denied`].
+pub fn teardown(
+    policy: &Policy,
+    caller: &Caller,
+    state: &State,
+    framework: &FrameworkId,
+) -> Result<(), Denied> {
+    let row = state.offers.framework(framework);
+    let owner = row.and_then(|row| row.info.principal.as_ref());
+    let object = Object::Named(owner.map_or("", Principal::as_str));
+    policy.authorize(caller, Action::Ruled(List::TeardownFrameworks), object)
+}
+
+/// Whether somebody may run the tasks of a job, by the user of these.
+///
+/// # Errors
+/// [`Denied`].
+pub fn run(policy: &Policy, caller: &Caller, task: &TaskTemplate) -> Result<(), Denied> {
+    run_as(policy, caller, task.user.as_deref())
+}
+
+/// Whether somebody may run the tasks of a service, by their users, and have what they use in the name of its role.
+///
+/// # Errors
+/// [`Denied`], by the first user that is refused, or by the role.
+pub fn serve(policy: &Policy, caller: &Caller, spec: &ServiceSpec) -> Result<(), Denied> {
+    let mut users = spec.users();
+    users.try_for_each(|user| run_as(policy, caller, user))?;
+    let role = &spec.holding.role;
+    let lists: &[List] = match spec.is_resident() {
+        true => &[
+            List::RegisterFrameworks,
+            List::ReserveResources,
+            List::CreateVolumes,
+        ],
+        false if *role != Role::any() => &[List::RegisterFrameworks],
+        false => &[],
+    };
+    let role = Object::Named(role.as_str());
+    let mut lists = lists.iter();
+    lists.try_for_each(|list| policy.authorize(caller, Action::Ruled(*list), role))
+}
+
+fn run_as(policy: &Policy, caller: &Caller, user: Option<&str>) -> Result<(), Denied> {
+    let user = Object::Named(user.unwrap_or_default());
+    policy.authorize(caller, Action::Ruled(List::RunTasks), user)
+}
+
+/// Whether somebody may end a deployment, or say whether it goes on: all services that it changes are asked about, as
+/// they were and as they are. One that is not there is for the ledger to tell.
+///
+/// # Errors
+/// [`Denied`], by the first service that is refused.
+pub fn deployment(
+    policy: &Policy,
+    caller: &Caller,
+    services: &Services,
+    deployment: DeploymentId,
+) -> Result<(), Denied> {
+    let row = services.deployment(deployment);
+    let mut touched = row.into_iter().flat_map(|row| &row.before);
+    touched.try_for_each(|(id, before)| {
+        let now = services.service(id).map(|row| &row.spec);
+        let mut both = now.into_iter().chain(before);
+        both.try_for_each(|spec| serve(policy, caller, spec))
+    })
+}
+
+/// Whether somebody may read what a task wrote: the task is known by its user. Whose a task was that the ledger has
+/// forgotten nobody knows, so that only who may read all may read it.
+///
+/// # Errors
+/// [`Denied`].
+pub fn sandbox(
+    policy: &Policy,
+    caller: &Caller,
+    state: &State,
+    framework: &FrameworkId,
+    task: &TaskId,
+) -> Result<(), Denied> {
+    let everything = Sight::default();
+    let seen = Seen::new(state, &everything);
+    let user = seen.assignment(framework, task.as_str()).map(user_of);
+    let object = user.map_or(Object::Everything, Object::Named);
+    policy.authorize(caller, Action::Ruled(List::AccessSandboxes), object)
+}
+
+/// Whether somebody may order this of an agent. To be gone after it was drained is an order of its own.
+///
+/// # Errors
+/// [`Denied`].
+pub fn order(policy: &Policy, caller: &Caller, order: &AgentOrder) -> Result<(), Denied> {
+    let lists: &[List] = match order {
+        AgentOrder::Gone { .. } | AgentOrder::GoneDrained { .. } => &[List::MarkAgentsGone],
+        AgentOrder::Deactivate { .. } => &[List::DeactivateAgents],
+        AgentOrder::Reactivate { .. } => &[List::ReactivateAgents],
+        AgentOrder::Drain {
+            mark_gone: false, ..
+        } => &[List::DrainAgents],
+        AgentOrder::Drain {
+            mark_gone: true, ..
+        } => &[List::DrainAgents, List::MarkAgentsGone],
+    };
+    let may = |list: &List| policy.authorize(caller, Action::Ruled(*list), Object::Everything);
+    lists.iter().try_for_each(may)
+}
+
+/// Whether somebody may give these roles weights.
+///
+/// # Errors
+/// [`Denied`], by the first role that is refused.
+pub fn weights(
+    policy: &Policy,
+    principal: Option<&Principal>,
+    weights: &[(Role, Weight)],
+) -> Result<(), Denied> {
+    weights.iter().try_for_each(|(role, _)| {
+        policy.ask(List::UpdateWeights, principal, Object::Named(role.as_str()))
+    })
+}
+
+/// Whether somebody may change these quotas.
+///
+/// # Errors
+/// [`Denied`], by the first role that is refused.
+pub fn quotas(
+    policy: &Policy,
+    principal: Option<&Principal>,
+    change: &QuotaChange,
+) -> Result<(), Denied> {
+    let may = |role: &Role| policy.ask(List::UpdateQuotas, principal, Object::Named(role.as_str()));
+    match change {
+        QuotaChange::Update { quotas, .. } => quotas.iter().try_for_each(|(role, _)| may(role)),
+        QuotaChange::Set { role, .. } | QuotaChange::Remove { role } => may(role),
+    }
+}
+
+/// Whether a framework may have its roles. One without roles may be there if it may have any at all.
+///
+/// # Errors
+/// What it is told, in the words of Mesos.
+pub fn framework(policy: &Policy, info: &FrameworkInfo) -> Result<(), String> {
+    let principal = info.principal.as_ref();
+    let may = |object| policy.ask(List::RegisterFrameworks, principal, object);
+    let none = info.roles.is_empty().then_some(Object::Something);
+    let all = info.roles.iter().map(|role| Object::Named(role.as_str()));
+    if all.chain(none).all(|object| may(object).is_ok()) {
+        return Ok(());
+    }
+    let roles: Vec<&str> = info.roles.iter().map(Role::as_str).collect();
+    Err(format!(
+        "Not authorized to register framework {} with roles {{ {} }}",
+        id_of(info),
+        roles.join(", ")
+    ))
+}
+
+/// The id of a framework, if it has one.
+fn id_of(info: &FrameworkInfo) -> &str {
+    info.id.as_ref().map_or("", FrameworkId::as_str)
+}
+
+/// Puts a refusal in the place of each task and operation that a framework may not have; the others go on.
+pub fn accept(policy: &Policy, info: &FrameworkInfo, call: &mut Call) {
+    match call {
+        Call::Accept { launches, .. } => {
+            for launch in launches {
+                check_launch(policy, info, launch);
+            }
+        }
+        Call::Operate { steps, .. } => {
+            for step in steps {
+                match step {
+                    Step::Launch(launch) => check_launch(policy, info, launch),
+                    Step::Operation(operation) => check_operation(policy, info, operation),
+                }
+            }
+        }
+        Call::Teardown
+        | Call::Decline { .. }
+        | Call::Revive(_)
+        | Call::Suppress(_)
+        | Call::Kill { .. }
+        | Call::Acknowledge { .. }
+        | Call::Reconcile(_)
+        | Call::AcknowledgeOperation { .. }
+        | Call::ReconcileOperations(_)
+        | Call::AnswerInverse { .. }
+        | Call::Words(..)
+        | Call::Shutdown { .. }
+        | Call::Update(_) => {}
+    }
+}
+
+fn check_launch(policy: &Policy, info: &FrameworkInfo, launch: &mut Launch) {
+    let refused = |spec: &TaskSpec| {
+        let user = spec.user.as_ref().unwrap_or(&info.user);
+        let asked = policy.ask(List::RunTasks, info.principal.as_ref(), Object::Named(user));
+        asked.err().map(|_| Arc::clone(user))
+    };
+    if let Launch::Hosted(hosted) = launch {
+        let of_executor = refused(&hosted.executor);
+        // Of a group the last one is told, as in Mesos.
+        let denied = hosted.tasks.iter().rev().find_map(|spec| {
+            let user = refused(spec).or_else(|| of_executor.clone())?;
+            let deed = launch_of(info, &spec.id, &user);
+            Some(match hosted.grouped {
+                true => format!("Task '{}' is not authorized to{deed}", spec.id),
+                false => not_authorized(info, &deed),
+            })
+        });
+        hosted.denied = denied.map(Arc::from);
+        return;
+    }
+    let (Launch::Task { agent, spec } | Launch::TaskIn { agent, spec, .. }) = launch else {
+        // It is refused as it is.
+        return;
+    };
+    if let Some(user) = refused(spec) {
+        *launch = Launch::Unauthorized {
+            task: Arc::from(spec.id.as_str()),
+            agent: agent.clone(),
+            why: Arc::from(not_authorized(info, &launch_of(info, &spec.id, &user))),
+        };
+    }
+}
+
+fn launch_of(info: &FrameworkInfo, task: &TaskId, user: &str) -> String {
+    let framework = id_of(info);
+    format!("launch task {task} of framework {framework} under user '{user}'")
+}
+
+/// What a framework is told that may not do something, letter by letter as Mesos has it.
+fn not_authorized(info: &FrameworkInfo, deed: &str) -> String {
+    let principal = info.principal.as_ref().map_or("", Principal::as_str);
+    format!("Principal '{principal}' no authorized to {deed}")
+}
+
+fn check_operation(policy: &Policy, info: &FrameworkInfo, operation: &mut Operation) {
+    let Ok(wanted) = &operation.change else {
+        return;
+    };
+    let Some(refused) = refused(policy, info.principal.as_ref(), wanted) else {
+        return;
+    };
+    let (action, unnamed) = match wanted {
+        Change::Reserve(_) | Change::Exchange { .. } => ("RESERVE_RESOURCES", Some("*")),
+        Change::Unreserve(_) => ("UNRESERVE_RESOURCES", None),
+        Change::Create(_) => ("CREATE_VOLUME", Some("*")),
+        Change::Destroy(_) => ("DESTROY_VOLUME", Some("")),
+        Change::Grow { .. } | Change::Shrink { .. } => ("RESIZE_VOLUME", Some("*")),
+    };
+    let object = refused.resource.and_then(|(resource, name)| {
+        // Who has one role is offered nothing else.
+        let only = info.roles.first().filter(|_| info.roles.len() == 1);
+        let role = operation.allocated.as_deref().or(only.map(Role::as_str));
+        Some(asked_about(name.or(unnamed)?, resource, role))
+    });
+    let object = object.map_or("ANY object".to_owned(), |object| format!("object {object}"));
+    let deed = format!("perform action {action} on {object}");
+    let flawed = Flawed {
+        kind: wanted.kind(),
+        why: Arc::from(not_authorized(info, &deed)),
+    };
+    operation.change = Err(flawed);
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::terms::{Disk, ReservationKind, Volume};
+    use shoal_api::{Amount, Terms, Value};
+
+    use super::*;
+    use shoal_auth::acls::Acls;
+    use shoal_auth::authorize::Reach;
+
+    fn policy(text: &str) -> Policy {
+        Policy {
+            reach: Reach::Loopback,
+            acls: Some(Arc::new(Acls::parse(text).unwrap())),
+        }
+    }
+
+    #[test]
+    fn each_change_is_asked_about_by_its_own_list() {
+        let ops = Principal::new("ops").unwrap();
+        let volume = Volume {
+            id: "v".into(),
+            principal: Some(ops.clone()),
+            container_path: "v".into(),
+            created: 0,
+        };
+        let terms = Terms {
+            reservations: vec![Reservation {
+                kind: ReservationKind::Dynamic,
+                principal: Some(ops.clone()),
+                ..Reservation::fixed(Role::new("web").unwrap())
+            }],
+            disk: Some(Disk {
+                source: None,
+                volume: Some(volume),
+            }),
+            ..Terms::default()
+        };
+        let disk = Resource {
+            terms: Some(Arc::new(terms)),
+            ..Resource::plain("disk", Value::Scalar(Amount(8000)))
+        };
+        let all = |disk: Resources| {
+            [
+                ("reserve_resources", "roles", Change::Reserve(disk.clone())),
+                (
+                    "reserve_resources",
+                    "roles",
+                    Change::Exchange {
+                        source: disk.clone(),
+                        target: disk.clone(),
+                    },
+                ),
+                (
+                    "unreserve_resources",
+                    "reserver_principals",
+                    Change::Unreserve(disk.clone()),
+                ),
+                ("create_volumes", "roles", Change::Create(disk.clone())),
+                (
+                    "destroy_volumes",
+                    "creator_principals",
+                    Change::Destroy(disk.clone()),
+                ),
+                (
+                    "resize_volumes",
+                    "roles",
+                    Change::Shrink {
+                        volume: disk,
+                        subtract: Amount(1000),
+                    },
+                ),
+            ]
+        };
+        for (list, objects, wanted) in all(Resources::from_list([disk]).unwrap()) {
+            let name = if objects == "roles" { "web" } else { "ops" };
+            for (values, expected) in [(name, true), ("other", false)] {
+                let text = format!(
+                    r#"{{"permissive": false, "{list}":
+                        [{{"principals": {{"values": ["ops"]}}, "{objects}": {{"values": ["{values}"]}}}}]}}"#
+                );
+                let may = change(&policy(&text), Some(&ops), &wanted).is_ok();
+                assert_eq!(may, expected, "{text}");
+            }
+        }
+    }
+}

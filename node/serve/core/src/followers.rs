@@ -1,0 +1,178 @@
+//! Clients that follow events, counted: how many there are, why their streams ended, what they missed.
+//!
+//! The streams themselves are written where their events are; frameworks' streams are the machine's to
+//! count.
+
+use std::sync::Arc;
+
+use metrics::{Counter, Gauge};
+use shoal_telemetry::metrics::{catalogue, counter, gauge};
+
+/// Which events a client follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// What the ledger did: `/shoal/v1/events`.
+    Ledger,
+    /// The same by Mesos' operator API.
+    Operator,
+    /// The same as far as it is about services, in Marathon's words: `/v2/events`.
+    Marathon,
+    /// What happens among the members: `/shoal/v1/members/stream`.
+    Members,
+}
+
+impl Kind {
+    const ALL: [(Kind, &'static str); 4] = [
+        (Kind::Ledger, "ledger"),
+        (Kind::Operator, "operator"),
+        (Kind::Marathon, "marathon"),
+        (Kind::Members, "members"),
+    ];
+}
+
+/// Why a stream ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Ended {
+    /// Everything that was asked for is sent.
+    #[error("all that its client asked for is sent")]
+    Finished,
+    /// The client closed it.
+    #[error("its client is gone")]
+    Left,
+    /// The client takes nothing in.
+    #[error("its client does not read")]
+    Unread,
+    /// What comes next is not kept any more.
+    #[error("its client has fallen behind what is kept")]
+    Behind,
+    /// There are as many streams as there may be, and this one was the oldest.
+    #[error("newer streams took its place")]
+    Replaced,
+    /// Nobody leads, so that nothing would be told.
+    #[error("this master has no leader")]
+    Leaderless,
+}
+
+impl Ended {
+    const ALL: [(Ended, &'static str); 6] = [
+        (Ended::Finished, "finished"),
+        (Ended::Left, "left"),
+        (Ended::Unread, "unread"),
+        (Ended::Behind, "behind"),
+        (Ended::Replaced, "replaced"),
+        (Ended::Leaderless, "leaderless"),
+    ];
+}
+
+struct OfKind {
+    streams: Gauge,
+    closed: [Counter; Ended::ALL.len()],
+    gaps: Counter,
+}
+
+/// The handles of all kinds. A clone counts on the same.
+#[derive(Clone)]
+pub struct Followers(Arc<[OfKind; Kind::ALL.len()]>);
+
+impl std::fmt::Debug for Followers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Followers")
+    }
+}
+
+impl Followers {
+    /// Looks every handle up once, so that each is there from the start.
+    pub fn new() -> Followers {
+        let of = |(_, kind): (Kind, &'static str)| OfKind {
+            streams: gauge(&catalogue::EVENT_STREAMS, &[kind]),
+            closed: Ended::ALL
+                .map(|(_, cause)| counter(&catalogue::EVENT_STREAMS_CLOSED, &[kind, cause])),
+            gaps: counter(&catalogue::EVENT_GAPS, &[kind]),
+        };
+        Followers(Arc::new(Kind::ALL.map(of)))
+    }
+
+    fn of(&self, kind: Kind) -> &OfKind {
+        let at = Kind::ALL.iter().position(|(one, _)| *one == kind);
+        &self.0[at.expect("every kind is listed")]
+    }
+
+    /// A client begins to follow.
+    pub fn begin(&self, kind: Kind) -> Follower {
+        self.of(kind).streams.increment(1.0);
+        Follower {
+            all: self.clone(),
+            kind,
+        }
+    }
+
+    /// A client was told that it misses something, or that what it asks for is not kept.
+    pub fn gap(&self, kind: Kind) {
+        self.of(kind).gaps.increment(1);
+    }
+}
+
+/// One client, which counts as long as this lives.
+#[derive(Debug)]
+pub struct Follower {
+    all: Followers,
+    kind: Kind,
+}
+
+impl Follower {
+    /// Its client was told that it misses something.
+    pub fn gap(&self) {
+        self.all.gap(self.kind);
+    }
+
+    /// Its stream is over. One that has fallen behind misses something.
+    pub fn end(self, ended: Ended) {
+        if ended == Ended::Behind {
+            self.gap();
+        }
+        tracing::debug!(kind = ?self.kind, %ended, "a stream of events ended");
+        let at = Ended::ALL.iter().position(|(one, _)| *one == ended);
+        let at = at.expect("every cause is listed");
+        self.all.of(self.kind).closed[at].increment(1);
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.all.of(self.kind).streams.decrement(1.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_telemetry::metrics::{Form, registry, render};
+
+    fn shown(sample: &str) -> f64 {
+        let text = render(registry(), Form::Text);
+        let found = text.lines().find_map(|line| line.strip_prefix(sample));
+        let found = found.unwrap_or_else(|| panic!("{sample} is not shown"));
+        found.trim().parse().unwrap()
+    }
+
+    #[test]
+    fn each_stream_counts_from_its_begin_to_its_end() {
+        let followers = Followers::new();
+        for (_, kind) in Kind::ALL {
+            for (_, cause) in Ended::ALL {
+                let labels = format!("{{cause=\"{cause}\",kind=\"{kind}\"}}");
+                shown(&format!("shoal_event_streams_closed_total{labels}"));
+            }
+        }
+        let streams = "shoal_event_streams{kind=\"operator\"}";
+        let closed = "shoal_event_streams_closed_total{cause=\"replaced\",kind=\"operator\"}";
+        let gaps = "shoal_event_gaps_total{kind=\"operator\"}";
+        let before = (shown(streams), shown(closed), shown(gaps));
+        let follower = followers.begin(Kind::Operator);
+        follower.gap();
+        assert_eq!(shown(streams), before.0 + 1.0);
+        follower.end(Ended::Replaced);
+        let after = (shown(streams), shown(closed), shown(gaps));
+        assert_eq!(after, (before.0, before.1 + 1.0, before.2 + 1.0));
+    }
+}

@@ -1,0 +1,113 @@
+//! Who calls, before anything is looked at, where callers must prove who they are.
+
+use std::net::SocketAddr;
+
+use http::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, Method, Request, StatusCode};
+use shoal_agent_shell::runtime::tokens::Token;
+use shoal_api::Principal;
+use shoal_auth::credentials::{Realm, Unproven};
+use shoal_http::reply::{self, Reply};
+
+use crate::route::{Door, Endpoint, Ours, Own};
+use crate::state::Api;
+
+/// The principal of a request; nobody where nothing has to be proven.
+///
+/// # Errors
+/// The answer: 401, or 429 for an address that guesses.
+pub fn of<Body>(
+    api: &Api,
+    door: Door,
+    endpoint: Option<&Endpoint>,
+    from: SocketAddr,
+    request: &Request<Body>,
+) -> Result<Option<Principal>, Box<Reply>> {
+    if matches!(endpoint, Some(Endpoint::Own(Own::Operator))) && token(request.headers()).is_some()
+    {
+        // An executor, which the agent knows by this, and lets do something to its own containers only.
+        return Ok(None);
+    }
+    let realm = endpoint.and_then(|endpoint| realm(endpoint, request.method()));
+    let Some((credentials, realm)) = api.credentials.get().zip(realm) else {
+        return Ok(None);
+    };
+    let header = header(request.headers());
+    credentials
+        .identify(realm, header, from.ip())
+        .map_err(|why| Box::new(refusal(why, realm, door, request.uri().path())))
+}
+
+fn header(headers: &HeaderMap) -> Option<&str> {
+    headers.get(AUTHORIZATION)?.to_str().ok()
+}
+
+/// What an executor of a framework proves itself by to its agent, if it does.
+pub fn token(headers: &HeaderMap) -> Option<Token> {
+    let (scheme, token) = header(headers)?.trim().split_once(' ')?;
+    let token = scheme.eq_ignore_ascii_case("bearer").then_some(token)?;
+    Some(Token(token.trim().to_owned()))
+}
+
+/// The answer to somebody who does not prove to be the executor that he names.
+pub fn stranger() -> Reply {
+    let why = "this needs the token that the executor has from its agent, in \
+               MESOS_EXECUTOR_AUTHENTICATION_TOKEN: 'Authorization: Bearer TOKEN'";
+    let mut reply = reply::text(StatusCode::UNAUTHORIZED, why);
+    let challenge = HeaderValue::from_static(challenge(Realm::Executors, Door::Agent));
+    reply.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    reply
+}
+
+/// What a request must prove its caller for. Source: Mesos, the realms of its endpoints.
+fn realm(endpoint: &Endpoint, method: &Method) -> Option<Realm> {
+    match endpoint {
+        // An executor has no principal: its agent knows it by its token. A driver is only told that it is none of ours.
+        Endpoint::Health
+        | Endpoint::Version
+        | Endpoint::Redirect
+        | Endpoint::Driver(_)
+        | Endpoint::Own(Own::Executor) => None,
+        Endpoint::Scheduler => Some(Realm::Frameworks),
+        // A backup is everything that a cluster knows.
+        Endpoint::Operator
+        | Endpoint::Own(Own::Operator)
+        | Endpoint::Logging
+        | Endpoint::Ours(Ours::Backup) => Some(Realm::ReadWrite),
+        _ if method == Method::GET || method == Method::HEAD => Some(Realm::ReadOnly),
+        _ => Some(Realm::ReadWrite),
+    }
+}
+
+fn refusal(why: Unproven, realm: Realm, door: Door, path: &str) -> Reply {
+    let status = match why {
+        Unproven::Nobody | Unproven::Wrong => StatusCode::UNAUTHORIZED,
+        Unproven::TooMany => StatusCode::TOO_MANY_REQUESTS,
+    };
+    let hint = "name a file with principal and secret by --credential FILE or SHOAL_CREDENTIAL";
+    let mut reply = match path.starts_with("/shoal/") {
+        true => reply::problem(status, why.to_string(), "", hint),
+        false => reply::text(status, why.to_string()),
+    };
+    let (name, value) = match why {
+        Unproven::Nobody | Unproven::Wrong => (WWW_AUTHENTICATE, challenge(realm, door)),
+        Unproven::TooMany => (RETRY_AFTER, "1"),
+    };
+    let headers = reply.headers_mut();
+    headers.insert(name, HeaderValue::from_static(value));
+    reply
+}
+
+/// Source: Mesos.
+fn challenge(realm: Realm, door: Door) -> &'static str {
+    match (door, realm) {
+        (_, Realm::Executors) => "Bearer realm=\"mesos-agent-executor\"",
+        (Door::Node, Realm::Frameworks) => "Basic realm=\"mesos-master-scheduler\"",
+        (Door::Node, Realm::ReadOnly) => "Basic realm=\"mesos-master-readonly\"",
+        (Door::Node, Realm::ReadWrite) => "Basic realm=\"mesos-master-readwrite\"",
+        (Door::Agent, Realm::ReadOnly) => "Basic realm=\"mesos-agent-readonly\"",
+        (Door::Agent, Realm::ReadWrite | Realm::Frameworks) => {
+            "Basic realm=\"mesos-agent-readwrite\""
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! HTTP: one server, one route table, one file per dialect or kind of endpoint.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod access;
+pub mod authorization;
+pub mod basics;
+pub mod counters;
+pub mod facts;
+pub mod followers;
+pub mod forward;
+pub mod identity;
+pub mod limits;
+pub mod lines;
+pub mod listing;
+pub mod moment;
+pub mod page;
+pub mod reader;
+pub mod responses;
+pub mod route;
+pub mod state;
+pub mod streams;
+pub mod visibility;

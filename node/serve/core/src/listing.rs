@@ -1,0 +1,181 @@
+//! What the read endpoints of all dialects share: reading the ledger, finding the leader, and writing
+//! long responses off the IO threads.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::HeaderValue;
+use shoal_api::call::InverseAnswer;
+use shoal_api::member::Member;
+use shoal_api::{FrameworkId, Machine, Timestamp};
+use shoal_gossip_shell::tags;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Held, Reply};
+use shoal_master::{Answer, MasterInfo, State, View};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_mesos::listing::{Build, Identity};
+use shoal_mesos::master::Master;
+
+use crate::limits;
+use crate::lines::Written;
+use crate::state::Api;
+
+/// When the process of the leader started, as it tells in the gossip.
+fn leader_started(api: &Api) -> Option<Timestamp> {
+    leader_says(api, Some(api.board.started()), tags::started)
+}
+
+/// What this node says of itself if it leads, else what the leader tells of itself in the gossip.
+fn leader_says<T>(api: &Api, own: Option<T>, told: fn(&Member) -> Option<T>) -> Option<T> {
+    let leadership = api.board.leadership()?;
+    if leadership.leading {
+        return own;
+    }
+    let members = api.board.members();
+    let leads = |member: &&Member| tags::raft_id(member) == leadership.leader;
+    told(members.iter().find(leads)?)
+}
+
+/// The master that leads, as this one knows it.
+pub fn leader(api: &Api) -> Option<MasterInfo> {
+    let leader = api.board.leadership()?.leader?;
+    let masters = api.board.masters();
+    masters.iter().find(|info| info.raft == leader).cloned()
+}
+
+/// A short document of version 0, as JSON or as a call of what `jsonp` names.
+pub fn document(asked: Option<&str>, body: impl Into<Bytes>) -> Reply {
+    match callback(asked) {
+        Ok(callback) => finished(callback, vec![body.into()], None),
+        Err(refusal) => *refusal,
+    }
+}
+
+/// The function that `jsonp` names. What could be anything but a name is refused, where Mesos takes it.
+///
+/// # Errors
+/// 400.
+pub fn callback(asked: Option<&str>) -> Result<Option<String>, Box<Reply>> {
+    let Some(name) = query(asked, "jsonp") else {
+        return Ok(None);
+    };
+    let is_name = |c: char| c.is_ascii_alphanumeric() || "_$.[]".contains(c);
+    let begins = |c: char| c.is_ascii_alphabetic() || "_$".contains(c);
+    if !name.starts_with(begins)
+        || name.len() > limits::CALLBACK_BYTES
+        || !name.chars().all(is_name)
+    {
+        let why = "'jsonp' must name a function: letters, digits, '_', '$', '.', '[' and ']', the first a letter, '_' or '$'";
+        return Err(Box::new(reply::text(StatusCode::BAD_REQUEST, why)));
+    }
+    Ok(Some(name))
+}
+
+/// JSON, or a call of a function with it.
+pub fn finished(callback: Option<String>, mut pieces: Vec<Bytes>, held: Option<Held>) -> Reply {
+    let Some(callback) = callback else {
+        return reply::pieces(StatusCode::OK, "application/json", pieces, held);
+    };
+    pieces.insert(0, Bytes::from(format!("{callback}(")));
+    pieces.push(Bytes::from_static(b")"));
+    let mut reply = reply::pieces(StatusCode::OK, "text/javascript", pieces, held);
+    let sniff = HeaderValue::from_static("nosniff");
+    reply
+        .headers_mut()
+        .insert(http::header::X_CONTENT_TYPE_OPTIONS, sniff);
+    reply
+}
+
+/// The ledger, current.
+///
+/// # Errors
+/// 503: there is no leader.
+pub async fn view(master: &Mailbox) -> Result<View, Box<Reply>> {
+    let Answer::State(view) = master.ask(shoal_master::Request::Read).await else {
+        let why = "No leader can be reached";
+        return Err(Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why)));
+    };
+    Ok(view)
+}
+
+/// The right to hold a long answer in memory.
+///
+/// # Errors
+/// 503: too many are being written or sent.
+pub async fn room(api: &Api) -> Result<Held, Box<Reply>> {
+    let room = Arc::clone(&api.listings).acquire_owned();
+    match tokio::time::timeout(limits::LISTING_WAIT, room).await {
+        Ok(held) => Ok(Arc::new(held.expect("the semaphore is never closed"))),
+        Err(_) => Err(busy()),
+    }
+}
+
+fn busy() -> Box<Reply> {
+    let why = "Too many listings are being written or sent; ask again in a moment";
+    Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
+}
+
+/// Writes a long answer on a thread of its own, so that neither the machine nor other connections
+/// wait for it.
+///
+/// # Errors
+/// 503: too many are being written or sent.
+pub async fn aside(
+    api: &Api,
+    write: impl FnOnce() -> Vec<Bytes> + Send + 'static,
+) -> Result<Written, Box<Reply>> {
+    let held = room(api).await?;
+    let pieces = tokio::task::spawn_blocking(write).await;
+    let pieces = pieces.map_err(|_| busy())?;
+    Ok(Written { pieces, held })
+}
+
+/// Writes a listing of our own, of Marathon or of Chronos aside. What is short waits for no client that reads slowly.
+///
+/// # Errors
+/// 503: too many are being written or sent.
+pub async fn written(
+    api: &Api,
+    content_type: &'static str,
+    write: impl FnOnce() -> String + Send + 'static,
+) -> Result<Reply, Box<Reply>> {
+    let write = move || vec![Bytes::from(write())];
+    let Written { pieces, held } = aside(api, write).await?;
+    let bytes: usize = pieces.iter().map(Bytes::len).sum();
+    let held = (bytes > limits::LISTING_SHORT_BYTES).then_some(held);
+    Ok(reply::pieces(StatusCode::OK, content_type, pieces, held))
+}
+
+/// Calls with who answers and who leads.
+pub fn with_identity<T>(api: &Api, view: &View, then: impl FnOnce(&Identity<'_>) -> T) -> T {
+    let id: Arc<str> = Arc::from(view.state.origin().to_string());
+    then(&Identity {
+        master: Master {
+            id: Arc::clone(&id),
+            http: api.board.http(),
+            domain: api.facts.domain.clone(),
+        },
+        leader: leader(api).map(|info| Master {
+            id,
+            http: info.http,
+            domain: leader_says(api, api.facts.domain.clone(), tags::domain),
+        }),
+        cluster: &api.facts.cluster,
+        started: api.board.started(),
+        leader_started: leader_started(api),
+        elected: api.board.elected(),
+        flags: &api.facts.master_flags,
+        build: Build::default(),
+    })
+}
+
+/// What frameworks said to the maintenance of a machine, and when.
+pub fn answers<'a>(
+    state: &'a State,
+    machine: &Machine,
+) -> Vec<(&'a FrameworkId, InverseAnswer, Timestamp)> {
+    let agents = state.offers.agents_at(machine);
+    let rows = agents.flat_map(|agent| state.offers.answers_on(agent));
+    rows.collect()
+}

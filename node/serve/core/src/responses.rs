@@ -1,0 +1,51 @@
+//! Responses that several dialects share.
+
+use http::header::{ALLOW, CONNECTION, HeaderValue, UPGRADE};
+use http::{Method, StatusCode};
+use shoal_client::exec;
+use shoal_http::reply::{self, Reply, ReplyBody, empty, text};
+use shoal_master::{Answer, Refused};
+use shoal_offers::Refusal;
+
+/// What became of a change of which Mesos says no more than that it is done, with this status.
+pub fn changed(answer: Answer, done: StatusCode) -> Reply {
+    match answer {
+        Answer::Done => empty(done),
+        Answer::Refused(Refused::Offers(Refusal::Conflict(why))) => {
+            text(StatusCode::CONFLICT, why.to_string())
+        }
+        Answer::Refused(Refused::Offers(refusal)) => {
+            text(StatusCode::BAD_REQUEST, refusal.to_string())
+        }
+        Answer::Refused(refused) => text(StatusCode::SERVICE_UNAVAILABLE, refused.to_string()),
+        Answer::State(_)
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::File(_)
+        | Answer::Explained(_) => unreachable!("a change has no such answer"),
+    }
+}
+
+/// A method that a path does not take.
+pub fn not_allowed(methods: &[&str], method: &Method) -> Reply {
+    let quoted: Vec<String> = methods.iter().map(|name| format!("'{name}'")).collect();
+    let why = format!(
+        "405 Method Not Allowed. Expecting one of {{ {} }}, but received '{method}'.",
+        quoted.join(", ")
+    );
+    let mut reply = reply::text(StatusCode::METHOD_NOT_ALLOWED, why);
+    if let Ok(allow) = HeaderValue::from_str(&methods.join(", ")) {
+        reply.headers_mut().insert(ALLOW, allow);
+    }
+    reply
+}
+
+/// The answer after which a connection speaks about a command.
+pub fn switching() -> Reply {
+    let mut reply = Reply::new(ReplyBody::Whole(None));
+    *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    let headers = reply.headers_mut();
+    headers.insert(UPGRADE, HeaderValue::from_static(exec::PROTOCOL));
+    headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    reply
+}

@@ -1,0 +1,93 @@
+//! The state that all HTTP handlers share.
+
+use std::sync::{Arc, OnceLock};
+
+use shoal_agent_shell::runtime::Window;
+use shoal_auth::authorize::Policy;
+use shoal_auth::credentials::Credentials;
+use shoal_auth::rate_limits::Limiter;
+use shoal_gossip_shell::gossip::Gossip;
+use shoal_gossip_shell::keyring::Keys;
+use shoal_host::stop::Stopper;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::metrics::Cluster;
+use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::tunnels::Tunnels;
+use tokio::sync::Semaphore;
+
+use crate::facts::Facts;
+use crate::{counters, followers, limits, lines, streams};
+
+/// What all handlers share.
+#[derive(Debug)]
+pub struct Api {
+    /// What the machines last said.
+    pub board: Arc<Board>,
+    /// Who may do what.
+    pub policy: Policy,
+    /// The master of this node, from its start on.
+    pub master: OnceLock<Mailbox>,
+    /// The gossip of this node, from its start on.
+    pub gossip: OnceLock<Gossip>,
+    /// Says that this node shall leave the cluster, and end.
+    pub leave: OnceLock<Stopper>,
+    /// The agent of this node, from its start on.
+    pub agent: OnceLock<Window>,
+    /// The gossip's keys, from the start on.
+    pub keys: OnceLock<Arc<Keys>>,
+    /// How the node was started.
+    pub facts: Facts,
+    /// Room for listings that are being written or sent.
+    pub listings: Arc<Semaphore>,
+    /// Where those wait who want the same long listing.
+    pub lines: lines::Lines,
+    /// Seats for clients that follow the events.
+    pub event_clients: Arc<Semaphore>,
+    /// Who follows the events by Mesos' operator API.
+    pub operator_streams: streams::Seats,
+    /// Counts who follows events.
+    pub followers: followers::Followers,
+    /// Room for metrics that are being counted.
+    pub scrapes: Arc<Semaphore>,
+    /// Room for files that are being sent.
+    pub downloads: Arc<Semaphore>,
+    pub counters: counters::Counters,
+    /// Knows callers, where they must prove who they are; set before anything is served.
+    pub credentials: OnceLock<Arc<Credentials>>,
+    /// Holds frameworks to their rates.
+    pub limiter: OnceLock<Limiter>,
+    /// Streams of frameworks that this node writes, by what ends each.
+    pub ends: streams::Ends,
+    pub cluster: OnceLock<Cluster>,
+    /// The ways to agents.
+    pub tunnels: Tunnels,
+}
+
+impl Api {
+    /// For one node, whose master, if it is one, has not started.
+    pub fn new(board: Arc<Board>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
+        Api {
+            board,
+            policy,
+            master: OnceLock::new(),
+            gossip: OnceLock::new(),
+            leave: OnceLock::new(),
+            agent: OnceLock::new(),
+            keys: OnceLock::new(),
+            facts,
+            listings: Arc::new(Semaphore::new(limits::LISTINGS)),
+            lines: lines::Lines::default(),
+            event_clients: Arc::new(Semaphore::new(limits::EVENT_CLIENTS)),
+            operator_streams: streams::Seats::default(),
+            followers: followers::Followers::new(),
+            scrapes: Arc::new(Semaphore::new(limits::SCRAPES)),
+            downloads: Arc::new(Semaphore::new(limits::DOWNLOADS)),
+            counters: counters::Counters::new(),
+            credentials: OnceLock::new(),
+            limiter: OnceLock::new(),
+            ends: streams::Ends::default(),
+            cluster: OnceLock::new(),
+            tunnels,
+        }
+    }
+}

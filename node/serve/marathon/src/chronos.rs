@@ -1,0 +1,421 @@
+//! Chronos' API, `/v1/scheduler` and `/scheduler`, on every master.
+//!
+//! What deliberately does not live here: Chronos' JSON (`shoal-chronos`), and what becomes of a job (the ledger).
+//! Source: facts of Chronos.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
+use http::{HeaderValue, Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde_json::{Value, json};
+use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Trigger};
+use shoal_auth::authorize::{Action, Caller, List, Object, Sight};
+use shoal_builtin::jobs::{JobRow, RunOrder, calendar};
+use shoal_builtin::{Jobs, JobsCommand};
+use shoal_chronos::{Dialect, show};
+use shoal_host::clock;
+use shoal_http::body;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Answer, Refused, View};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::responses::not_allowed;
+use shoal_serve_core::route::chronos::Chronos;
+use shoal_serve_core::state::Api;
+use shoal_serve_core::visibility::sees;
+use shoal_serve_core::{authorization, listing};
+
+/// Runs that are dropped by one entry. Ours.
+const DROPPED_AT_ONCE: usize = 10_000;
+
+/// A refusal on its way to the client.
+type Outcome = Result<Reply, Box<Reply>>;
+
+/// One request, taken apart.
+struct Call<'a> {
+    api: &'a Arc<Api>,
+    caller: &'a Caller,
+    master: &'a Mailbox,
+    dialect: Dialect,
+    query: Option<&'a str>,
+    body: &'a [u8],
+}
+
+/// Answers a request.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    (dialect, which): (Dialect, Chronos),
+    request: Request<Incoming>,
+) -> Reply {
+    let (parts, incoming) = request.into_parts();
+    let method = match parts.method {
+        Method::HEAD => Method::GET,
+        method => method,
+    };
+    if !which.methods().contains(&method.as_str()) {
+        return not_allowed(which.methods(), &method);
+    }
+    // Who may run nothing as anybody changes nothing, whatever is sent.
+    if method != Method::GET {
+        let (action, any) = (Action::Ruled(List::RunTasks), Object::Something);
+        if let Err(denied) = api.policy.authorize(caller, action, any) {
+            return reply::forbidden(&denied);
+        }
+    }
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::text(error.status(), error.to_string()),
+    };
+    let call = Call {
+        api,
+        caller,
+        master,
+        dialect,
+        query: parts.uri.query(),
+        body: &bytes,
+    };
+    let outcome = call.serve(which, &method).await;
+    let mut reply = outcome.unwrap_or_else(|refusal| *refusal);
+    // Source: facts, introduction: pages of others may ask.
+    let anybody = HeaderValue::from_static("*");
+    reply
+        .headers_mut()
+        .insert(ACCESS_CONTROL_ALLOW_ORIGIN, anybody);
+    reply
+}
+
+impl Call<'_> {
+    async fn serve(&self, which: Chronos, method: &Method) -> Outcome {
+        match which {
+            Chronos::Jobs => self.jobs().await,
+            Chronos::Search => self.search().await,
+            Chronos::Summary => self.summary().await,
+            Chronos::Job(job) if method == Method::GET => self.job(&job).await,
+            Chronos::Job(job) if method == Method::PUT => self.start(&job).await,
+            Chronos::Job(job) => self.change(&job, JobsCommand::Remove).await,
+            Chronos::Statistics(job) => self.statistics(&job).await,
+            Chronos::Succeed(job) => self.succeed(&job).await,
+            Chronos::Figure(name) => self.figure(&name).await,
+            Chronos::Dot => self.drawn(show::dot).await,
+            Chronos::Csv => self.drawn(show::csv).await,
+            Chronos::Write => self.write().await,
+            Chronos::Depend => self.depend().await,
+            Chronos::Kill(job) => self.change(&job, JobsCommand::Stop).await,
+            Chronos::KillAll => self.drop_waiting().await,
+            Chronos::Finish(task) => self.finish(&task).await,
+            Chronos::Progress(job, task) => self.progress(&job, &task).await,
+            Chronos::Leader => self.leader(),
+        }
+    }
+
+    /// Every master answers for the leader.
+    fn leader(&self) -> Outcome {
+        let leader = listing::leader(self.api).ok_or_else(|| {
+            let why = "there is no leader at the moment: ask again";
+            Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
+        })?;
+        let document = json!({ "leader": leader.http.to_string() });
+        Ok(reply::json(StatusCode::OK, &document))
+    }
+
+    /// Source: 1.3.
+    fn bad(&self, why: &str) -> Box<Reply> {
+        Box::new(match self.dialect {
+            Dialect::Two => reply::text(StatusCode::BAD_REQUEST, why),
+            Dialect::Three => {
+                let message =
+                    format!("java.lang.IllegalArgumentException: requirement failed: {why}");
+                let document = json!({ "message": message, "status": "Bad Request" });
+                reply::json(StatusCode::BAD_REQUEST, &document)
+            }
+        })
+    }
+
+    fn unknown(&self, job: &str) -> Box<Reply> {
+        let job: String = job.chars().take(200).collect();
+        self.bad(&format!("Job '{job}' not found"))
+    }
+
+    async fn view(&self) -> Result<View, Box<Reply>> {
+        listing::view(self.master).await
+    }
+
+    fn sight(&self) -> Sight {
+        self.api.policy.sight(self.caller)
+    }
+
+    /// Whether the caller may run tasks as the user of a job.
+    fn may(&self, spec: &JobSpec) -> Result<(), Box<Reply>> {
+        let allowed = authorization::run(&self.api.policy, self.caller, &spec.task);
+        allowed.map_err(|denied| Box::new(reply::forbidden(&denied)))
+    }
+
+    /// A listing, written aside: neither the machine nor other connections wait for it.
+    async fn written(
+        &self,
+        write: impl FnOnce(&Jobs, &Sight) -> Value + Send + 'static,
+    ) -> Outcome {
+        let (view, sight) = (self.view().await?, self.sight());
+        let write = move || format!("{}\n", write(&view.state.jobs, &sight));
+        listing::written(self.api, "application/json", write).await
+    }
+
+    async fn jobs(&self) -> Outcome {
+        self.written(|jobs, sight| {
+            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            Value::from_iter(rows.map(|(name, row)| show::listed(name, row)))
+        })
+        .await
+    }
+
+    async fn search(&self) -> Outcome {
+        let part = |key| query(self.query, key).map(|text| text.to_lowercase());
+        let (name, command, any) = (part("name"), part("command"), part("any"));
+        let number = |key, default: usize| {
+            let given = query(self.query, key).and_then(|text| text.parse().ok());
+            given.unwrap_or(default)
+        };
+        let (offset, limit) = (number("offset", 0), number("limit", 10));
+        self.written(move |jobs, sight| {
+            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = rows.map(|(name, row)| show::job(name, row)).filter(|job| {
+                let has = |key: &str, part: &Option<String>| {
+                    let text = job[key].as_str().unwrap_or_default().to_lowercase();
+                    part.as_ref().is_none_or(|part| text.contains(part))
+                };
+                // Source: 2, it only takes back in what the others left out.
+                let is_any = any.is_some() && (has("name", &any) || has("command", &any));
+                is_any || (has("name", &name) && has("command", &command))
+            });
+            Value::from_iter(rows.skip(offset).take(limit))
+        })
+        .await
+    }
+
+    async fn summary(&self) -> Outcome {
+        self.written(|jobs, sight| {
+            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = rows.map(|(name, row)| show::summary(jobs, name, row));
+            json!({ "jobs": rows.collect::<Vec<Value>>() })
+        })
+        .await
+    }
+
+    async fn job(&self, job: &str) -> Outcome {
+        let view = self.view().await?;
+        let (name, row) = self.find(&view, job)?;
+        Ok(reply::json(StatusCode::OK, &show::job(&name, row)))
+    }
+
+    fn find<'a>(&self, view: &'a View, job: &str) -> Result<(JobName, &'a JobRow), Box<Reply>> {
+        let name = JobName::new(job).map_err(|_| self.unknown(job))?;
+        let row = view.state.jobs.job(&name);
+        let row = row.filter(|row| sees(&self.sight(), row));
+        let row = row.ok_or_else(|| self.unknown(job))?;
+        Ok((name, row))
+    }
+
+    async fn statistics(&self, job: &str) -> Outcome {
+        let view = self.view().await?;
+        let (name, row) = self.find(&view, job)?;
+        let document = show::statistics(&view.state.jobs, &name, row);
+        Ok(reply::json(StatusCode::OK, &document))
+    }
+
+    async fn figure(&self, figure: &str) -> Outcome {
+        let figure = figure.to_owned();
+        self.written(move |jobs, sight| {
+            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = rows.filter_map(|(name, row)| {
+                let time = show::figure(jobs, row, &figure)?;
+                Some((time, name.as_str()))
+            });
+            let mut rows: Vec<(f64, &str)> = rows.collect();
+            rows.sort_by(|a, b| b.0.total_cmp(&a.0));
+            let rows = rows.iter();
+            let rows = rows.map(|(time, name)| json!({ "jobNameLabel": name, "time": time }));
+            Value::from_iter(rows)
+        })
+        .await
+    }
+
+    async fn drawn(&self, draw: fn(&Jobs) -> String) -> Outcome {
+        if self.sight().is_limited() {
+            let why = "the graph shows all jobs, and the access control lists hide some from you";
+            return Err(Box::new(reply::text(StatusCode::FORBIDDEN, why)));
+        }
+        let view = self.view().await?;
+        let write = move || draw(&view.state.jobs);
+        listing::written(self.api, "text/plain; charset=utf-8", write).await
+    }
+
+    /// A job without parents would run at once, which nobody asked for here. Source: 3.
+    async fn depend(&self) -> Outcome {
+        let given: Value = serde_json::from_slice(self.body).unwrap_or_default();
+        let parents = given["parents"].as_array();
+        if parents.is_some_and(|parents| !parents.is_empty()) || !given.is_object() {
+            return self.write().await;
+        }
+        let view = self.view().await?;
+        let name = given["name"]
+            .as_str()
+            .and_then(|name| JobName::new(name).ok());
+        let why = "Error, parent does not exist: the job names none in `parents`";
+        match name.is_some_and(|name| view.state.jobs.job(&name).is_some()) {
+            true => Err(self.bad(why)),
+            false => {
+                let status = StatusCode::INTERNAL_SERVER_ERROR;
+                let document = json!({ "message": why, "status": "Internal Server Error" });
+                Err(Box::new(reply::json(status, &document)))
+            }
+        }
+    }
+
+    async fn write(&self) -> Outcome {
+        let given: Value = serde_json::from_slice(self.body)
+            .map_err(|error| self.bad(&format!("the body is no JSON: {error}")))?;
+        let given = given
+            .as_object()
+            .ok_or_else(|| self.bad("a job is expected"))?;
+        let job = shoal_chronos::read(given, self.dialect, clock::calendar());
+        let job = job.map_err(|why| self.bad(&why))?;
+        self.may(&job.spec)?;
+        let view = self.view().await?;
+        let mut next = job.next;
+        if let Some(old) = view.state.jobs.job(&job.name) {
+            self.may(&old.spec)?;
+            // A time that was taken is not taken again, by whatever schedule it comes; an agent whose clock was wrong may
+            // have taken one that is to come.
+            let taken = view.state.jobs.last_taken(old.number);
+            let taken = taken.map(|taken| taken.min(clock::calendar()));
+            if let (Some(taken), Trigger::Schedule(schedule)) = (taken, &job.spec.trigger) {
+                next = next.map(|next| next.max(calendar::just_after(taken)));
+                let ahead = next.map(|from| calendar::between(schedule, from, calendar::END, 1));
+                next = ahead.and_then(|ahead| ahead.first().copied());
+            }
+        }
+        let command = JobsCommand::Set {
+            job: job.name,
+            spec: Box::new(job.spec),
+            next,
+            past: job.past,
+        };
+        self.order(command).await
+    }
+
+    async fn start(&self, job: &str) -> Outcome {
+        let arguments = query(self.query, "arguments").map(|text| text.replace(';', ""));
+        let arguments = arguments.filter(|text| !text.is_empty()).map(Arc::from);
+        let ask = |job| JobsCommand::Runs(RunOrder::Ask { job, arguments });
+        self.change(job, ask).await
+    }
+
+    async fn succeed(&self, job: &str) -> Outcome {
+        let made = self.change(job, JobsCommand::Succeed).await;
+        // Source: 2, an unknown job is no error here.
+        let text = format!("marked job {job} as successful: {}", made.is_ok());
+        Ok(reply::text(StatusCode::OK, text))
+    }
+
+    /// All of what waits, or nothing if the caller may not run some of it.
+    async fn drop_waiting(&self) -> Outcome {
+        let view = self.view().await?;
+        let jobs = &view.state.jobs;
+        let waiting: Vec<JobRunId> = jobs.waiting().collect();
+        let numbers: BTreeSet<u64> = waiting.iter().map(|run| run.job).collect();
+        for (_, row) in numbers.iter().filter_map(|job| jobs.numbered(*job)) {
+            self.may(&row.spec)?;
+        }
+        drop(view);
+        for some in waiting.chunks(DROPPED_AT_ONCE) {
+            let order = RunOrder::Drop(some.to_vec());
+            self.order(JobsCommand::Runs(order)).await?;
+        }
+        Ok(reply::empty(StatusCode::NO_CONTENT))
+    }
+
+    /// The run that a task is, if the caller sees its job.
+    fn run_of(&self, view: &View, task: &str) -> Result<(JobName, JobRunId), Box<Reply>> {
+        let run = JobRunId::parse(task);
+        let found = run.and_then(|run| Some((run, view.state.jobs.numbered(run.job)?)));
+        let found = found.filter(|(_, (_, row))| sees(&self.sight(), row));
+        let Some((run, (name, row))) = found else {
+            let task: String = task.chars().take(300).collect();
+            return Err(self.bad(&format!("Task '{task}' not found")));
+        };
+        self.may(&row.spec)?;
+        Ok((name.clone(), run))
+    }
+
+    /// A whole number of the body.
+    fn number(&self, key: &str) -> Result<i64, Box<Reply>> {
+        let given: Value = serde_json::from_slice(self.body).unwrap_or_default();
+        let number = given[key].as_i64();
+        number.ok_or_else(|| self.bad(&format!("{{\"{key}\": NUMBER}} is expected")))
+    }
+
+    async fn finish(&self, task: &str) -> Outcome {
+        let status = self.number("statusCode")?;
+        // Whatever it is, it is no success.
+        let status = i32::try_from(status).unwrap_or(i32::MAX);
+        let (job, run) = self.run_of(&self.view().await?, task)?;
+        let order = RunOrder::Finish { job, run, status };
+        self.order(JobsCommand::Runs(order)).await
+    }
+
+    async fn progress(&self, job: &str, task: &str) -> Outcome {
+        let more = self.number("numAdditionalElementsProcessed")?;
+        let elements = u64::try_from(more)
+            .map_err(|_| self.bad("numAdditionalElementsProcessed is at least 0"))?;
+        let view = self.view().await?;
+        let (name, row) = self.find(&view, job)?;
+        if !show::counts_elements(row) {
+            let why = format!("Job '{name}' is not of dataProcessingJobType: it has no progress");
+            return Err(self.bad(&why));
+        }
+        let (_, run) = self.run_of(&view, task)?;
+        drop(view);
+        let order = RunOrder::Progress {
+            job: name,
+            run,
+            elements,
+        };
+        self.order(JobsCommand::Runs(order)).await
+    }
+
+    /// Does something to a job that is there.
+    async fn change(&self, job: &str, order: impl FnOnce(JobName) -> JobsCommand) -> Outcome {
+        let view = self.view().await?;
+        let (name, row) = self.find(&view, job)?;
+        self.may(&row.spec)?;
+        self.order(order(name)).await
+    }
+
+    async fn order(&self, command: JobsCommand) -> Outcome {
+        match self
+            .master
+            .ask(shoal_master::Request::ChangeJobs(command))
+            .await
+        {
+            Answer::Done => Ok(reply::empty(StatusCode::NO_CONTENT)),
+            Answer::Refused(Refused::Job(JobRefusal::TooMany(most))) => {
+                let why = format!("there are {most} jobs already, which is the limit");
+                Err(Box::new(reply::text(StatusCode::FORBIDDEN, why)))
+            }
+            Answer::Refused(Refused::Job(refusal)) => Err(self.bad(&refusal.to_string())),
+            Answer::Refused(refused) => Err(Box::new(reply::text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                refused.to_string(),
+            ))),
+            Answer::State(_)
+            | Answer::RunCreated(_)
+            | Answer::Deployed(_)
+            | Answer::File(_)
+            | Answer::Explained(_) => unreachable!("a change of jobs has no such answer"),
+        }
+    }
+}

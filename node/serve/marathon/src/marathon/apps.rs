@@ -1,0 +1,324 @@
+//! Apps: listed, written, restarted, removed. Source: 2.
+
+use std::collections::BTreeSet;
+
+use http::StatusCode;
+use serde_json::{Map, Value, json};
+use shoal_api::service::Deployed;
+use shoal_api::{ServiceId, ServiceRefusal, Timestamp};
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::{Others, ServiceChange, ServiceRow, VersionRow, Wanted};
+use shoal_http::query::{queries, query};
+use shoal_http::reply::{self, Reply};
+use shoal_marathon::show::{self, Deploying, Embed};
+use shoal_marathon::{App, Detail, Problem, Selector, merge, resolve, stored};
+use shoal_master::View;
+
+use super::change::Change;
+use super::{
+    Call, Flag, Outcome, Unchanged, deployed, id_of, no_app, refused, sees_app, told,
+    with_deployment, with_location,
+};
+
+impl Call<'_> {
+    pub(super) fn embed(&self) -> Embed {
+        let names = queries(self.query, "embed");
+        Embed::parse(names.iter().map(String::as_str))
+    }
+
+    pub(super) async fn apps(&self) -> Outcome {
+        let selector = match query(self.query, "label") {
+            Some(text) => Some(Selector::parse(&text).map_err(|why| refused(&Problem::Text(why)))?),
+            None => None,
+        };
+        let part = |name| query(self.query, name).map(|text| text.to_lowercase());
+        let (cmd, id) = (part("cmd"), part("id"));
+        let is_wanted = move |own: &ServiceId, row: &ServiceRow| {
+            let has = |text: &str, part: &Option<String>| {
+                part.as_ref()
+                    .is_none_or(|part| text.to_lowercase().contains(part))
+            };
+            if !has(own.as_str(), &id) || (cmd.is_none() && selector.is_none()) {
+                return has(own.as_str(), &id);
+            }
+            let kept = stored(&row.spec);
+            let labels = kept.get("labels").and_then(Value::as_object);
+            let command = kept.get("cmd").and_then(Value::as_str);
+            let mut selector = selector.iter();
+            has(command.unwrap_or_default(), &cmd)
+                && selector.all(|selector| selector.matches(labels))
+        };
+        self.listed("apps", "", is_wanted).await
+    }
+
+    pub(super) async fn apps_below(&self, group: &str) -> Outcome {
+        self.listed("*", group, |_, _| true).await
+    }
+
+    /// Those apps below a group that the caller sees.
+    pub(super) async fn listed(
+        &self,
+        key: &'static str,
+        group: &str,
+        is_wanted: impl Fn(&ServiceId, &ServiceRow) -> bool + Send + 'static,
+    ) -> Outcome {
+        let (view, sight, embed) = (self.view().await?, self.sight(), self.embed());
+        let group = group.to_owned();
+        self.written(move || {
+            let services = &view.state.services;
+            let deploying = Deploying::of(services);
+            let rows = services.services_below(&group);
+            let rows = rows.filter(|(id, row)| sees_app(&sight, row) && is_wanted(id, row));
+            let rows = rows.map(|row| show::app(services, &deploying, row, embed));
+            json!({ key: rows.collect::<Vec<_>>() })
+        })
+        .await
+    }
+
+    /// The app of that id, if the caller sees one.
+    pub(super) fn seen_app<'a>(
+        &self,
+        view: &'a View,
+        id: &ServiceId,
+    ) -> Result<&'a ServiceRow, Box<Reply>> {
+        let row = view.state.services.service(id);
+        let row = row.filter(|row| sees_app(&self.sight(), row));
+        row.ok_or_else(|| no_app(id.as_str()))
+    }
+
+    pub(super) async fn app(&self, path: &str) -> Outcome {
+        let id = id_of(path)?;
+        let view = self.view().await?;
+        let services = &view.state.services;
+        let row = self.seen_app(&view, &id)?;
+        let app = show::app(services, &Deploying::of(services), (&id, row), Embed::ALL);
+        Ok(reply::json(StatusCode::OK, &json!({ "app": app })))
+    }
+
+    pub(super) async fn versions(&self, path: &str) -> Outcome {
+        let id = id_of(path)?;
+        let view = self.view().await?;
+        let services = &view.state.services;
+        self.seen_app(&view, &id)?;
+        let all = services
+            .versions(&id)
+            .map(|(version, _)| version.to_string());
+        let mut all: Vec<String> = all.collect();
+        all.reverse();
+        Ok(reply::json(StatusCode::OK, &json!({ "versions": all })))
+    }
+
+    pub(super) async fn version(&self, path: &str, version: &str) -> Outcome {
+        let id = id_of(path)?;
+        let view = self.view().await?;
+        self.seen_app(&view, &id)?;
+        let (at, row) = find_version(&view, &id, version)?;
+        let app = show::version(&id, &row.spec, at, row.scaled, row.configured);
+        Ok(reply::json(StatusCode::OK, &app))
+    }
+
+    pub(super) async fn create(&self) -> Outcome {
+        let app = App::read_named(&self.object()?).map_err(|problem| refused(&problem))?;
+        self.may(&app.spec)?;
+        let command = ServicesCommand::Change {
+            changes: vec![ServiceChange {
+                service: app.id.clone(),
+                known: None,
+                wanted: Wanted::Spec(Box::new(app.spec)),
+            }],
+            groups: Vec::new(),
+            others: self.others(Flag::No),
+        };
+        let made = match self.order(command).await {
+            Ok(made) => made.ok_or_else(|| no_app(app.id.as_str()))?,
+            Err(Unchanged::Ledger(ServiceRefusal::Changed(id))) => {
+                let why = format!("An app with id [{id}] already exists.");
+                return Err(Box::new(told(StatusCode::CONFLICT, &why)));
+            }
+            Err(refusal) => return Err(refusal.into()),
+        };
+        let view = self.view().await?;
+        let services = &view.state.services;
+        let row = services
+            .service(&app.id)
+            .ok_or_else(|| no_app(app.id.as_str()))?;
+        let deploying = Deploying::of(services);
+        let shown = show::app(services, &deploying, (&app.id, row), Embed::default());
+        let reply = with_deployment(reply::json(StatusCode::CREATED, &shown), made);
+        Ok(with_location(reply, app.id.as_str()))
+    }
+
+    pub(super) async fn update(&self, path: &str, only_known: bool) -> Outcome {
+        let id = written_id(path, "/id", only_known)?;
+        let given = self.object()?;
+        let apps = [(id.clone(), given)];
+        let (made, was_new) = self.write(&apps, only_known).await?;
+        match was_new {
+            true => Ok(with_location(
+                deployed(StatusCode::CREATED, made),
+                id.as_str(),
+            )),
+            false => Ok(deployed(StatusCode::OK, made)),
+        }
+    }
+
+    pub(super) async fn update_all(&self, only_known: bool) -> Outcome {
+        let Value::Array(list) = self.json()? else {
+            let problem = Problem::Shape("a list of apps is expected".to_owned());
+            return Err(refused(&problem));
+        };
+        let (mut apps, mut named) = (Vec::new(), BTreeSet::new());
+        for (at, value) in list.into_iter().enumerate() {
+            let missing = |error: &str| {
+                let path = format!("({at})/id");
+                let error = error.to_owned();
+                refused(&Problem::Types(vec![Detail { path, error }]))
+            };
+            let Value::Object(given) = value else {
+                return Err(missing("error.expected.jsobject"));
+            };
+            let id = given.get("id").and_then(Value::as_str);
+            let id = id.ok_or_else(|| missing("error.path.missing"))?;
+            let id = written_id(id, &format!("({at})/id"), only_known)?;
+            if !named.insert(id.clone()) {
+                return Err(missing("the same app stands there twice"));
+            }
+            apps.push((id, given));
+        }
+        let (made, _) = self.write(&apps, only_known).await?;
+        Ok(deployed(StatusCode::OK, made))
+    }
+
+    /// Puts what was sent over what is there, by one deployment; says whether the first app is new.
+    async fn write(
+        &self,
+        apps: &[(ServiceId, Map<String, Value>)],
+        only_known: bool,
+    ) -> Result<(Deployed, bool), Box<Reply>> {
+        let plan = |view: &View| {
+            let all = apps.iter();
+            let all = all.map(|(id, given)| self.plan(view, id, given, only_known));
+            let services: Vec<ServiceChange> = all.collect::<Result<_, _>>()?;
+            Ok(Change {
+                services,
+                ..Change::default()
+            })
+        };
+        let (made, before) = self.change_these(self.others(Flag::No), plan).await?;
+        let known = &before.state.services;
+        let first = apps.first();
+        let was_new = first.is_some_and(|(id, _)| known.service(id).is_none());
+        Ok((made, was_new))
+    }
+
+    /// What a client sent of an app, over what is there.
+    fn plan(
+        &self,
+        view: &View,
+        id: &ServiceId,
+        given: &Map<String, Value>,
+        only_known: bool,
+    ) -> Result<ServiceChange, Box<Reply>> {
+        let row = view.state.services.service(id);
+        let row = row.filter(|row| !row.spec.is_pod());
+        if row.is_none() && only_known {
+            return Err(no_app(id.as_str()));
+        }
+        let back = given.get("version").and_then(Value::as_str);
+        if let (Some(version), Some(row)) = (back, row) {
+            if given.keys().any(|key| key != "version" && key != "id") {
+                let why = "The 'version' field may only be combined with the 'id' field.";
+                return Err(refused(&Problem::Text(why.to_owned())));
+            }
+            let (_, old) = find_version(view, id, version)?;
+            return Ok(ServiceChange {
+                service: id.clone(),
+                known: Some(row.version),
+                wanted: Wanted::Kept(Box::new((*old.spec).clone())),
+            });
+        }
+        let part = row.filter(|_| self.flag("partialUpdate", Flag::Yes) == Flag::Yes);
+        let whole = match part {
+            Some(row) => merge(&row.spec, given),
+            None => given.clone(),
+        };
+        let app = App::read(id.clone(), &whole, "").map_err(|problem| refused(&problem))?;
+        let spec = Box::new(app.spec);
+        // A file says a number each time that it is applied, and who sends nothing else means it.
+        let scales = part.is_some() && given.get("instances").is_some_and(|count| !count.is_null());
+        Ok(ServiceChange {
+            service: id.clone(),
+            known: row.map(|row| row.version),
+            wanted: match scales {
+                true => Wanted::Spec(spec),
+                false => Wanted::Kept(spec),
+            },
+        })
+    }
+
+    pub(super) async fn remove(&self, path: &str) -> Outcome {
+        let made = self
+            .alter(path, Wanted::Nothing, self.others(Flag::Yes))
+            .await?;
+        Ok(deployed(StatusCode::OK, made))
+    }
+
+    pub(super) async fn restart(&self, path: &str) -> Outcome {
+        let made = self
+            .alter(path, Wanted::Restart, self.others(Flag::No))
+            .await?;
+        Ok(deployed(StatusCode::OK, made))
+    }
+
+    /// Does something to an app that its definition does not say.
+    async fn alter(
+        &self,
+        path: &str,
+        wanted: Wanted,
+        others: Others,
+    ) -> Result<Deployed, Box<Reply>> {
+        let id = id_of(path)?;
+        let plan = |view: &View| {
+            let row = view.state.services.service(&id);
+            let row = row.filter(|row| !row.spec.is_pod());
+            let row = row.ok_or_else(|| no_app(path))?;
+            let change = ServiceChange {
+                service: id.clone(),
+                known: Some(row.version),
+                wanted: wanted.clone(),
+            };
+            Ok(Change {
+                services: vec![change],
+                ..Change::default()
+            })
+        };
+        let (made, _) = self.change_these(others, plan).await?;
+        Ok(made)
+    }
+}
+
+/// The id of an app that is written, and stands there in what was sent. One that may be new has to be as ids are.
+fn written_id(id: &str, at: &str, only_known: bool) -> Result<ServiceId, Box<Reply>> {
+    if only_known {
+        return id_of(id);
+    }
+    resolve("", id).map_err(|error| {
+        let path = at.to_owned();
+        refused(&Problem::Rules(vec![Detail { path, error }]))
+    })
+}
+
+fn find_version<'a>(
+    view: &'a View,
+    id: &ServiceId,
+    version: &str,
+) -> Result<(Timestamp, &'a VersionRow), Box<Reply>> {
+    let wanted = version.parse::<Timestamp>().ok();
+    let mut all = view.state.services.versions(id);
+    let found = all.find(|(own, _)| Some(*own) == wanted);
+    found.ok_or_else(|| {
+        let version: String = version.chars().take(100).collect();
+        let why = format!("App '{id}' does not exist in version {version}");
+        Box::new(told(StatusCode::NOT_FOUND, &why))
+    })
+}

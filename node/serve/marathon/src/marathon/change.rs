@@ -1,0 +1,102 @@
+//! How apps and groups are changed: planned on the ledger as it is, allowed, ordered, and planned anew where somebody
+//! else was faster.
+
+use shoal_api::service::Deployed;
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
+use shoal_http::reply::Reply;
+use shoal_master::{Answer, Request, View};
+
+use super::{Call, Unchanged};
+
+/// How often a change is planned because somebody else made one just then. Ours.
+const ATTEMPTS: usize = 5;
+
+/// What a request changes, by one deployment.
+#[derive(Debug, Default)]
+pub(super) struct Change {
+    pub(super) services: Vec<ServiceChange>,
+    pub(super) groups: Vec<GroupChange>,
+}
+
+impl Call<'_> {
+    /// The same as `change` of a plan that looks at nothing but the services that it changes. What this master knows of them
+    /// is mostly so, and else the ledger refuses it: so no quorum is asked before.
+    pub(super) async fn change_these(
+        &self,
+        others: Others,
+        plan: impl Fn(&View) -> Result<Change, Box<Reply>>,
+    ) -> Result<(Deployed, View), Box<Reply>> {
+        if let Answer::State(view) = self.master.ask(Request::ReadStale).await
+            && let Ok(change) = plan(&view)
+            && self.may_change(&view, &change).is_ok()
+        {
+            match self.make(change, others).await {
+                Ok(made) => return Ok((made, view)),
+                // It may be another one once it is asked for what is current.
+                Err(Unchanged::Ledger(_)) => {}
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        self.change(others, plan).await
+    }
+
+    async fn make(&self, change: Change, others: Others) -> Result<Deployed, Unchanged> {
+        let command = ServicesCommand::Change {
+            changes: change.services,
+            groups: change.groups,
+            others,
+        };
+        let made = self.order(command).await?;
+        Ok(made.expect("a change has a deployment"))
+    }
+
+    /// Makes what a plan says of the ledger as it is; gives also the ledger that it was planned on.
+    pub(super) async fn change(
+        &self,
+        others: Others,
+        plan: impl Fn(&View) -> Result<Change, Box<Reply>>,
+    ) -> Result<(Deployed, View), Box<Reply>> {
+        let mut last = None;
+        for _ in 0..ATTEMPTS {
+            let view = self.view().await?;
+            let change = plan(&view)?;
+            self.may_change(&view, &change)?;
+            match self.make(change, others).await {
+                Ok(made) => return Ok((made, view)),
+                Err(Unchanged::Ledger(refusal)) if refusal.is_race() => {
+                    last = Some(Unchanged::Ledger(refusal));
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        Err(last.expect("there was an attempt").into())
+    }
+
+    /// Whether the caller may run all that a change is about, as it is and as it is to be.
+    pub(super) fn may_change(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
+        let services = &view.state.services;
+        for one in &change.services {
+            if let Some(row) = services.service(&one.service) {
+                self.may(&row.spec)?;
+            }
+            if let Some(spec) = one.wanted.spec() {
+                self.may(spec)?;
+            }
+        }
+        for GroupChange { group, wanted } in &change.groups {
+            // One that is to be gone is gone only if nothing is in it.
+            let GroupWanted::There(needs) = wanted else {
+                continue;
+            };
+            let known = services.group(group);
+            let known = known.map_or(&[][..], |row| &row.dependencies[..]);
+            if known != needs.as_slice() {
+                // All that is in a group waits for what the group needs.
+                let mut below = services.services_below(group.as_str());
+                below.try_for_each(|(_, row)| self.may(&row.spec))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,367 @@
+//! Groups: trees of apps and pods, written and removed by one deployment, and made what they were. Source: 4.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde_json::{Map, Value, json};
+use shoal_api::{ServiceId, Timestamp};
+use shoal_auth::authorize::Sight;
+use shoal_builtin::services::{GroupChange, GroupPast, GroupWanted, Others, ServiceChange, Wanted};
+use shoal_builtin::{Services, ServicesCommand};
+use shoal_host::clock;
+use shoal_http::reply::{self, Reply};
+use shoal_marathon::show::{self, Deploying, Embed};
+use shoal_marathon::{App, Problem, Tree, absolute, check_single, read_group, show_pods};
+use shoal_master::View;
+
+use super::change::Change;
+use super::{
+    Call, Flag, Outcome, Unchanged, deployed, refused, sees, sees_app, told, with_location,
+};
+
+impl Call<'_> {
+    pub(super) async fn group(&self, path: &str) -> Outcome {
+        let (view, sight, embed) = (self.view().await?, self.sight(), self.embed());
+        own(&view.state.services, path).ok_or_else(|| no_group(path))?;
+        let path = path.to_owned();
+        self.written(move || {
+            let services = &view.state.services;
+            let (needs, version) = own(services, &path).unwrap_or_default();
+            tree(services, &sight, &path, embed).show(&path, needs, version)
+        })
+        .await
+    }
+
+    pub(super) async fn apps_of_group(&self, path: &str) -> Outcome {
+        let view = self.view().await?;
+        own(&view.state.services, path).ok_or_else(|| no_group(path))?;
+        self.listed("apps", path, |_, _| true).await
+    }
+
+    pub(super) async fn group_versions(&self, path: &str) -> Outcome {
+        let view = self.view().await?;
+        let services = &view.state.services;
+        own(services, path).ok_or_else(|| no_group(path))?;
+        let versions = services.group_versions(path);
+        let versions = versions.iter().rev().map(Timestamp::to_string);
+        Ok(reply::json(StatusCode::OK, &Value::from_iter(versions)))
+    }
+
+    pub(super) async fn group_version(&self, path: &str, version: &str) -> Outcome {
+        let view = self.view().await?;
+        let (at, past) = past(&view.state.services, path, version)?;
+        let sight = self.sight();
+        let mut tree = Tree::default();
+        for (id, (version, row)) in &past.services {
+            if !sight.service(&row.spec) {
+                continue;
+            }
+            if row.spec.is_pod() {
+                let spec = show_pods::definition(id, &row.spec, *version);
+                tree.add_pod(id, json!({ "id": id.as_str(), "spec": spec }));
+            } else {
+                let shown = show::version(id, &row.spec, *version, row.scaled, row.configured);
+                tree.add_app(id, shown);
+            }
+        }
+        let own = ServiceId::new(path).ok();
+        let others = past
+            .groups
+            .iter()
+            .filter(|(id, _)| own.as_ref() != Some(id));
+        for (id, needs) in others.filter(|_| !sight.is_limited()) {
+            tree.add_group(id, needs, at);
+        }
+        let needs = own.and_then(|id| past.groups.get(&id));
+        let group = tree.show(path, needs.map_or(&[][..], Vec::as_slice), at);
+        Ok(reply::json(StatusCode::OK, &group))
+    }
+
+    /// Makes a group what it was; marathon-python asks for that so.
+    pub(super) async fn restore_group(&self, path: &str, version: &str) -> Outcome {
+        let plan = |view: &View| restored(view, path, version);
+        let (made, _) = self.change(self.others(Flag::No), plan).await?;
+        Ok(deployed(StatusCode::OK, made))
+    }
+
+    pub(super) async fn write_group(&self, path: &str, is_new: bool) -> Outcome {
+        let given = self.object()?;
+        // A group that is sent to its parent says its own name.
+        let path = match given.get("id").and_then(Value::as_str) {
+            Some(id) if is_new || path.is_empty() => absolute(path, id),
+            Some(_) | None => path.to_owned(),
+        };
+        let path = path.trim_end_matches('/');
+        let plan = |view: &View| {
+            if is_new {
+                refuse_known(&view.state.services, path)?;
+            }
+            let has = |key: &str| given.get(key).filter(|value| !value.is_null());
+            match (has("scaleBy"), has("version").and_then(Value::as_str)) {
+                (Some(factor), _) => scaled(view, path, &given, factor),
+                (None, Some(version)) => {
+                    if given.keys().any(|key| key != "version" && key != "id") {
+                        let why = "The 'version' field may only be combined with the 'id' field.";
+                        return Err(refused(&Problem::Text(why.to_owned())));
+                    }
+                    restored(view, path, version)
+                }
+                (None, None) => grouped(view, path, &given),
+            }
+        };
+        if self.flag("dryRun", Flag::No) == Flag::Yes {
+            let view = self.view().await?;
+            let change = plan(&view)?;
+            self.may_change(&view, &change)?;
+            return steps_of(&view, change);
+        }
+        let (made, _) = self.change(self.others(Flag::No), plan).await?;
+        match is_new {
+            true => Ok(with_location(deployed(StatusCode::CREATED, made), path)),
+            false => Ok(deployed(StatusCode::OK, made)),
+        }
+    }
+
+    pub(super) async fn remove_group(&self, path: &str) -> Outcome {
+        let plan = |view: &View| {
+            let services = &view.state.services;
+            own(services, path).ok_or_else(|| no_group(path))?;
+            let all = services.services_below(path);
+            let all = all.map(|(id, row)| removal(id, row.version));
+            let own = ServiceId::new(path).ok();
+            let groups = services.groups_below(path).map(|(id, _)| id);
+            Ok(Change {
+                services: all.collect(),
+                groups: groups.chain(&own).map(gone).collect(),
+            })
+        };
+        let (made, _) = self.change(self.others(Flag::No), plan).await?;
+        Ok(deployed(StatusCode::OK, made))
+    }
+}
+
+/// `dryRun`: what a change would do, worked out on a copy of the ledger by the rules that apply it.
+fn steps_of(view: &View, change: Change) -> Outcome {
+    let mut services = view.state.services.clone();
+    let command = ServicesCommand::Change {
+        changes: change.services,
+        groups: change.groups,
+        others: Others::Cancel,
+    };
+    let now = super::moment(view);
+    let made = services.apply(now, command, &mut Vec::new());
+    let made = made.map_err(|refusal| Box::<Reply>::from(Unchanged::Ledger(refusal)))?;
+    let mut all = services.deployments();
+    let row = all.find(|(id, _)| made.is_some_and(|made| made.deployment == *id));
+    let steps = row.map_or(json!([]), |(_, row)| show::steps(&row.steps));
+    Ok(reply::json(StatusCode::OK, &json!({ "steps": steps })))
+}
+
+/// What a group with these apps and groups changes.
+fn grouped(view: &View, path: &str, given: &Map<String, Value>) -> Result<Change, Box<Reply>> {
+    let update = read_group(path, given).map_err(|problem| refused(&problem))?;
+    let services = &view.state.services;
+    let (mut changes, mut wrong) = (BTreeMap::new(), None::<Problem>);
+    let apps = update.apps.iter();
+    let apps = apps.map(|app| App::read(app.id.clone(), &app.given, &app.at));
+    let pods = update.pods.iter();
+    let pods = pods.map(|pod| App::read_pod(pod.id.clone(), &pod.given, &pod.at));
+    for read in apps.chain(pods) {
+        let read = match read {
+            Ok(read) => read,
+            Err(problem) => {
+                wrong = Some(match wrong {
+                    Some(others) => others.and(problem),
+                    None => problem,
+                });
+                continue;
+            }
+        };
+        let change = ServiceChange {
+            known: services.service(&read.id).map(|row| row.version),
+            service: read.id.clone(),
+            wanted: Wanted::Kept(Box::new(read.spec)),
+        };
+        changes.insert(read.id, change);
+    }
+    if let Some(problem) = wrong {
+        return Err(refused(&problem));
+    }
+    let removed = services.services_below(path);
+    let removed = removed.filter(|(id, row)| match row.spec.is_pod() {
+        true => update.removes_pod(id),
+        false => update.removes(id),
+    });
+    for (id, row) in removed {
+        changes.insert(id.clone(), removal(id, row.version));
+    }
+    let removed = services.groups_below(path).map(|(id, _)| id);
+    let removed = removed.filter(|id| update.removes_group(id.as_str()));
+    let mut groups: Vec<GroupChange> = removed.map(gone).collect();
+    for (group, needs) in &update.groups {
+        let known = services.group(group).map(|row| &row.dependencies);
+        let needs = needs.as_ref().or(known).cloned().unwrap_or_default();
+        groups.push(GroupChange {
+            group: group.clone(),
+            wanted: GroupWanted::There(needs),
+        });
+    }
+    Ok(Change {
+        services: changes.into_values().collect(),
+        groups,
+    })
+}
+
+/// The same apps, with so many times as many instances.
+fn scaled(
+    view: &View,
+    path: &str,
+    given: &Map<String, Value>,
+    factor: &Value,
+) -> Result<Change, Box<Reply>> {
+    let factor = factor.as_f64().filter(|factor| (0.0..1e6).contains(factor));
+    let alone = given.keys().all(|key| key == "scaleBy" || key == "id");
+    let (Some(factor), true) = (factor, alone) else {
+        let why =
+            "'scaleBy' is a number from 0 on, not allowed in conjunction with other properties.";
+        return Err(refused(&Problem::Text(why.to_owned())));
+    };
+    let services = &view.state.services;
+    own(services, path).ok_or_else(|| no_group(path))?;
+    let mut changes = Vec::new();
+    // Source: Marathon, which has pods keep their number.
+    let apps = services.services_below(path);
+    for (id, row) in apps.filter(|(_, row)| !row.spec.is_pod()) {
+        let mut spec = (*row.spec).clone();
+        spec.instances = (f64::from(spec.instances) * factor).ceil() as u32;
+        check_single(&spec).map_err(|problem| refused(&problem))?;
+        changes.push(ServiceChange {
+            service: id.clone(),
+            known: Some(row.version),
+            wanted: Wanted::Spec(Box::new(spec)),
+        });
+    }
+    Ok(Change {
+        services: changes,
+        groups: Vec::new(),
+    })
+}
+
+/// What makes a group what it was at a version.
+fn restored(view: &View, path: &str, version: &str) -> Result<Change, Box<Reply>> {
+    let services = &view.state.services;
+    let (_, past) = past(services, path, version)?;
+    let mut changes = Vec::new();
+    for (id, (version, old)) in &past.services {
+        let row = services.service(id);
+        if row.is_some_and(|row| row.version == *version) {
+            continue;
+        }
+        changes.push(ServiceChange {
+            service: id.clone(),
+            known: row.map(|row| row.version),
+            wanted: Wanted::Kept(Box::new((*old.spec).clone())),
+        });
+    }
+    let newer = services.services_below(path);
+    for (id, row) in newer.filter(|(id, _)| !past.services.contains_key(id)) {
+        changes.push(removal(id, row.version));
+    }
+    let newer = services.groups_below(path).map(|(id, _)| id);
+    let newer = newer.filter(|id| !past.groups.contains_key(id));
+    let mut groups: Vec<GroupChange> = newer.map(gone).collect();
+    groups.extend(past.groups.into_iter().map(|(group, needs)| GroupChange {
+        group,
+        wanted: GroupWanted::There(needs),
+    }));
+    Ok(Change {
+        services: changes,
+        groups,
+    })
+}
+
+/// What a caller sees below a path.
+fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
+    let (mut tree, deploying) = (Tree::default(), Deploying::of(services));
+    for (id, row) in services.services_below(path) {
+        if row.spec.is_pod() && sees(sight, row) {
+            let shown = show_pods::status(services, (id, row), clock::calendar());
+            tree.add_pod(id, shown);
+        } else if sees_app(sight, row) {
+            let shown = show::app(services, &deploying, (id, row), embed);
+            tree.add_app(id, shown);
+        }
+    }
+    for (id, row) in services.groups_below(path) {
+        // Who sees some apps only sees the groups that these are in.
+        let mut below = services.services_below(id.as_str());
+        if !sight.is_limited() || below.any(|(_, row)| sees(sight, row)) {
+            tree.add_group(id, &row.dependencies, row.version);
+        }
+    }
+    tree
+}
+
+/// What a group itself needs, and when it was changed last; the root is always there.
+fn own<'a>(services: &'a Services, path: &str) -> Option<(&'a [Arc<str>], Timestamp)> {
+    if path.trim_matches('/').is_empty() {
+        return Some((&[], services.root_version().unwrap_or_default()));
+    }
+    let row = services.group(&ServiceId::new(path).ok()?)?;
+    Some((&row.dependencies, row.version))
+}
+
+fn refuse_known(services: &Services, path: &str) -> Result<(), Box<Reply>> {
+    let Ok(id) = ServiceId::new(path) else {
+        // What is wrong with it is told when it is read.
+        return Ok(());
+    };
+    let why = match (services.group(&id), services.service(&id)) {
+        (Some(_), _) => format!("Group {path} is already created. Use PUT to change this group."),
+        (None, Some(_)) => format!("An app with the path {path} already exists."),
+        (None, None) => return Ok(()),
+    };
+    Err(Box::new(told(StatusCode::CONFLICT, &why)))
+}
+
+/// What was below a group at a version that a client names.
+fn past<'a>(
+    services: &'a Services,
+    path: &str,
+    version: &str,
+) -> Result<(Timestamp, GroupPast<'a>), Box<Reply>> {
+    let at = version.parse::<Timestamp>().ok();
+    let found = at.and_then(|at| Some((at, services.at(path.trim_end_matches('/'), at)?)));
+    let own = ServiceId::new(path).ok();
+    let found = found.filter(|(_, past)| own.is_none_or(|id| past.groups.contains_key(&id)));
+    found.ok_or_else(|| {
+        let (path, version): (String, String) = (
+            path.chars().take(200).collect(),
+            version.chars().take(100).collect(),
+        );
+        let why = format!("Group '{path}' does not exist in version {version}");
+        Box::new(told(StatusCode::NOT_FOUND, &why))
+    })
+}
+
+fn removal(id: &ServiceId, version: Timestamp) -> ServiceChange {
+    ServiceChange {
+        service: id.clone(),
+        known: Some(version),
+        wanted: Wanted::Nothing,
+    }
+}
+
+fn gone(group: &ServiceId) -> GroupChange {
+    GroupChange {
+        group: group.clone(),
+        wanted: GroupWanted::Nothing,
+    }
+}
+
+fn no_group(path: &str) -> Box<Reply> {
+    let path: String = path.chars().take(200).collect();
+    let document = json!({ "message": format!("Group '{path}' does not exist") });
+    Box::new(reply::json(StatusCode::NOT_FOUND, &document))
+}

@@ -1,0 +1,374 @@
+//! Marathon's API, `/v2`, on every master: apps, pods, groups, tasks, deployments, the queue and events.
+//!
+//! What deliberately does not live here: Marathon's JSON (`shoal-marathon`), and what becomes of a service (the
+//! ledger). Source: facts of Marathon.
+
+mod apps;
+mod change;
+mod events;
+mod groups;
+mod news;
+pub mod pods;
+mod status;
+
+use std::sync::Arc;
+
+use http::header::{
+    ALLOW, CACHE_CONTROL, EXPIRES, HeaderName, HeaderValue, LOCATION, PRAGMA, X_FRAME_OPTIONS,
+    X_XSS_PROTECTION,
+};
+use http::{HeaderMap, Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde_json::{Map, Value, json};
+use shoal_api::service::Deployed;
+use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
+use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::{Moment, Others, ServiceRow};
+use shoal_host::clock;
+use shoal_http::body;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_marathon::{Problem, parse, resolve};
+use shoal_master::{Answer, Refused, View};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::route::marathon::Marathon;
+use shoal_serve_core::state::Api;
+use shoal_serve_core::{authorization, listing};
+
+use crate::limits;
+
+/// A refusal on its way to the client.
+type Outcome = Result<Reply, Box<Reply>>;
+
+/// Which deployment an answer is about.
+const DEPLOYMENT: HeaderName = HeaderName::from_static("marathon-deployment-id");
+
+/// One request, taken apart.
+struct Call<'a> {
+    api: &'a Arc<Api>,
+    caller: &'a Caller,
+    master: &'a Mailbox,
+    query: Option<&'a str>,
+    headers: &'a HeaderMap,
+    accepts_events: bool,
+    /// And not JSON.
+    accepts_text: bool,
+    body: &'a [u8],
+}
+
+/// Answers a request.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    which: Marathon,
+    request: Request<Incoming>,
+) -> Reply {
+    let mut reply = serve(api, caller, master, which, request).await;
+    let headers = reply.headers_mut();
+    // Source: 1.
+    for (name, value) in [
+        (X_FRAME_OPTIONS, "DENY"),
+        (X_XSS_PROTECTION, "1; mode=block"),
+        (CACHE_CONTROL, "no-cache, no-store, must-revalidate"),
+        (PRAGMA, "no-cache"),
+        (EXPIRES, "0"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    let leader = listing::leader(api).map(|leader| format!("http://{}", leader.http));
+    if let Some(Ok(leader)) = leader.map(|leader| HeaderValue::from_str(&leader)) {
+        headers.insert(HeaderName::from_static("x-marathon-leader"), leader);
+    }
+    reply
+}
+
+async fn serve(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    which: Marathon,
+    request: Request<Incoming>,
+) -> Reply {
+    let (parts, incoming) = request.into_parts();
+    let method = match parts.method {
+        Method::HEAD => Method::GET,
+        method => method,
+    };
+    if !which.methods().contains(&method.as_str()) {
+        let mut reply = told(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "HTTP 405 Method Not Allowed",
+        );
+        if let Ok(allow) = HeaderValue::from_str(&which.methods().join(", ")) {
+            reply.headers_mut().insert(ALLOW, allow);
+        }
+        return reply;
+    }
+    // Who may run nothing as anybody changes nothing, whatever is sent. Who leads is asked about by itself.
+    if method != Method::GET && which != Marathon::Leader {
+        let (action, any) = (Action::Ruled(List::RunTasks), Object::Something);
+        if let Err(denied) = api.policy.authorize(caller, action, any) {
+            return told(StatusCode::FORBIDDEN, &denied.to_string());
+        }
+    }
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return told(error.status(), &error.to_string()),
+    };
+    let accepts = parts.headers.get(http::header::ACCEPT);
+    let accepts = accepts.and_then(|accepts| accepts.to_str().ok());
+    let call = Call {
+        api,
+        caller,
+        master,
+        query: parts.uri.query(),
+        headers: &parts.headers,
+        accepts_events: accepts.is_some_and(|kinds| kinds.contains("text/event-stream")),
+        accepts_text: accepts
+            .is_some_and(|kinds| kinds.contains("text/plain") && !kinds.contains("json")),
+        body: &bytes,
+    };
+    let outcome = call.serve(which, &method).await;
+    outcome.unwrap_or_else(|refusal| *refusal)
+}
+
+impl Call<'_> {
+    async fn serve(&self, which: Marathon, method: &Method) -> Outcome {
+        let reads = method == Method::GET;
+        match which {
+            Marathon::Ping => Ok(reply::text(StatusCode::OK, "pong")),
+            Marathon::Info => self.info(),
+            Marathon::Leader if reads => self.leader(),
+            Marathon::Leader => self.abdicate().await,
+            Marathon::Plugins => Ok(reply::json(StatusCode::OK, &json!({ "plugins": [] }))),
+            Marathon::Events => self.events(),
+            Marathon::Apps if reads => self.apps().await,
+            Marathon::Apps if method == Method::POST => self.create().await,
+            Marathon::Apps => self.update_all(method == Method::PATCH).await,
+            Marathon::App(id) if reads => self.app(&id).await,
+            Marathon::App(id) if method == Method::DELETE => self.remove(&id).await,
+            Marathon::App(id) => self.update(&id, method == Method::PATCH).await,
+            Marathon::AppsBelow(group) => self.apps_below(&group).await,
+            Marathon::Restart(id) => self.restart(&id).await,
+            Marathon::AppTasks(id) if reads => self.app_tasks(&id).await,
+            Marathon::AppTasks(id) => self.kill_of_app(&id, None).await,
+            Marathon::AppTask(id, task) => self.kill_of_app(&id, Some(&task)).await,
+            Marathon::Versions(id) => self.versions(&id).await,
+            Marathon::Version(id, version) => self.version(&id, &version).await,
+            Marathon::GroupApps(path) => self.apps_of_group(&path).await,
+            Marathon::GroupVersions(path) => self.group_versions(&path).await,
+            Marathon::GroupVersion(path, version) if reads => {
+                self.group_version(&path, &version).await
+            }
+            Marathon::GroupVersion(path, version) => self.restore_group(&path, &version).await,
+            Marathon::Group(path) if reads => self.group(&path).await,
+            Marathon::Group(path) if method == Method::DELETE => self.remove_group(&path).await,
+            Marathon::Group(path) => self.write_group(&path, method == Method::POST).await,
+            Marathon::Pods(which) => self.pods(which, method).await,
+            Marathon::Tasks => self.tasks().await,
+            Marathon::TasksDelete => self.kill_named().await,
+            Marathon::Deployments => self.deployments().await,
+            Marathon::Deployment(id) => self.cancel(&id).await,
+            Marathon::Queue => self.queue().await,
+            Marathon::QueueDelay(id) => self.end_delay(&id).await,
+        }
+    }
+
+    /// A value of the query that says yes. Source: 0.
+    fn flag(&self, name: &str, default: Flag) -> Flag {
+        match query(self.query, name) {
+            None => default,
+            Some(text) if text.eq_ignore_ascii_case("true") => Flag::Yes,
+            Some(_) => Flag::No,
+        }
+    }
+
+    async fn view(&self) -> Result<View, Box<Reply>> {
+        let view = listing::view(self.master).await;
+        view.map_err(|_| Box::new(told(StatusCode::SERVICE_UNAVAILABLE, "There is no leader")))
+    }
+
+    /// A listing, written aside: neither the machine nor other connections wait for it.
+    async fn written(&self, write: impl FnOnce() -> Value + Send + 'static) -> Outcome {
+        let write = move || write().to_string();
+        listing::written(self.api, "application/json", write).await
+    }
+
+    fn sight(&self) -> Sight {
+        self.api.policy.sight(self.caller)
+    }
+
+    /// Whether the caller may run tasks as the user of an app, or as all those of a pod.
+    fn may(&self, spec: &ServiceSpec) -> Result<(), Box<Reply>> {
+        allowed(authorization::serve(&self.api.policy, self.caller, spec))
+    }
+
+    fn json(&self) -> Result<Value, Box<Reply>> {
+        parse(self.body).map_err(|problem| refused(&problem))
+    }
+
+    fn object(&self) -> Result<Map<String, Value>, Box<Reply>> {
+        match self.json()? {
+            Value::Object(object) => Ok(object),
+            _ => Err(refused(&Problem::Shape("an object is expected".to_owned()))),
+        }
+    }
+
+    fn others(&self, default: Flag) -> Others {
+        match self.flag("force", default) {
+            Flag::Yes => Others::Cancel,
+            Flag::No => Others::Respect,
+        }
+    }
+
+    /// Asks the ledger; `Err` is for whoever may try again.
+    async fn order(&self, command: ServicesCommand) -> Result<Option<Deployed>, Unchanged> {
+        if let ServicesCommand::Change { changes, .. } = &command {
+            let specs = changes.iter().filter_map(|change| change.wanted.spec());
+            let sizes = specs.map(|spec| spec.definition.len());
+            // What goes through the quorum at once has a bound.
+            if sizes.sum::<usize>() > limits::DEFINITIONS_BYTES {
+                let why = format!(
+                    "these definitions have more than {} bytes: write them by several requests",
+                    limits::DEFINITIONS_BYTES
+                );
+                let reply = told(StatusCode::PAYLOAD_TOO_LARGE, &why);
+                return Err(Unchanged::Other(Box::new(reply)));
+            }
+        }
+        match self
+            .master
+            .ask(shoal_master::Request::ChangeServices(command))
+            .await
+        {
+            Answer::Deployed(deployed) => Ok(Some(deployed)),
+            Answer::Done => Ok(None),
+            Answer::Refused(Refused::Service(refusal)) => Err(Unchanged::Ledger(refusal)),
+            Answer::Refused(refused) => {
+                let reply = told(StatusCode::SERVICE_UNAVAILABLE, &refused.to_string());
+                Err(Unchanged::Other(Box::new(reply)))
+            }
+            Answer::State(_) | Answer::RunCreated(_) | Answer::File(_) | Answer::Explained(_) => {
+                unreachable!("a change of services has no such answer")
+            }
+        }
+    }
+}
+
+/// Yes or no, as a query says it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flag {
+    Yes,
+    No,
+}
+
+/// Why services are not changed.
+#[derive(Debug)]
+enum Unchanged {
+    /// The ledger says so.
+    Ledger(ServiceRefusal),
+    /// Nobody could be asked.
+    Other(Box<Reply>),
+}
+
+impl From<Unchanged> for Box<Reply> {
+    fn from(refusal: Unchanged) -> Box<Reply> {
+        match refusal {
+            Unchanged::Ledger(refusal) => Box::new(by_ledger(&refusal)),
+            Unchanged::Other(reply) => reply,
+        }
+    }
+}
+
+fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
+    asked.map_err(|denied| Box::new(told(StatusCode::FORBIDDEN, &denied.to_string())))
+}
+
+/// An answer with a text. Source: 1.1.
+fn told(status: StatusCode, message: &str) -> Reply {
+    reply::json(status, &json!({ "message": message }))
+}
+
+fn refused(problem: &Problem) -> Box<Reply> {
+    let status = StatusCode::from_u16(problem.status()).unwrap_or(StatusCode::BAD_REQUEST);
+    Box::new(reply::json(status, &problem.to_json()))
+}
+
+fn by_ledger(refusal: &ServiceRefusal) -> Reply {
+    match refusal {
+        ServiceRefusal::NotFound(_) | ServiceRefusal::NoDeployment(_) => {
+            told(StatusCode::NOT_FOUND, &refusal.to_string())
+        }
+        ServiceRefusal::Changed(_) | ServiceRefusal::NotSo(..) => {
+            told(StatusCode::CONFLICT, &refusal.to_string())
+        }
+        ServiceRefusal::Cycle(_)
+        | ServiceRefusal::Clash(_)
+        | ServiceRefusal::OtherKind(_)
+        | ServiceRefusal::Resident(_) => {
+            told(StatusCode::UNPROCESSABLE_ENTITY, &refusal.to_string())
+        }
+        ServiceRefusal::TooMany { .. } => told(StatusCode::FORBIDDEN, &refusal.to_string()),
+        ServiceRefusal::Locked(deployments) => {
+            let ids = deployments.iter().map(|id| json!({ "id": id.to_string() }));
+            let document = json!({
+                "message": "App is locked by one or more deployments. Override with the option '?force=true'. View details at '/v2/deployments/<DEPLOYMENT_ID>'.",
+                "deployments": ids.collect::<Vec<_>>(),
+            });
+            reply::json(StatusCode::CONFLICT, &document)
+        }
+    }
+}
+
+/// The answer to a change: its version and its deployment.
+fn deployed(status: StatusCode, deployed: Deployed) -> Reply {
+    let document = json!({
+        "version": deployed.version.to_string(),
+        "deploymentId": deployed.deployment.to_string(),
+    });
+    with_deployment(reply::json(status, &document), deployed)
+}
+
+fn with_deployment(mut reply: Reply, deployed: Deployed) -> Reply {
+    if let Ok(id) = HeaderValue::from_str(&deployed.deployment.to_string()) {
+        reply.headers_mut().insert(DEPLOYMENT, id);
+    }
+    reply
+}
+
+fn with_location(mut reply: Reply, path: &str) -> Reply {
+    if let Ok(path) = HeaderValue::from_str(path) {
+        reply.headers_mut().insert(LOCATION, path);
+    }
+    reply
+}
+
+/// Now, as a command would be applied.
+fn moment(view: &View) -> Moment {
+    Moment {
+        time: view.time,
+        wall: clock::calendar(),
+    }
+}
+
+fn id_of(path: &str) -> Result<ServiceId, Box<Reply>> {
+    resolve("", path).map_err(|_| no_app(path))
+}
+
+fn no_app(path: &str) -> Box<Reply> {
+    let path: String = path.chars().take(200).collect();
+    let why = format!("App '{path}' does not exist");
+    Box::new(told(StatusCode::NOT_FOUND, &why))
+}
+
+/// Whether a caller sees an app, or a pod.
+fn sees(sight: &Sight, row: &ServiceRow) -> bool {
+    sight.service(&row.spec)
+}
+
+/// Whether it is an app that a caller sees.
+fn sees_app(sight: &Sight, row: &ServiceRow) -> bool {
+    !row.spec.is_pod() && sees(sight, row)
+}

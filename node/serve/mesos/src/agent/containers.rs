@@ -1,0 +1,348 @@
+//! Calls about containers within tasks, by operators and by executors.
+//!
+//! The lists are asked by the user of the task that a container is in. An executor that shows its token needs no list:
+//! it may do what it likes to containers within its own, as long as they can do no more than itself.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use rustix::process::Signal;
+use shoal_agent::TaskView;
+use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::nested::{Container, LaunchFault, Meant, Talk};
+use shoal_agent_shell::runtime::tokens::Token;
+use shoal_api::Exit;
+use shoal_api::task::{Assignment, Demand};
+use shoal_auth::authorize::{Action, Caller, List, Object, user_of};
+use shoal_client::exec::Outcome;
+use shoal_http::reply::{self, Reply};
+use shoal_mesos::nested::talk::Form;
+use shoal_mesos::nested::{self, ContainerPath};
+use shoal_mesos::proto::v1::agent::Call;
+use shoal_mesos::proto::v1::agent::call::Type;
+use shoal_mesos::refusal::Refusal;
+use shoal_serve_core::identity;
+use shoal_serve_core::state::Api;
+
+use super::{attached, stopping};
+use crate::operator::message;
+use crate::v1::refused;
+
+/// What an agent says of a container that cannot be heard. Clients know it by this text. Source: Mesos.
+const NOT_HEARD: &str = "I/O switchboard server was disabled for this container";
+/// What an executor is told that would get more by a container than it has.
+const MORE: &str = "an executor has containers under its own user only, without capabilities or limits of their own";
+/// The status of a container that ended nobody knows how.
+const KILLED: u8 = 9;
+
+/// Who asks.
+pub struct By<'a> {
+    pub api: &'a Arc<Api>,
+    pub caller: &'a Caller,
+    pub window: &'a Window,
+    /// What it shows if it is an executor.
+    pub token: Option<Token>,
+}
+
+type Outcomes<T> = Result<T, Box<Reply>>;
+
+fn text<T>(status: StatusCode, why: impl Into<String>) -> Outcomes<T> {
+    Err(Box::new(reply::text(status, why)))
+}
+
+/// Answers a call about the container with that path.
+pub async fn answer(by: &By<'_>, form: Form, path: &ContainerPath, call: Call) -> Reply {
+    let answered = by.answer(form, path, call).await;
+    answered.unwrap_or_else(|refusal| *refusal)
+}
+
+/// Which list rules a call, by the user of the task.
+fn list(kind: Type) -> List {
+    match kind {
+        Type::LaunchNestedContainerSession => List::EnterTasks,
+        Type::WaitNestedContainer | Type::WaitContainer => List::WaitForContainers,
+        Type::KillNestedContainer | Type::KillContainer => List::KillContainers,
+        Type::RemoveNestedContainer | Type::RemoveContainer => List::RemoveContainers,
+        Type::AttachContainerInput => List::SpeakToContainers,
+        Type::AttachContainerOutput => List::HearContainers,
+        _ => List::ContainersIn,
+    }
+}
+
+/// Whether an executor would get by a container of this user, held so, what it does not have itself.
+fn exceeds(executor: &Assignment, user: Option<&str>, demands: &[Demand]) -> bool {
+    let own = user_of(executor);
+    let is_root = matches!(own, "" | "root");
+    // Of root an image may have made somebody else.
+    let is_free = is_root && executor.spec.image().is_none();
+    let is_other = user.is_some_and(|user| !is_free && (is_root || user != own));
+    let mut demands = demands.iter();
+    is_other || demands.any(|one| matches!(one, Demand::Capabilities(_) | Demand::Limits(_)))
+}
+
+impl By<'_> {
+    /// Whether it had to prove who it is, and shows only what an executor has.
+    pub fn is_stranger(&self) -> bool {
+        self.token.is_some() && self.api.credentials.get().is_some()
+    }
+
+    /// Whether it is the executor that this task is.
+    fn is_executor(&self, task: &TaskView) -> bool {
+        let token = self.token.as_ref();
+        token.is_some_and(|token| self.window.is_executor(task, token))
+    }
+
+    /// Whether it may do that to containers of this task.
+    fn may(&self, task: &TaskView, list: List) -> Outcomes<()> {
+        if self.is_executor(task) {
+            return Ok(());
+        }
+        if self.is_stranger() {
+            return Err(Box::new(identity::stranger()));
+        }
+        self.ask(list, Object::Named(user_of(&task.assignment)))
+    }
+
+    /// Whether it may do that to one under this user, or the task's, that is held so.
+    fn may_as(
+        &self,
+        task: &TaskView,
+        list: List,
+        user: Option<&str>,
+        demands: &[Demand],
+    ) -> Outcomes<()> {
+        let is_executor = self.is_executor(task);
+        if is_executor && !exceeds(&task.assignment, user, demands) {
+            return Ok(());
+        }
+        if self.is_stranger() {
+            return match is_executor {
+                true => text(StatusCode::FORBIDDEN, MORE),
+                false => Err(Box::new(identity::stranger())),
+            };
+        }
+        let user = user.unwrap_or(user_of(&task.assignment));
+        self.ask(list, Object::Named(user))
+    }
+
+    fn ask(&self, list: List, object: Object<'_>) -> Outcomes<()> {
+        let asked = (self.api.policy).authorize(self.caller, Action::Ruled(list), object);
+        asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
+    }
+
+    /// What it means by a path, if that is there and it may do that to it.
+    async fn find(&self, path: &ContainerPath, list: List) -> Outcomes<Option<Meant>> {
+        if self.token.is_none() {
+            self.ask(list, Object::Something)?;
+        }
+        // Before it is looked: whoever is known to have processes has them then.
+        let knows_processes = self.window.status.borrow().keeper;
+        let seen = self.window.look().await;
+        let seen = seen.ok_or_else(|| Box::new(stopping()))?;
+        self.window.containers.settle(&seen);
+        let meant = Meant::of(&seen, path);
+        match &meant {
+            Some(Meant { task, .. }) => self.may(task, list)?,
+            None if self.is_stranger() => return Err(Box::new(identity::stranger())),
+            None if !knows_processes => {
+                let why = "Agent has not finished recovery";
+                return text(StatusCode::SERVICE_UNAVAILABLE, why);
+            }
+            None => {}
+        }
+        Ok(meant)
+    }
+
+    async fn answer(&self, form: Form, path: &ContainerPath, call: Call) -> Outcomes<Reply> {
+        let kind = call.r#type();
+        let name = kind.as_str_name();
+        let streams = [
+            Type::LaunchNestedContainerSession,
+            Type::AttachContainerOutput,
+        ];
+        if kind == Type::AttachContainerInput {
+            let why =
+                format!("Expecting 'Content-Type' to be application/recordio for {name} call");
+            return text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
+        }
+        if form.records && !streams.contains(&kind) {
+            let why = format!("Streaming response is not supported for {name} call");
+            return text(StatusCode::NOT_ACCEPTABLE, why);
+        }
+        if kind == Type::AttachContainerOutput {
+            let container = self.heard(path, list(kind)).await?;
+            return Ok(attached::streamed(form, talk(&container)?.listen()));
+        }
+        let Some(meant) = self.find(path, list(kind)).await? else {
+            return unknown(kind, path);
+        };
+        let launches = [
+            Type::LaunchNestedContainer,
+            Type::LaunchNestedContainerSession,
+            Type::LaunchContainer,
+        ];
+        if launches.contains(&kind) {
+            return self.launch(form, meant, call).await;
+        }
+        if meant.is_task() {
+            let why = format!("Call '{name}' is not supported for the container of a task");
+            return Err(Box::new(refused(&Refusal::NotImplemented(why))));
+        }
+        let known = self.window.containers.get(&meant.path);
+        if let Type::RemoveNestedContainer | Type::RemoveContainer = kind {
+            return self.remove(&meant, known.as_deref()).await;
+        }
+        let Some(container) = known else {
+            return unknown(kind, path);
+        };
+        if let Type::WaitNestedContainer | Type::WaitContainer = kind {
+            let (exit, why) = match container.ended().await {
+                Outcome::Code(code) => (Exit::Code(code), None),
+                Outcome::Signal(signal) => (Exit::Signal(signal), None),
+                Outcome::Failed(why) => (Exit::Signal(KILLED), Some(why)),
+            };
+            return Ok(message(form.codec, &nested::waited(kind, exit, why)));
+        }
+        let number = nested::signal_of(&call);
+        let Some(signal) = Signal::from_named_raw(number) else {
+            return text(
+                StatusCode::BAD_REQUEST,
+                format!("there is no signal {number}"),
+            );
+        };
+        match container.signal(signal) {
+            true => Ok(reply::empty(StatusCode::OK)),
+            false => unknown(kind, path),
+        }
+    }
+
+    async fn launch(&self, form: Form, meant: Meant, call: Call) -> Outcomes<Reply> {
+        let wanted = nested::launch(call).map_err(|refusal| Box::new(refused(&refusal)))?;
+        let containers = &self.window.containers;
+        let around = meant.path.around().and_then(|path| containers.get(&path));
+        let around = around.and_then(|container| container.user.clone());
+        let user = wanted.user.clone().or(around);
+        let list = match wanted.session {
+            true => List::EnterTasksAs,
+            false => List::ContainersAs,
+        };
+        self.may_as(&meant.task, list, user.as_deref(), &wanted.demands)?;
+        let (task, path) = (meant.task.assignment.key.clone(), wanted.path.to_string());
+        let who = self.caller.principal.as_ref().map(ToString::to_string);
+        match containers.launch(self.window, meant, wanted).await {
+            Ok(started) => {
+                tracing::info!(task = %task.task, framework = %task.framework, path, who, "a container runs in a task");
+                Ok(match started.output {
+                    Some(output) => attached::streamed(form, output),
+                    None => reply::empty(StatusCode::OK),
+                })
+            }
+            Err(LaunchFault::Runs) => Ok(reply::empty(StatusCode::ACCEPTED)),
+            Err(fault @ LaunchFault::Full) => {
+                text(StatusCode::SERVICE_UNAVAILABLE, fault.to_string())
+            }
+            Err(
+                fault @ (LaunchFault::Ended | LaunchFault::NoParent(_) | LaunchFault::Failed(_)),
+            ) => text(StatusCode::BAD_REQUEST, fault.to_string()),
+        }
+    }
+
+    async fn remove(&self, meant: &Meant, known: Option<&Container>) -> Outcomes<Reply> {
+        if known.is_some_and(|container| !container.has_ended()) {
+            let why = "Nested container has not terminated yet";
+            return text(StatusCode::INTERNAL_SERVER_ERROR, why);
+        }
+        let sandbox = self.window.directory(&meant.task).into();
+        let removed = self.window.containers.remove(sandbox, &meant.path).await;
+        match removed {
+            Ok(()) => Ok(reply::empty(StatusCode::OK)),
+            Err(error) => {
+                let why = format!("Failed to remove the sandbox directory: {error}");
+                text(StatusCode::INTERNAL_SERVER_ERROR, why)
+            }
+        }
+    }
+
+    /// A container that runs and can be heard.
+    pub async fn heard(&self, path: &ContainerPath, list: List) -> Outcomes<Arc<Container>> {
+        let Some(meant) = self.find(path, list).await? else {
+            let why = format!("Container {path} cannot be found");
+            return text(StatusCode::NOT_FOUND, why);
+        };
+        if meant.is_task() {
+            return text(StatusCode::INTERNAL_SERVER_ERROR, NOT_HEARD);
+        }
+        let known = self.window.containers.get(&meant.path);
+        let Some(container) = known.filter(|container| !container.has_ended()) else {
+            // Clients take this status for one that has ended.
+            let why = format!("Unknown container {path}");
+            return text(StatusCode::INTERNAL_SERVER_ERROR, why);
+        };
+        if self.is_executor(&meant.task) {
+            // An operator may have begun it under another user.
+            self.may_as(&meant.task, list, container.user.as_deref(), &[])?;
+        }
+        Ok(container)
+    }
+}
+
+/// How a container is heard, if it can be.
+pub fn talk(container: &Container) -> Outcomes<&Talk> {
+    let talk = container.talk.as_ref();
+    talk.map_or_else(|| text(StatusCode::INTERNAL_SERVER_ERROR, NOT_HEARD), Ok)
+}
+
+/// The answer to a call about a container that is not there.
+fn unknown(kind: Type, path: &ContainerPath) -> Outcomes<Reply> {
+    match (kind, path.around()) {
+        (Type::KillNestedContainer | Type::KillContainer, _) => text(
+            StatusCode::NOT_FOUND,
+            format!("Container '{path}' cannot be found (or is already killed)"),
+        ),
+        (Type::RemoveNestedContainer, _) => {
+            text(StatusCode::INTERNAL_SERVER_ERROR, "Unknown root container")
+        }
+        (Type::LaunchContainer, None) => {
+            let why = "Containers outside of tasks are not supported: run a task";
+            Err(Box::new(refused(&Refusal::NotImplemented(why.to_owned()))))
+        }
+        (
+            Type::LaunchContainer
+            | Type::LaunchNestedContainer
+            | Type::LaunchNestedContainerSession,
+            Some(around),
+        ) => text(
+            StatusCode::BAD_REQUEST,
+            format!("Parent container {around} does not exist"),
+        ),
+        _ => text(
+            StatusCode::NOT_FOUND,
+            format!("Container {path} cannot be found"),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::isolation::Capabilities;
+
+    use super::*;
+    use shoal_agent_shell::runtime::sample;
+
+    #[test]
+    fn an_executor_gets_no_more_than_it_has() {
+        let mut executor = sample::assignment(None, &[]);
+        let more = [Demand::Capabilities(Capabilities::default())];
+        for (own, user, is_more) in [
+            ("www", None, false),
+            ("www", Some("www"), false),
+            ("www", Some("root"), true),
+            ("root", Some("www"), false),
+            ("", Some("root"), false),
+        ] {
+            executor.framework_user = Arc::from(own);
+            assert_eq!(exceeds(&executor, user, &[]), is_more, "{own}: {user:?}");
+            assert!(exceeds(&executor, user, &more));
+        }
+    }
+}

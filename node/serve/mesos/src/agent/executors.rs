@@ -1,0 +1,187 @@
+//! Mesos' executor API: calls of executors become requests to the agent's machine, and what that tells them
+//! becomes records.
+//!
+//! What deliberately does not live here: the messages and their rules (`shoal-mesos`), and what an executor's
+//! word counts (`shoal-agent`).
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use shoal_agent::{ExecutorAnswer, ExecutorCall, ExecutorEvent, RequestNumber};
+use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::callers::{Answered, Caller, Stranger, Visit};
+use shoal_api::AgentInfo;
+use shoal_http::body;
+use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_mesos::codec::Codec;
+use shoal_mesos::executor::{self, Asked, Call};
+use shoal_mesos::refusal::Refusal;
+use shoal_serve_core::identity;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, interval_at};
+
+use super::stopping;
+use crate::limits;
+use crate::v1::{Heading, refused};
+
+/// Answers one call.
+pub async fn answer(window: &Window, request: Request<Incoming>) -> Reply {
+    let (parts, incoming) = request.into_parts();
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::text(error.status(), error.to_string()),
+    };
+    let asked = match executor::receive(&Heading::of(&parts).head(), &bytes) {
+        Ok(asked) => asked,
+        Err(refusal) => return refused(&refusal),
+    };
+    let Asked {
+        framework,
+        executor,
+        call,
+    } = asked;
+    let beats = matches!(call, Call::Heartbeat);
+    let (call, codec) = match call {
+        Call::Subscribe {
+            codec,
+            tasks,
+            updates,
+        } => (ExecutorCall::Subscribe { tasks, updates }, Some(codec)),
+        Call::Update(update) => (ExecutorCall::Update(update), None),
+        Call::Message(data) => (ExecutorCall::Say(data), None),
+        Call::Heartbeat => (ExecutorCall::Heartbeat, None),
+    };
+    let (reply, answered) = oneshot::channel();
+    let caller = Caller {
+        framework,
+        executor,
+        token: identity::token(&parts.headers),
+        call,
+        reply,
+    };
+    let visit = Visit::Call(Box::new(caller));
+    if window.executors.send(visit).await.is_err() {
+        return stopping();
+    }
+    match answered.await {
+        // Mesos' own library names nobody in it, and takes any other answer for an error.
+        Ok(Ok(_)) if beats => reply::empty(StatusCode::ACCEPTED),
+        Ok(Ok(answered)) => replied(window, answered, codec.unwrap_or(Codec::Json)),
+        Ok(Err(Stranger)) => identity::stranger(),
+        Err(_) => stopping(),
+    }
+}
+
+fn replied(window: &Window, answered: Answered, codec: Codec) -> Reply {
+    let Answered {
+        number,
+        answer,
+        events,
+    } = answered;
+    let refusal = match answer {
+        ExecutorAnswer::Accepted | ExecutorAnswer::Subscribed => {
+            return match events {
+                Some(events) => streamed(window, number, events, codec),
+                None => reply::empty(StatusCode::ACCEPTED),
+            };
+        }
+        ExecutorAnswer::Recovering => {
+            Refusal::Unavailable("Agent has not finished recovery".to_owned())
+        }
+        ExecutorAnswer::UnknownFramework => Refusal::UnknownFramework,
+        ExecutorAnswer::UnknownExecutor => Refusal::UnknownExecutor,
+        ExecutorAnswer::NotSubscribed => Refusal::ExecutorNotSubscribed,
+    };
+    refused(&refusal)
+}
+
+fn streamed(
+    window: &Window,
+    number: RequestNumber,
+    events: mpsc::Receiver<ExecutorEvent>,
+    codec: Codec,
+) -> Reply {
+    let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
+    let window = window.clone();
+    tokio::spawn(async move {
+        pump(&window.info, events, codec, pieces).await;
+        // An error means that the agent has stopped.
+        let _stopped = window.executors.send(Visit::Gone(number)).await;
+    });
+    let mut reply = Reply::new(ReplyBody::Stream(body));
+    let media_type = HeaderValue::from_static(codec.media_type());
+    reply.headers_mut().insert(CONTENT_TYPE, media_type);
+    reply
+}
+
+/// Writes an executor's events until either side is gone.
+async fn pump(
+    agent: &AgentInfo,
+    mut events: mpsc::Receiver<ExecutorEvent>,
+    codec: Codec,
+    pieces: mpsc::Sender<Bytes>,
+) {
+    let first = Instant::now() + executor::HEARTBEAT;
+    let mut heartbeat = interval_at(first, executor::HEARTBEAT);
+    loop {
+        let event = tokio::select! {
+            event = events.recv() => match event {
+                Some(event) => message(&event, agent),
+                None => return,
+            },
+            _ = heartbeat.tick() => executor::heartbeat(),
+            () = pieces.closed() => return,
+        };
+        if pieces.send(executor::record(&event, codec)).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn message(event: &ExecutorEvent, agent: &AgentInfo) -> shoal_mesos::proto::v1::executor::Event {
+    match event {
+        ExecutorEvent::Subscribed(own) => executor::subscribed(own, agent),
+        ExecutorEvent::Launch(task) => executor::launch(task),
+        ExecutorEvent::LaunchGroup { own, tasks } => executor::launch_group(own, tasks),
+        ExecutorEvent::Kill { task, grace } => executor::kill(task, *grace),
+        ExecutorEvent::Acknowledged { task, update } => executor::acknowledged(task, *update),
+        ExecutorEvent::Words(data) => executor::message(data),
+        ExecutorEvent::Shutdown => executor::shutdown(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::{HostPort, Name, NodeId, Resources};
+
+    use super::*;
+
+    /// Mesos' HeartbeatEvents.
+    #[tokio::test(start_paused = true)]
+    async fn an_executor_hears_that_its_agent_lives() {
+        let agent = AgentInfo {
+            node: NodeId(1),
+            name: Name::new("n1").unwrap(),
+            http: HostPort::new("127.0.0.1", 5051),
+            resources: Resources::new(),
+            attributes: Vec::new(),
+            version: Arc::from("0.1.0"),
+        };
+        let (events, heard) = mpsc::channel(1);
+        let (pieces, mut told) = mpsc::channel(1);
+        let begun = Instant::now();
+        let listen = async {
+            let heartbeat = executor::record(&executor::heartbeat(), Codec::Json);
+            for count in 1..=2 {
+                assert_eq!(told.recv().await.as_ref(), Some(&heartbeat));
+                let late = begun.elapsed().checked_sub(executor::HEARTBEAT * count);
+                assert!(late.is_some_and(|late| late.as_secs() == 0), "{late:?}");
+            }
+            drop(events);
+        };
+        tokio::join!(pump(&agent, heard, Codec::Json, pieces), listen);
+    }
+}

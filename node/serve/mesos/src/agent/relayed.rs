@@ -1,0 +1,286 @@
+//! What an agent answers masters by the connections that it opened to them: files of sandboxes, the use of tasks,
+//! and commands in tasks. The master has asked whether its caller may, as for everything that it orders.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError};
+
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use rustix::fs::{FileType, Stat};
+use serde_json::{Value, json};
+use shoal_agent_shell::exec::attend;
+use shoal_agent_shell::runtime::files::{Entry, FileFault};
+use shoal_agent_shell::runtime::user::Names;
+use shoal_agent_shell::runtime::{self, Window};
+use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
+use shoal_client::exec::Wanted;
+use shoal_http::body;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_peer::Stream;
+use shoal_serve_core::responses::switching;
+use shoal_serve_core::state::Api;
+use tokio::sync::{Semaphore, mpsc};
+
+use super::files::{download, mode, on_disk};
+use crate::limits;
+
+/// Answers on all tunnels that come, until there is no agent any more. `program` is this one.
+pub async fn serve(
+    api: Arc<Api>,
+    window: Window,
+    program: PathBuf,
+    mut tunnels: mpsc::Receiver<Stream>,
+) {
+    let agent = Arc::new(Relayed {
+        api,
+        window,
+        program,
+        commands: Arc::new(Semaphore::new(limits::EXEC_COMMANDS)),
+    });
+    while let Some(stream) = tunnels.recv().await {
+        let agent = Arc::clone(&agent);
+        tokio::spawn(async move {
+            let service = service_fn(|request| {
+                let agent = Arc::clone(&agent);
+                async move { Ok::<_, Infallible>(agent.answer(request).await) }
+            });
+            let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+            if let Err(error) = served.with_upgrades().await {
+                tracing::debug!(%error, "a tunnel to a master ended badly");
+            }
+        });
+    }
+}
+
+struct Relayed {
+    api: Arc<Api>,
+    window: Window,
+    program: PathBuf,
+    /// Room for commands.
+    commands: Arc<Semaphore>,
+}
+
+fn refused(status: StatusCode, why: impl Into<String>) -> Reply {
+    reply::problem(status, why, "", "")
+}
+
+fn fault(fault: &FileFault) -> Reply {
+    let status = match fault {
+        FileFault::NotFound => StatusCode::NOT_FOUND,
+        FileFault::NotAFile | FileFault::TooMany => StatusCode::BAD_REQUEST,
+        FileFault::Unreadable(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    refused(status, fault.to_string())
+}
+
+/// The task that a query names.
+fn task_of(asked: Option<&str>) -> Option<TaskKey> {
+    Some(TaskKey {
+        framework: FrameworkId::new(&query(asked, "framework")?).ok()?,
+        task: TaskId::written(&query(asked, "task")?).ok()?,
+        launch: LaunchIndex(query(asked, "launch")?.parse().ok()?),
+    })
+}
+
+impl Relayed {
+    async fn answer(&self, request: Request<Incoming>) -> Reply {
+        let path = request.uri().path().to_owned();
+        let asked = request.uri().query().map(str::to_owned);
+        let asked = asked.as_deref();
+        let file = query(asked, "path").unwrap_or_default();
+        match path.as_str() {
+            "/files" => self.list(file).await,
+            "/file" => self.file(file).await,
+            "/usage" => self.usage().await,
+            "/since" => self.since(asked).await,
+            "/exec" => self.exec(asked, request).await,
+            _ => refused(
+                StatusCode::NOT_FOUND,
+                "this agent is too old to answer that",
+            ),
+        }
+    }
+
+    /// What a folder has, or one file.
+    async fn list(&self, path: String) -> Reply {
+        let files = self.window.files.clone();
+        let listed = on_disk(move || {
+            let names = Names::read();
+            let stat = files.stat(&path)?;
+            let kind = kind(&stat);
+            let entries = match kind {
+                "folder" => files.browse(&path)?,
+                _ => vec![Entry { path, stat }],
+            };
+            let rows = entries.iter().map(|entry| row(entry, &names));
+            Ok(json!({ "kind": kind, "entries": rows.collect::<Vec<Value>>() }))
+        });
+        match listed.await {
+            Ok(document) => reply::json(StatusCode::OK, &document),
+            Err(error) => fault(&error),
+        }
+    }
+
+    /// All of a file.
+    async fn file(&self, path: String) -> Reply {
+        let (files, wanted) = (self.window.files.clone(), path.clone());
+        match on_disk(move || files.open(&wanted)).await {
+            Ok(_) => download(&self.api, &self.window, path).await,
+            Err(error) => fault(&error),
+        }
+    }
+
+    /// What all tasks that run use, and how much of a processor just now.
+    async fn usage(&self) -> Reply {
+        let Some(seen) = self.window.look().await else {
+            return refused(StatusCode::SERVICE_UNAVAILABLE, "the agent is stopping");
+        };
+        let pids = Arc::new(seen.pids);
+        let measure = || {
+            let pids = Arc::clone(&pids);
+            tokio::task::spawn_blocking(move || runtime::measure(&pids))
+        };
+        let first = measure().await.unwrap_or_default();
+        tokio::time::sleep(limits::USAGE_SPAN).await;
+        let second = measure().await.unwrap_or_default();
+        let rows = second.iter().filter_map(|(task, now)| {
+            let before = first.get(task)?;
+            let seconds = |usage: &shoal_mesos::agent::Usage| {
+                usage.user_seconds + usage.system_seconds
+            };
+            let passed = (now.at.as_seconds() - before.at.as_seconds()).max(0.001);
+            let grouped = now.grouped.unwrap_or_default();
+            Some(json!({
+                "framework": task.framework.as_str(),
+                "task": task.task.as_str(),
+                "cpus": ((seconds(now) - seconds(before)).max(0.0) / passed * 1000.0).round() / 1000.0,
+                "cpu_seconds": seconds(now),
+                "throttled_seconds": grouped.throttled_seconds,
+                "cpu_stalled_seconds": grouped.cpu_stalled_seconds,
+                "memory_stalled_seconds": grouped.memory_stalled_seconds,
+                "io_stalled_seconds": grouped.io_stalled_seconds,
+                "memory_bytes": now.resident_bytes,
+                "cache_bytes": grouped.cache_bytes,
+                "swap_bytes": grouped.swap_bytes,
+                "pid": now.pid,
+            }))
+        });
+        reply::json(
+            StatusCode::OK,
+            &json!({ "tasks": rows.collect::<Vec<Value>>() }),
+        )
+    }
+
+    /// Where in a file begins what was written since then.
+    async fn since(&self, asked: Option<&str>) -> Reply {
+        let then = query(asked, "then").and_then(|then| then.parse().ok());
+        let file = query(asked, "file");
+        let (Some(task), Some(then), Some(file)) = (task_of(asked), then, file) else {
+            return refused(
+                StatusCode::BAD_REQUEST,
+                "framework, task, launch, then and file are needed",
+            );
+        };
+        let agent = self.window.status.borrow().agent;
+        let Some(agent) = agent else {
+            return reply::json(StatusCode::OK, &json!({ "offset": 0 }));
+        };
+        let (logs, container) = (
+            Arc::clone(&self.window.logs),
+            ContainerId::of(agent, task.launch),
+        );
+        // Whoever looks after the files holds them for as long as the disk takes.
+        let found = tokio::task::spawn_blocking(move || {
+            let logs = logs.lock().unwrap_or_else(PoisonError::into_inner);
+            logs.since(container, &file, Timestamp::from_nanos(then))
+        });
+        match found.await {
+            Ok(offset) => reply::json(StatusCode::OK, &json!({ "offset": offset })),
+            Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+        }
+    }
+
+    /// Runs a command in a task; the connection is the command's from then on.
+    async fn exec(&self, asked: Option<&str>, mut request: Request<Incoming>) -> Reply {
+        let upgrade = hyper::upgrade::on(&mut request);
+        let (parts, incoming) = request.into_parts();
+        let bytes = match body::read(&parts.headers, incoming).await {
+            Ok(bytes) => bytes,
+            Err(error) => return refused(error.status(), error.to_string()),
+        };
+        let wanted = match serde_json::from_slice::<Wanted>(&bytes) {
+            Ok(wanted) if !wanted.command.is_empty() => wanted,
+            Ok(_) => return refused(StatusCode::BAD_REQUEST, "there is no command"),
+            Err(error) => return refused(StatusCode::BAD_REQUEST, error.to_string()),
+        };
+        let Some(key) = task_of(asked) else {
+            return refused(
+                StatusCode::BAD_REQUEST,
+                "framework, task and launch are needed",
+            );
+        };
+        let Some(seen) = self.window.look().await else {
+            return refused(StatusCode::SERVICE_UNAVAILABLE, "the agent is stopping");
+        };
+        let tasks = seen.view.tasks.iter();
+        let task = tasks.clone().find(|task| task.assignment.key == key);
+        let (Some(task), Some(pid)) = (task, seen.pids.get(&key)) else {
+            return refused(
+                StatusCode::CONFLICT,
+                format!("task {} does not run", key.task.executor()),
+            );
+        };
+        let Ok(room) = Arc::clone(&self.commands).try_acquire_owned() else {
+            let why = "too many commands run in tasks of this agent";
+            return refused(StatusCode::SERVICE_UNAVAILABLE, why);
+        };
+        let size = wanted.terminal.as_ref().map(|terminal| terminal.size);
+        let entry = match self.window.entry(task, *pid, wanted) {
+            Ok(entry) => entry,
+            Err(why) => return refused(StatusCode::CONFLICT, why),
+        };
+        tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], "a command runs in a task");
+        let program = self.program.clone();
+        tokio::spawn(async move {
+            match upgrade.await {
+                Ok(stream) => {
+                    attend::attend(&program, entry, size, TokioIo::new(stream)).await;
+                }
+                Err(error) => tracing::debug!(%error, "nobody came for a command in a task"),
+            }
+            drop(room);
+        });
+        switching()
+    }
+}
+
+fn kind(stat: &Stat) -> &'static str {
+    match FileType::from_raw_mode(stat.st_mode) {
+        FileType::Directory => "folder",
+        FileType::RegularFile => "file",
+        FileType::Symlink => "link",
+        FileType::Fifo
+        | FileType::Socket
+        | FileType::CharacterDevice
+        | FileType::BlockDevice
+        | FileType::Unknown => "other",
+    }
+}
+
+fn row(entry: &Entry, names: &Names) -> Value {
+    let stat = &entry.stat;
+    json!({
+        "name": entry.path.rsplit('/').next(),
+        "kind": kind(stat),
+        "mode": mode(stat.st_mode),
+        "size": stat.st_size,
+        "modified": stat.st_mtime,
+        "user": names.user(stat.st_uid),
+        "group": names.group(stat.st_gid),
+    })
+}

@@ -1,0 +1,26 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+use std::time::Duration;
+
+use shoal_master_shell::drive::mailbox::Bound;
+
+pub(crate) use shoal_agent_shell::limits::EXEC_COMMANDS;
+pub(crate) use shoal_http::limits::{HTTP_BODY, HTTP_STREAM_PIECES, UNREAD};
+pub(crate) use shoal_serve_core::limits::EVENTS_PIECES;
+
+/// Between the two looks by which the use of processors is measured. Ours: the kernel counts hundredths of a
+/// second.
+pub const USAGE_SPAN: Duration = Duration::from_millis(500);
+
+/// Bytes in one record of what a caller says to a container. More: refused. Ours: clients send a few thousand.
+pub const CONTAINER_RECORD_BYTES: usize = 256 * 1024;
+
+/// Notices that wait for one framework. More wait only while it reads, as after a reconciliation of many
+/// tasks; beyond the most its stream is closed.
+pub const STREAM_NOTICES: Bound = Bound {
+    patient: 4096,
+    most: 262_144,
+};
+
+/// The same of an operator's stream, whose records are longer and are one piece.
+pub const OPERATOR_ENTRIES_AT_ONCE: usize = 8;

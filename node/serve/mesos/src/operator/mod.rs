@@ -1,0 +1,55 @@
+//! The operator API of Mesos, version 1, on a master: `POST /api/v1`.
+//!
+//! What reads is served by every master, from its own copy of the ledger once that is current. What
+//! changes something goes to the leader; the few calls that are not served say so.
+
+mod calls;
+mod orders;
+pub mod stream;
+mod translate;
+
+pub use calls::operate;
+
+use std::sync::Arc;
+
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use shoal_auth::authorize::Caller;
+use shoal_http::body;
+use shoal_http::reply::{self, Reply};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_mesos::codec::Codec;
+use shoal_mesos::json::Message;
+use shoal_mesos::operator;
+use shoal_serve_core::state::Api;
+
+use crate::v1::{Heading, refused};
+
+/// Answers one call.
+pub async fn call(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    request: Request<Incoming>,
+) -> Reply {
+    let (parts, incoming) = request.into_parts();
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::text(error.status(), error.to_string()),
+    };
+    match operator::to_master(&Heading::of(&parts).by(caller).head(), &bytes) {
+        Err(refusal) => refused(&refusal),
+        Ok(asked) => {
+            let (action, object) = calls::wanted(asked.call.r#type());
+            match api.policy.authorize(caller, action, object) {
+                Ok(()) => calls::answer(api, caller, master, asked).await,
+                Err(denied) => reply::forbidden(&denied),
+            }
+        }
+    }
+}
+
+/// A short answer.
+pub fn message<M: Message>(codec: Codec, message: &M) -> Reply {
+    reply::whole(StatusCode::OK, codec.media_type(), codec.encode(message))
+}

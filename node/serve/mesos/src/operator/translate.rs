@@ -1,0 +1,329 @@
+//! From events of the ledger to events of Mesos' operator stream.
+//!
+//! An event of the ledger names what it is about; what a client is shown of it is read from the ledger
+//! as it is now, which may be later than the event.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use shoal_api::task::Assignment;
+use shoal_api::{
+    AgentId, Capability, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, TaskKey,
+    TaskState,
+};
+use shoal_auth::authorize::{List, Sight};
+use shoal_master::{Event, Reported, State, What};
+use shoal_mesos::listing::StatusEntry;
+use shoal_mesos::operator::events;
+use shoal_mesos::operator::show::{self, Whose};
+use shoal_mesos::proto::v1::master::Event as Told;
+use shoal_offers::{CompletedTask, TaskRef};
+use shoal_serve_core::moment::Moment;
+
+/// The ledger as it is now, for a batch of events.
+pub struct Rows<'a> {
+    state: &'a State,
+    moment: Moment<'a>,
+    /// The newest of those that ended under each key; looked at only if a task has no row any more.
+    completed: OnceCell<BTreeMap<&'a TaskKey, &'a CompletedTask>>,
+}
+
+impl<'a> Rows<'a> {
+    /// Of this state, for a client that sees so much.
+    pub fn new(state: &'a State, sight: &'a Sight) -> Rows<'a> {
+        Rows {
+            state,
+            moment: Moment::of_work(state, sight),
+            completed: OnceCell::new(),
+        }
+    }
+
+    /// A task that was launched, unless it is forgotten already.
+    fn added(&self, task: &TaskKey, sight: &Sight) -> Option<Told> {
+        if let Some(row) = self.state.offers.task(task) {
+            let key = &row.assignment.key;
+            let entry = self.moment.task(&TaskRef { key, row });
+            let is_seen = self.is_seen(&row.assignment, sight);
+            return is_seen.then(|| events::task_added(&entry));
+        }
+        let ended = self.ended(task)?;
+        let is_seen = self.is_seen(&ended.assignment, sight);
+        is_seen.then(|| events::task_added(&self.moment.completed(ended)))
+    }
+
+    /// Whether a client sees a task; nobody knows whose one is that is forgotten already.
+    fn shows(&self, task: &TaskKey, sight: &Sight) -> bool {
+        if let Some(row) = self.state.offers.task(task) {
+            return self.is_seen(&row.assignment, sight);
+        }
+        let ended = self.ended(task);
+        ended.is_some_and(|ended| self.is_seen(&ended.assignment, sight))
+    }
+
+    /// What was launched.
+    fn assignment(&self, task: &TaskKey) -> Option<&'a Assignment> {
+        let live = self.state.offers.task(task).map(|row| &*row.assignment);
+        live.or_else(|| self.ended(task).map(|ended| &*ended.assignment))
+    }
+
+    fn is_seen(&self, task: &Assignment, sight: &Sight) -> bool {
+        sight.sees(List::ViewFrameworks, &task.framework_user) && sight.task(task)
+    }
+
+    fn ended(&self, task: &TaskKey) -> Option<&'a CompletedTask> {
+        let completed = self.completed.get_or_init(|| {
+            let all = self.state.offers.completed_tasks();
+            all.map(|task| (&task.assignment.key, task)).collect()
+        });
+        completed.get(task).copied()
+    }
+}
+
+/// A task as its statuses name it.
+fn whose<'a>(task: &'a TaskKey, agent: AgentId, known: Option<&Assignment>) -> Whose<'a> {
+    Whose {
+        task: &task.task,
+        agent,
+        container: known.map_or_else(
+            || ContainerId::of(agent, task.launch),
+            Assignment::container,
+        ),
+        within: known.and_then(Assignment::within),
+    }
+}
+
+/// What one client was told to exist.
+#[derive(Debug, Default)]
+pub struct Translator {
+    sight: Sight,
+    agents: BTreeSet<AgentId>,
+    addresses: BTreeMap<AgentId, IpAddr>,
+    frameworks: BTreeMap<FrameworkId, Arc<FrameworkInfo>>,
+}
+
+impl Translator {
+    /// For a client that was shown what it sees of this state.
+    pub fn new(state: &State, sight: Sight) -> Translator {
+        let mut translator = Translator {
+            sight,
+            ..Translator::default()
+        };
+        for (id, row) in state.offers.agents() {
+            if !row.is_unreachable() {
+                translator.agents.insert(id);
+            }
+            translator.locate(state, id);
+        }
+        for (id, row) in state.offers.frameworks() {
+            let info = Arc::clone(row.info.content());
+            if !translator.sight.framework(&info) {
+                continue;
+            }
+            translator.frameworks.insert(id.clone(), info);
+        }
+        translator
+    }
+
+    /// What the client sees.
+    pub fn sight(&self) -> &Sight {
+        &self.sight
+    }
+
+    /// Whether an event cannot be told without a look at the ledger.
+    pub fn needs_rows(&self, event: &Event) -> bool {
+        match &event.what {
+            What::TaskLaunched { .. }
+            | What::AgentConnected { .. }
+            | What::FrameworkSubscribed { .. }
+            | What::FrameworkUpdated { .. }
+            | What::FrameworkDisconnected { .. }
+            | What::MasterRestarted { .. } => true,
+            // As whom it runs and which executor has it is in its row.
+            What::TaskStatus { .. } => true,
+            What::AgentUnreachable { .. }
+            | What::AgentRoom { .. }
+            | What::AgentRemoved { .. }
+            | What::AgentGone { .. }
+            | What::AgentOrdered { .. }
+            | What::FrameworkRemoved { .. }
+            | What::LeaderElected { .. }
+            | What::QuorumChanged { .. }
+            | What::ClusterFounded
+            | What::MastersChanged
+            | What::AgentDisconnected { .. }
+            | What::FrameworkSuppressed { .. }
+            | What::FrameworkRevived { .. }
+            | What::OfferMade(_)
+            | What::OffersAccepted { .. }
+            | What::OffersDeclined { .. }
+            | What::OfferRescinded { .. }
+            | What::TaskRefused { .. }
+            | What::TaskAcknowledged { .. }
+            | What::TaskKillOrdered { .. }
+            | What::RunCreated { .. }
+            | What::RunKillOrdered { .. }
+            | What::Deployment(_)
+            | What::Instance(_)
+            | What::Operation(_) => false,
+        }
+    }
+
+    /// A master's streams ended with its older life, which is not told one by one.
+    fn cut_off(&mut self, rows: &Rows<'_>, told: &mut Vec<Told>) {
+        let all = rows.state.offers.frameworks();
+        for (id, _) in all.filter(|(_, row)| row.stream().is_none()) {
+            told.extend(self.framework(id, rows));
+        }
+    }
+
+    /// What a client is told of an event; `rows` are there if the event needs them.
+    pub fn tell(&mut self, event: &Event, rows: Option<&Rows<'_>>, told: &mut Vec<Told>) {
+        match &event.what {
+            What::TaskLaunched { task, .. } => {
+                told.extend(rows.and_then(|rows| rows.added(task, &self.sight)));
+            }
+            What::AgentConnected { agent, .. } => {
+                told.extend(rows.and_then(|rows| self.agent(*agent, rows)));
+            }
+            What::FrameworkSubscribed { framework, .. }
+            | What::FrameworkUpdated { framework }
+            | What::FrameworkDisconnected { framework, .. } => {
+                told.extend(rows.and_then(|rows| self.framework(framework, rows)));
+            }
+            What::MasterRestarted { .. } => {
+                rows.into_iter().for_each(|rows| self.cut_off(rows, told));
+            }
+            // An agent that only cannot be reached is not removed, in Mesos either.
+            // Nor is one that an operator said to be gone: Mesos tells of its tasks only.
+            What::AgentUnreachable { agent } | What::AgentGone { agent } => {
+                self.agents.remove(agent);
+            }
+            What::AgentRemoved { agent, .. } => {
+                self.agents.remove(agent);
+                self.addresses.remove(agent);
+                told.push(events::agent_removed(*agent));
+            }
+            What::FrameworkRemoved { framework, .. } => {
+                if let Some(info) = self.frameworks.remove(framework) {
+                    told.push(events::framework_removed(framework, &info));
+                }
+            }
+            What::TaskStatus { state, .. } if *state == TaskState::Staging => {}
+            What::TaskStatus { task, .. } if !self.sees(task, rows) => {}
+            What::TaskStatus {
+                task,
+                agent,
+                state,
+                report,
+            } => {
+                let known = rows.and_then(|rows| rows.assignment(task));
+                let whose = whose(task, *agent, known);
+                told.push(self.updated(event, task, &whose, *state, report.as_deref()));
+            }
+            What::LeaderElected { .. }
+            | What::QuorumChanged { .. }
+            | What::ClusterFounded
+            | What::MastersChanged
+            | What::AgentDisconnected { .. }
+            | What::AgentRoom { .. }
+            | What::AgentOrdered { .. }
+            | What::FrameworkSuppressed { .. }
+            | What::FrameworkRevived { .. }
+            | What::OfferMade(_)
+            | What::OffersAccepted { .. }
+            | What::OffersDeclined { .. }
+            | What::OfferRescinded { .. }
+            | What::TaskRefused { .. }
+            | What::TaskAcknowledged { .. }
+            | What::TaskKillOrdered { .. }
+            | What::RunCreated { .. }
+            | What::RunKillOrdered { .. }
+            | What::Deployment(_)
+            | What::Instance(_)
+            | What::Operation(_) => {}
+        }
+    }
+
+    fn sees(&self, task: &TaskKey, rows: Option<&Rows<'_>>) -> bool {
+        !self.sight.is_limited() || rows.is_some_and(|rows| rows.shows(task, &self.sight))
+    }
+
+    /// An agent that opened a session: new to this client, or only back.
+    fn agent(&mut self, id: AgentId, rows: &Rows<'_>) -> Option<Told> {
+        self.locate(rows.state, id);
+        let row = rows.state.offers.agent(id)?;
+        let entry = || events::agent_added(&rows.moment.agent(id, row));
+        self.agents.insert(id).then(entry)
+    }
+
+    fn locate(&mut self, state: &State, agent: AgentId) {
+        let row = state.offers.agent(agent);
+        if let Some(ip) = row.and_then(|row| row.info.http.ip()) {
+            self.addresses.insert(agent, ip);
+        }
+    }
+
+    /// A framework that subscribed or lost its stream. One that is gone again is told to be gone next.
+    fn framework(&mut self, id: &FrameworkId, rows: &Rows<'_>) -> Option<Told> {
+        let row = rows.state.offers.framework(id)?;
+        let info = Arc::clone(row.info.content());
+        if !self.sight.framework(&info) {
+            return None;
+        }
+        let known = self.frameworks.insert(id.clone(), info).is_some();
+        let entry = rows.moment.framework(row.info.id.as_ref()?, row);
+        Some(match known {
+            true => events::framework_updated(&entry),
+            false => events::framework_added(&entry),
+        })
+    }
+
+    fn updated(
+        &self,
+        event: &Event,
+        task: &TaskKey,
+        whose: &Whose<'_>,
+        state: TaskState,
+        report: Option<&Reported>,
+    ) -> Told {
+        let framework = self.frameworks.get(&task.framework);
+        let aware = framework.is_none_or(|info| info.can(Capability::PartitionAware));
+        let gone = state == TaskState::GoneByOperator;
+        let state = state.seen_by(aware);
+        let entry = match report {
+            Some(report) => StatusEntry {
+                state,
+                source: report.source.clone(),
+                reason: report.reason,
+                message: &report.message,
+                timestamp: report.timestamp,
+                update: (report.source != Source::Master).then_some(report.update),
+                exit: report.exit,
+            },
+            None if gone => StatusEntry {
+                state,
+                source: Source::Master,
+                reason: Some(Reason::AgentRemovedByOperator),
+                message: "Agent has been marked gone",
+                timestamp: event.wall.unwrap_or_default(),
+                update: None,
+                exit: None,
+            },
+            // A master concluded it, from the silence of the agent.
+            None => StatusEntry {
+                state,
+                source: Source::Master,
+                reason: Some(Reason::AgentRemoved),
+                message: "Agent is unreachable",
+                timestamp: event.wall.unwrap_or_default(),
+                update: None,
+                exit: None,
+            },
+        };
+        let address = self.addresses.get(&whose.agent).copied();
+        let status = show::status(&entry, whose, address);
+        events::task_updated(&task.framework, status, state)
+    }
+}

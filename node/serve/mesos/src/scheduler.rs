@@ -1,0 +1,452 @@
+//! Mesos' v1 scheduler API: calls become requests to the machine, notices become records.
+//!
+//! What deliberately does not live here: the messages and their rules (`shoal-mesos`), and what a call
+//! does (the ledger).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, Request, StatusCode};
+use hyper::body::Incoming;
+use shoal_api::call::{Call, FrameworkCall, FrameworkUpdate};
+use shoal_api::notice::Notice;
+use shoal_api::offer::Offered;
+use shoal_api::{AgentId, FrameworkId, FrameworkInfo, HostPort, Principal, StreamId};
+use shoal_auth::authorize::Caller;
+use shoal_http::body;
+use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_master::{Answer, Refused, View};
+use shoal_master_shell::drive::mailbox::{Inbound, Mail, Mailbox, Opened, connection};
+use shoal_master_shell::events::conduct::Deed;
+use shoal_mesos::call::{
+    Admitted, Received, Request as Asked, Standing, check_update, preserve, receive,
+};
+use shoal_mesos::codec::Codec;
+use shoal_mesos::event::{Audience, Surroundings, record, refusal};
+use shoal_mesos::master::Master;
+use shoal_mesos::refusal::Refusal;
+use shoal_serve_core::authorization;
+use shoal_serve_core::state::Api;
+use shoal_serve_core::streams::Ending;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::limits;
+use crate::v1::{Heading, STREAM_ID, refused};
+
+/// Answers one call.
+pub async fn call(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    request: Request<Incoming>,
+) -> Reply {
+    let (parts, incoming) = request.into_parts();
+    let heading = Heading::of(&parts).by(caller);
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::text(error.status(), error.to_string()),
+    };
+    match receive(&heading.head(), &bytes) {
+        Err(refusal) => refused(&refusal),
+        Ok(Asked::Subscribe {
+            codec,
+            framework: Ok(framework),
+        }) => match authorization::framework(&api.policy, &framework.info) {
+            Ok(()) => subscribe(api, master, codec, framework).await,
+            Err(why) => told_off(codec, &why),
+        },
+        Ok(Asked::Subscribe {
+            codec,
+            framework: Err(why),
+        }) => told_off(codec, &why),
+        Ok(Asked::Call(received)) => limited(api, caller, master, &parts.headers, received).await,
+    }
+}
+
+fn unavailable(why: &str) -> Reply {
+    refused(&Refusal::Unavailable(why.to_owned()))
+}
+
+/// Anything but a subscription, at the rate of its framework's principal. Beyond that nothing is done,
+/// and the framework's stream ends with an ERROR, where it is held here. Who does not name that stream
+/// uses up nothing of the rate: it is refused all the same.
+async fn limited(
+    api: &Api,
+    caller: &Caller,
+    master: &Mailbox,
+    headers: &HeaderMap,
+    received: Received,
+) -> Reply {
+    let limiter = api.limiter.get().filter(|limiter| limiter.limits_anybody());
+    if let Some(limiter) = limiter
+        && let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await
+        && let Some(standing) = standing_of(&view, received.framework())
+        && standing.stream.is_some()
+        && standing.stream == named_stream(headers)
+    {
+        drop(view);
+        let principal = standing.principal.as_ref().map(Principal::as_str);
+        if let Err(exceeded) = limiter.pass(principal).await {
+            if let Some(stream) = standing.stream {
+                api.ends.end(stream, exceeded.to_string());
+            }
+            return reply::text(StatusCode::TOO_MANY_REQUESTS, exceeded.to_string());
+        }
+    }
+    ask(api, caller, master, headers, received).await
+}
+
+/// The stream that a call says it belongs to.
+fn named_stream(headers: &HeaderMap) -> Option<StreamId> {
+    headers.get(&STREAM_ID)?.to_str().ok()?.parse().ok()
+}
+
+/// Counts what is in no event of the ledger, of a framework that is there.
+fn note(api: &Api, framework: &str, deed: Option<Deed>) {
+    if let Some(deed) = deed
+        && let Ok(id) = FrameworkId::new(framework)
+    {
+        api.board.events().note(&id, deed);
+    }
+}
+
+/// Anything but a subscription.
+async fn ask(
+    api: &Api,
+    caller: &Caller,
+    master: &Mailbox,
+    headers: &HeaderMap,
+    received: Received,
+) -> Reply {
+    let framework: Arc<str> = Arc::from(received.framework());
+    let deed = Deed::of_call(received.kind());
+    let named = named_stream(headers);
+    // A well-formed stream is taken at its word here, and held against the ledger by the machine. Who proved
+    // to be somebody is held against the framework's principal, which only the ledger knows.
+    let standing = match named.filter(|_| caller.principal.is_none()) {
+        Some(stream) => Some(Standing {
+            principal: None,
+            stream: Some(stream),
+        }),
+        None => match current(master).await {
+            Ok(view) => standing_of(&view, &framework),
+            Err(refusal) => return refused(&refusal),
+        },
+    };
+    let mut call = match received.admit(standing.as_ref(), caller.principal.as_ref()) {
+        Ok(Admitted::Call(call)) => call,
+        Ok(Admitted::Nothing) => {
+            note(api, &framework, deed);
+            return reply::empty(StatusCode::ACCEPTED);
+        }
+        Err(refusal) => return refused(&refusal),
+    };
+    let mut done = StatusCode::ACCEPTED;
+    if let Call::Update(update) = &call.call {
+        if let Err(refusal) = leaves_alone(master, &call, &update.info).await {
+            return refused(&refusal);
+        }
+        if let Err(why) = authorization::framework(&api.policy, &update.info) {
+            return reply::text(StatusCode::FORBIDDEN, why);
+        }
+        done = StatusCode::OK;
+    }
+    if api.policy.acls.is_some() {
+        // Nothing is passed on that was not asked about.
+        let view = match current(master).await {
+            Ok(view) => view,
+            Err(refusal) => return refused(&refusal),
+        };
+        if let Some(row) = view.state.offers.framework(&call.framework) {
+            authorization::accept(&api.policy, &row.info, &mut call.call);
+        }
+    }
+    match master.ask(shoal_master::Request::Call(call)).await {
+        Answer::Refused(refusal) => {
+            let stream = named.map(|stream| stream.to_string()).unwrap_or_default();
+            refused_by_ledger(&refusal, stream, &framework)
+        }
+        Answer::Done
+        | Answer::State(_)
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::File(_)
+        | Answer::Explained(_) => {
+            note(api, &framework, deed);
+            reply::empty(done)
+        }
+    }
+}
+
+/// The ledger, current.
+async fn current(master: &Mailbox) -> Result<View, Refusal> {
+    let Answer::State(view) = master.ask(shoal_master::Request::Read).await else {
+        let why = "No leader can be reached at the moment";
+        return Err(Refusal::Unavailable(why.to_owned()));
+    };
+    Ok(view)
+}
+
+/// Whether an update leaves alone what stays, as far as the ledger cannot read it. A call on another
+/// stream is the ledger's to refuse.
+async fn leaves_alone(
+    master: &Mailbox,
+    call: &FrameworkCall,
+    info: &FrameworkInfo,
+) -> Result<(), Refusal> {
+    let view = current(master).await?;
+    match view.state.offers.check_stream(&call.framework, call.stream) {
+        Ok(row) => check_update(&row.info, info),
+        Err(_) => Ok(()),
+    }
+}
+
+fn standing_of(view: &View, framework: &str) -> Option<Standing> {
+    let id = FrameworkId::new(framework).ok()?;
+    let row = view.state.offers.framework(&id)?;
+    let stream = row.stream().map(|(stream, _)| stream);
+    Some(Standing {
+        principal: row.info.principal.clone(),
+        stream,
+    })
+}
+
+fn refused_by_ledger(refusal: &Refused, stream: String, framework: &str) -> Reply {
+    if *refusal == Refused::TooLarge {
+        return reply::text(StatusCode::PAYLOAD_TOO_LARGE, refusal.to_string());
+    }
+    let Refused::Offers(inner) = refusal else {
+        return unavailable(&refusal.to_string());
+    };
+    refused(&match inner {
+        shoal_offers::Refusal::InvalidUpdate(why) => Refusal::Bad(why.to_string()),
+        shoal_offers::Refusal::UnknownFramework | shoal_offers::Refusal::FrameworkRemoved => {
+            Refusal::UnknownFramework
+        }
+        shoal_offers::Refusal::NotSubscribed => Refusal::NotSubscribed,
+        shoal_offers::Refusal::OtherStream(_) => Refusal::OtherStream {
+            stream,
+            framework: framework.to_owned(),
+        },
+        shoal_offers::Refusal::Malformed
+        | shoal_offers::Refusal::InvalidFramework(_)
+        | shoal_offers::Refusal::PrincipalChanged
+        | shoal_offers::Refusal::TooMany { .. }
+        | shoal_offers::Refusal::UnknownAgent(_)
+        | shoal_offers::Refusal::OldSession { .. }
+        | shoal_offers::Refusal::Session(_)
+        | shoal_offers::Refusal::OldTimer
+        | shoal_offers::Refusal::InvalidOperation(_)
+        | shoal_offers::Refusal::Conflict(_) => Refusal::Invalid(inner.to_string()),
+    })
+}
+
+/// A subscription that is refused: 200, one ERROR, the end.
+fn told_off(codec: Codec, why: &str) -> Reply {
+    let (pieces, body) = mpsc::channel(1);
+    pieces
+        .try_send(refusal(why, codec))
+        .expect("a new channel has room");
+    // A subscription that came to nothing has an id in its head all the same, as in Mesos.
+    let stream = StreamId(shoal_host::entropy::draw().unwrap_or_default());
+    streamed(codec, stream, body)
+}
+
+fn streamed(codec: Codec, stream: StreamId, pieces: mpsc::Receiver<Bytes>) -> Reply {
+    let mut reply = Reply::new(ReplyBody::Stream(pieces));
+    let headers = reply.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(codec.media_type()));
+    let id = HeaderValue::from_str(&stream.to_string()).expect("a UUID is a header value");
+    headers.insert(STREAM_ID, id);
+    reply
+}
+
+/// Opens a stream in a task of its own, which outlives this call and tells the machine its end.
+async fn subscribe(
+    api: &Arc<Api>,
+    master: &Mailbox,
+    codec: Codec,
+    framework: Box<FrameworkUpdate>,
+) -> Reply {
+    let (head, reply) = oneshot::channel();
+    let http = api.board.http();
+    tokio::spawn(carry(
+        Arc::clone(api),
+        master.clone(),
+        http,
+        codec,
+        framework,
+        head,
+    ));
+    reply
+        .await
+        .unwrap_or_else(|_| unavailable("The master is stopping"))
+}
+
+async fn carry(
+    api: Arc<Api>,
+    master: Mailbox,
+    http: HostPort,
+    codec: Codec,
+    mut framework: Box<FrameworkUpdate>,
+    head: oneshot::Sender<Reply>,
+) {
+    if let Some(id) = &framework.info.id
+        && let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await
+        && let Some(row) = view.state.offers.framework(id)
+    {
+        preserve(&row.info, &mut framework.info);
+    }
+    let audience = Audience::new(&framework.info, codec);
+    let conn = master.conn();
+    let (out, notices) = connection(limits::STREAM_NOTICES);
+    let (opened, outcome) = oneshot::channel();
+    if !master
+        .send(Mail::Subscribe {
+            conn,
+            framework,
+            opened,
+            out,
+        })
+        .await
+    {
+        return;
+    }
+    match outcome.await {
+        Ok(Ok(Opened { framework, stream })) => {
+            tracing::info!(%framework, "a framework subscribed");
+            if let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await {
+                let id = Arc::from(view.state.origin().to_string());
+                let around = Around {
+                    master: Master {
+                        id,
+                        http,
+                        domain: api.facts.domain.clone(),
+                    },
+                    addresses: addresses(&view),
+                };
+                let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
+                if head.send(streamed(codec, stream, body)).is_ok() {
+                    let ending = Arc::new(Ending::default());
+                    api.ends.lock().insert(stream, Arc::clone(&ending));
+                    let whose = (&*api, framework.as_str());
+                    pump(notices, &master, audience, around, &ending, pieces, whose).await;
+                    api.ends.lock().remove(&stream);
+                }
+            }
+            tracing::info!(%framework, "a framework's stream ended");
+        }
+        Ok(Err(refused)) => {
+            // A client that is gone misses nothing.
+            drop(head.send(match refused.is_event() {
+                true => told_off(codec, &refused.to_string()),
+                false => unavailable(&refused.to_string()),
+            }));
+        }
+        Err(_) => {}
+    }
+    master.send(Mail::StreamClosed(conn)).await;
+}
+
+/// What events tell besides the notice: this master, and where agents are.
+struct Around {
+    master: Master,
+    addresses: BTreeMap<AgentId, IpAddr>,
+}
+
+impl Surroundings for Around {
+    fn master(&self) -> &Master {
+        &self.master
+    }
+
+    fn address_of(&self, agent: &AgentId) -> Option<IpAddr> {
+        self.addresses.get(agent).copied()
+    }
+}
+
+fn addresses(view: &View) -> BTreeMap<AgentId, IpAddr> {
+    let agents = view.state.offers.agents();
+    agents
+        .filter_map(|(id, row)| Some((id, row.info.http.ip()?)))
+        .collect()
+}
+
+/// Writes a framework's notices until either side is gone.
+async fn pump(
+    mut notices: Inbound<Notice>,
+    master: &Mailbox,
+    mut audience: Audience,
+    mut around: Around,
+    ending: &Ending,
+    pieces: mpsc::Sender<Bytes>,
+    (api, framework): (&Api, &str),
+) {
+    let give_up = notices.give_up();
+    loop {
+        let notice = tokio::select! {
+            notice = notices.queue.recv() => notice,
+            () = pieces.closed() => return,
+            () = give_up.notified() => return,
+            () = ending.told.notified() => {
+                let why = ending.why.get().map_or("", String::as_str);
+                // A client that does not read is cut off without a word.
+                if pieces.try_send(refusal(why, audience.codec)).is_ok() {
+                    note(api, framework, Some(Deed::Error));
+                }
+                return;
+            }
+        };
+        let Some(notice) = notice else { return };
+        if let Notice::Changed(info) = &notice {
+            audience = Audience::new(info, audience.codec);
+        }
+        learn(&notice, master, &mut around).await;
+        let Some(bytes) = record(&notice, audience, &around) else {
+            continue;
+        };
+        tokio::select! {
+            // A client that does not read holds up its own stream only.
+            sent = pieces.send(bytes) => if sent.is_err() { return },
+            () = give_up.notified() => return,
+        }
+        note(api, framework, Deed::of_notice(&notice));
+    }
+}
+
+/// Makes sure that the address of an agent that the notice names is known.
+async fn learn(notice: &Notice, master: &Mailbox, around: &mut Around) {
+    match notice {
+        Notice::Offers(offers) => {
+            for Offered { offer, agent, .. } in offers {
+                if let Some(ip) = agent.http.ip() {
+                    around.addresses.insert(offer.agent, ip);
+                }
+            }
+        }
+        Notice::Update(status) => {
+            let Some(shoal_api::call::AgentName::Id(agent)) = &status.agent else {
+                return;
+            };
+            if status.update.is_some()
+                && !around.addresses.contains_key(agent)
+                && let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await
+            {
+                around.addresses = addresses(&view);
+            }
+        }
+        Notice::Subscribed { .. }
+        | Notice::Heartbeat
+        | Notice::Rescind(_)
+        | Notice::InverseOffers(_)
+        | Notice::RescindInverse(_)
+        | Notice::Operation(_)
+        | Notice::Changed(_)
+        | Notice::Failure { .. }
+        | Notice::ExecutorEnded { .. }
+        | Notice::Words { .. }
+        | Notice::Error(_) => {}
+    }
+}

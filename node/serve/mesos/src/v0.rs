@@ -1,0 +1,172 @@
+//! Mesos' version 0 read endpoints on a master: `/state`, `/tasks`, `/flags` and the like.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{HeaderValue, LOCATION};
+use shoal_auth::authorize::{Caller, List, Sight};
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_mesos::listing::{self, Identity, Outside, TaskQuery};
+use shoal_offers::Presence;
+use shoal_serve_core::lines::{Shared, Written};
+use shoal_serve_core::listing::{
+    aside, callback, document, finished, leader, room, view, with_identity,
+};
+use shoal_serve_core::moment::Moment;
+use shoal_serve_core::route::Listing;
+use shoal_serve_core::state::Api;
+
+/// `/redirect`: the leader, without a path.
+pub fn redirect(api: &Api) -> Reply {
+    let location = leader(api).map(|info| HeaderValue::from_str(&format!("//{}", info.http)));
+    match location {
+        Some(Ok(location)) => {
+            let mut reply = reply::empty(StatusCode::TEMPORARY_REDIRECT);
+            reply.headers_mut().insert(LOCATION, location);
+            reply
+        }
+        Some(Err(_)) => {
+            let why = "The leader's address cannot be written in a header";
+            reply::text(StatusCode::SERVICE_UNAVAILABLE, why)
+        }
+        None => reply::text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected"),
+    }
+}
+
+/// Answers one of the listings.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    listing: Listing,
+    asked: Option<&str>,
+) -> Reply {
+    let callback = match callback(asked) {
+        Ok(callback) => callback,
+        Err(refusal) => return *refusal,
+    };
+    let view = match view(master).await {
+        Ok(view) => view,
+        Err(refusal) => return *refusal,
+    };
+    let value = |key: &str| query(asked, key);
+    let (of_agent, of_framework) = (value("slave_id"), value("framework_id"));
+    let tasks = TaskQuery::parse(value);
+    let sight = api.policy.sight(caller);
+    let common = !sight.is_limited() && callback.is_none();
+    let line = api.lines.of(listing).filter(|_| common);
+    let index = view.index;
+    let asked = Asked {
+        listing,
+        sight,
+        of_agent,
+        of_framework,
+        tasks,
+    };
+    let writer = Arc::clone(api);
+    if let Some(line) = line {
+        let moment = async {
+            // Whoever had to wait takes the newest for all who wait behind.
+            let view = self::view(master).await?;
+            Ok::<_, Box<Reply>>((view, room(api).await?))
+        };
+        let write = move |view: &View, sink: &mut dyn FnMut(Bytes)| {
+            write(&writer, view, &asked, sink);
+        };
+        return match line.share(index, moment, write).await {
+            Ok(Shared::Whole(Written { pieces, held })) => finished(None, pieces, Some(held)),
+            Ok(Shared::Growing(pieces, held)) => reply::growing("application/json", pieces, held),
+            Err(refusal) => *refusal,
+        };
+    }
+    let written = aside(api, move || {
+        let mut pieces = Vec::new();
+        write(&writer, &view, &asked, &mut |piece| pieces.push(piece));
+        pieces
+    });
+    match written.await {
+        Ok(Written { pieces, held }) => finished(callback, pieces, Some(held)),
+        Err(refusal) => *refusal,
+    }
+}
+
+/// What is to be listed, of what, for whom.
+struct Asked {
+    listing: Listing,
+    sight: Sight,
+    of_agent: Option<String>,
+    of_framework: Option<String>,
+    tasks: TaskQuery,
+}
+
+/// Writes a listing of one moment.
+fn write(api: &Api, view: &View, asked: &Asked, sink: &mut dyn FnMut(Bytes)) {
+    let Asked { listing, sight, .. } = asked;
+    let source = match listing {
+        Listing::Roles => Moment::of_roles(&view.state, sight),
+        Listing::State
+        | Listing::Summary
+        | Listing::Slaves
+        | Listing::Frameworks
+        | Listing::Tasks
+        | Listing::Registry => Moment::new(&view.state, sight),
+    };
+    let of = asked.of_framework.as_deref();
+    match listing {
+        Listing::State => {
+            with_identity(api, view, |identity| {
+                // The cluster's name is a flag, too.
+                let (cluster, flags) = match sight.sees_all(List::ViewFlags) {
+                    true => (identity.cluster, identity.flags),
+                    false => ("", &[][..]),
+                };
+                let identity = &Identity {
+                    cluster,
+                    flags,
+                    ..identity.clone()
+                };
+                listing::state(identity, &source, sink);
+            });
+        }
+        Listing::Summary => {
+            with_identity(api, view, |identity| {
+                listing::state_summary(identity, &source, sink);
+            });
+        }
+        Listing::Slaves => listing::slaves(&source, asked.of_agent.as_deref(), sink),
+        Listing::Frameworks => listing::frameworks(&source, of, sink),
+        Listing::Tasks => listing::tasks(&asked.tasks, &source, sink),
+        Listing::Roles => listing::roles(&source, sink),
+        Listing::Registry => with_identity(api, view, |identity| {
+            listing::registry(identity, &source, &outside(view), sink);
+        }),
+    }
+}
+
+/// The agents that are not listed.
+fn outside(view: &View) -> Outside {
+    let offers = &view.state.offers;
+    let unreachable = offers.agents().filter_map(|(id, row)| match row.presence {
+        Presence::Unreachable { since } => Some((id, since)),
+        Presence::Connected { .. }
+        | Presence::Full { .. }
+        | Presence::ReadOnly { .. }
+        | Presence::Disconnected { .. } => None,
+    });
+    Outside {
+        unreachable: unreachable.collect(),
+        gone: offers
+            .gone_agents()
+            .map(|(id, row)| (id, row.since))
+            .collect(),
+    }
+}
+
+/// `/flags` of a master.
+pub fn flags(api: &Api, asked: Option<&str>) -> Reply {
+    document(asked, listing::flags(&api.facts.master_flags))
+}

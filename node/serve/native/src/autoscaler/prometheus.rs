@@ -1,0 +1,104 @@
+//! What an expression of Prometheus gives at the moment.
+
+use http::header::CONTENT_TYPE;
+use http::{Request, Uri};
+use http_body_util::{BodyExt as _, Limited};
+use serde_json::Value;
+use shoal_http::query::encode;
+use shoal_http::web;
+
+use crate::limits;
+
+/// Asks a server for the one number that an expression gives.
+///
+/// # Errors
+/// Why there is none, for people.
+pub async fn ask(server: &Uri, text: &str) -> Result<f64, String> {
+    let path = format!("{}/api/v1/query", server.path().trim_end_matches('/'));
+    let request = Request::post(path).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+    let form = format!("query={}", encode(text));
+    let answer = web::ask(server, request, form.into_bytes()).await?;
+    let status = answer.status();
+    let body = Limited::new(answer.into_body(), limits::PROMETHEUS_BYTES);
+    let body = body.collect().await.map_err(|error| error.to_string())?;
+    match serde_json::from_slice(&body.to_bytes()) {
+        Ok(document) => number(&document),
+        Err(_) => Err(format!("Prometheus answers {status}, and no JSON")),
+    }
+}
+
+fn number(document: &Value) -> Result<f64, String> {
+    if document["status"] != "success" {
+        let why = document["error"].as_str().unwrap_or("it does not say why");
+        let why: String = why.chars().take(300).collect();
+        return Err(format!("Prometheus refuses the query: {why}"));
+    }
+    let data = &document["data"];
+    let pair = match (data["resultType"].as_str(), data["result"].as_array()) {
+        (Some("scalar"), Some(pair)) => pair.get(1),
+        (Some("vector"), Some(series)) => match &series[..] {
+            [] => return Err("the query gives nothing".to_owned()),
+            [one] => one["value"].get(1),
+            [_, _, ..] => {
+                let count = series.len();
+                return Err(format!(
+                    "the query gives {count} series, and one is needed: sum() them"
+                ));
+            }
+        },
+        (_, _) => return Err("the query gives no number of one moment".to_owned()),
+    };
+    let number = pair.and_then(|text| text.as_str()?.parse::<f64>().ok());
+    let number = number.filter(|number| number.is_finite());
+    number.ok_or_else(|| "the query gives no number".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn one_number_is_taken_and_nothing_else() {
+        let read = |kind: &str, result: Value| {
+            let data = json!({ "resultType": kind, "result": result });
+            number(&json!({ "status": "success", "data": data }))
+        };
+        let series = json!({ "metric": {}, "value": [1.5, "12.5"] });
+        assert_eq!(read("vector", json!([series])), Ok(12.5));
+        assert_eq!(read("scalar", json!([1.5, "3"])), Ok(3.0));
+        assert!(read("vector", json!([])).unwrap_err().contains("nothing"));
+        let many = read("vector", json!([series, series])).unwrap_err();
+        assert!(many.contains("2 series"), "{many}");
+        assert!(read("scalar", json!([1.5, "NaN"])).is_err());
+        assert!(read("matrix", json!([])).is_err());
+        let refused = json!({ "status": "error", "error": "parse error" });
+        assert!(number(&refused).unwrap_err().contains("parse error"));
+    }
+
+    #[tokio::test]
+    async fn a_query_is_sent_as_a_form() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let here = listener.local_addr().unwrap();
+        let server: Uri = format!("http://{here}/prom/").parse().unwrap();
+        let heard = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut asked = Vec::new();
+            while !asked.ends_with(b"query=a%2Bb") {
+                assert!(stream.read_buf(&mut asked).await.unwrap() > 0);
+            }
+            let body = r#"{"status":"success","data":{"resultType":"scalar","result":[1,"7"]}}"#;
+            let length = body.len();
+            let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}");
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            String::from_utf8(asked).unwrap()
+        };
+        let (number, asked) = tokio::join!(ask(&server, "a+b"), heard);
+        assert_eq!(number, Ok(7.0));
+        let first = "POST /prom/api/v1/query HTTP/1.1\r\n";
+        assert!(asked.starts_with(first), "{asked}");
+    }
+}

@@ -1,0 +1,202 @@
+//! A name server for what the cluster runs: A, AAAA and SRV of services, members and tasks, over UDP and TCP.
+//!
+//! It answers for its own domain only and asks nobody, so that it can be named in a resolver for that domain. What it
+//! says is a few seconds old at most.
+
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+pub mod message;
+mod names;
+pub mod zone;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use shoal_master::{Answer, Request, View};
+use shoal_serve_core::state::Api;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::timeout;
+use tracing::debug;
+
+use crate::limits;
+use message::{Code, Question};
+use names::{Source, Tasks};
+use zone::Zone;
+
+/// The sockets of a name server.
+#[derive(Debug)]
+pub struct Sockets {
+    datagrams: UdpSocket,
+    streams: TcpListener,
+}
+
+/// Opens both at one address.
+///
+/// # Errors
+/// One of them cannot be had.
+pub async fn bind(address: SocketAddr) -> io::Result<Sockets> {
+    Ok(Sockets {
+        datagrams: UdpSocket::bind(address).await?,
+        streams: TcpListener::bind(address).await?,
+    })
+}
+
+/// Answers for names below a domain, until the runtime ends.
+pub async fn serve(sockets: Sockets, domain: Zone, api: Arc<Api>) {
+    let server = Arc::new(Server {
+        domain: domain.labels().to_vec(),
+        api,
+        seen: Mutex::new(None),
+    });
+    let Sockets { datagrams, streams } = sockets;
+    tokio::join!(
+        Arc::clone(&server).answer_datagrams(datagrams),
+        server.answer_streams(streams)
+    );
+}
+
+struct Server {
+    domain: Vec<String>,
+    api: Arc<Api>,
+    /// The ledger as it was a moment ago, so that questions cost the master nothing.
+    seen: Mutex<Option<Arc<Seen>>>,
+}
+
+struct Seen {
+    at: Instant,
+    view: Option<View>,
+    tasks: OnceLock<Tasks>,
+}
+
+impl Server {
+    async fn answer_datagrams(self: Arc<Self>, socket: UdpSocket) {
+        let socket = Arc::new(socket);
+        let seats = Arc::new(Semaphore::new(limits::DNS_QUESTIONS));
+        let mut buffer = vec![0; usize::from(limits::DNS_DATAGRAM_BYTES)];
+        loop {
+            // What is wrong with one datagram, such as a port that nobody listens at, is nothing to the next.
+            let Ok((length, from)) = socket.recv_from(&mut buffer).await else {
+                continue;
+            };
+            // Who gets no answer asks again.
+            let Ok(seat) = Arc::clone(&seats).try_acquire_owned() else {
+                continue;
+            };
+            let (server, socket) = (Arc::clone(&self), Arc::clone(&socket));
+            let question = buffer[..length].to_vec();
+            tokio::spawn(async move {
+                let _seat = seat;
+                if let Some(answer) = server.answer(&question, None).await
+                    && let Err(error) = socket.send_to(&answer, from).await
+                {
+                    debug!(%from, %error, "an answer of DNS was not sent");
+                }
+            });
+        }
+    }
+
+    async fn answer_streams(self: Arc<Self>, listener: TcpListener) {
+        let seats = Arc::new(Semaphore::new(limits::DNS_STREAMS));
+        loop {
+            let seat = Arc::clone(&seats).acquire_owned().await;
+            let Ok((stream, _)) = listener.accept().await else {
+                tokio::time::sleep(limits::DNS_REST).await;
+                continue;
+            };
+            let server = Arc::clone(&self);
+            tokio::spawn(async move {
+                let _seat = seat;
+                // Who is cut off asks again.
+                let _ended = timeout(limits::DNS_STREAM, server.talk(stream)).await;
+            });
+        }
+    }
+
+    async fn talk(&self, mut stream: TcpStream) -> io::Result<()> {
+        loop {
+            let length = stream.read_u16().await?;
+            let mut question = vec![0; usize::from(length)];
+            stream.read_exact(&mut question).await?;
+            let Some(answer) = self.answer(&question, Some(usize::from(u16::MAX))).await else {
+                return Ok(());
+            };
+            let length = u16::try_from(answer.len()).expect("it was given that room");
+            stream
+                .write_all(&[&length.to_be_bytes()[..], &answer].concat())
+                .await?;
+        }
+    }
+
+    async fn answer(&self, message: &[u8], room: Option<usize>) -> Option<Vec<u8>> {
+        let question = match message::read(message) {
+            Ok(question) => question,
+            Err(refusal) => return refusal,
+        };
+        let found = self.find(&question).await;
+        let found = found.as_deref().map_err(|code| *code);
+        let room = room.unwrap_or_else(|| question.room());
+        Some(question.answer(message, &self.domain, found, room))
+    }
+
+    async fn find(&self, question: &Question) -> Result<Vec<message::Place>, Code> {
+        let labels = question.labels.strip_suffix(&self.domain[..]);
+        let labels = labels.ok_or(Code::Refused)?;
+        let kind = labels.last().map_or("", String::as_str);
+        let seen = match kind {
+            "service" | "task" => Some(self.seen().await),
+            // What the gossip knows waits for no master.
+            _ => None,
+        };
+        if let Some(seen) = seen.as_ref().filter(|_| kind == "task") {
+            let all = Arc::clone(seen);
+            let gather = move || {
+                if let Some(view) = &all.view {
+                    all.tasks.get_or_init(|| names::tasks(&view.state));
+                }
+            };
+            // There may be many, and others wait for this thread.
+            if seen.tasks.get().is_none() && tokio::task::spawn_blocking(gather).await.is_err() {
+                return Err(Code::Failed);
+            }
+        }
+        let members = self.api.board.members();
+        let view = seen.as_ref().and_then(|seen| seen.view.as_ref());
+        let source = Source {
+            members: &members,
+            state: view.map(|view| &*view.state),
+            tasks: seen.as_ref().and_then(|seen| seen.tasks.get()),
+        };
+        names::find(source, labels)
+    }
+
+    async fn seen(&self) -> Arc<Seen> {
+        let mut seen = self.seen.lock().await;
+        if let Some(seen) = seen
+            .as_ref()
+            .filter(|seen| seen.at.elapsed() < limits::DNS_AGE)
+        {
+            return Arc::clone(seen);
+        }
+        let mut view = None;
+        if let Some(master) = self.api.master.get() {
+            let asked = timeout(limits::DNS_WAIT, master.ask(Request::ReadStale)).await;
+            // One that has just joined knows nothing, which does not mean that there is nothing.
+            if let Ok(Answer::State(now)) = asked
+                && now.state.charter.identity().is_some()
+            {
+                view = Some(now);
+            }
+        }
+        let new = Arc::new(Seen {
+            at: Instant::now(),
+            view,
+            tasks: OnceLock::new(),
+        });
+        *seen = Some(Arc::clone(&new));
+        new
+    }
+}

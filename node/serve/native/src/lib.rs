@@ -1,0 +1,11 @@
+//! Shoal's own interfaces: `/shoal/v1`, DNS and the autoscaler.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod autoscaler;
+pub mod dns;
+pub mod keyring;
+pub mod limits;
+pub mod members;
+pub mod v1;

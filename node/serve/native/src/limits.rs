@@ -1,0 +1,57 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+use std::time::Duration;
+
+pub(crate) use shoal_http::limits::{HTTP_BODY_BYTES, HTTP_STREAM_PIECES, UNREAD};
+pub(crate) use shoal_serve_core::limits::{
+    EVENT_CLIENTS, EVENTS_AT_ONCE, EVENTS_HEARTBEAT, EVENTS_PIECES,
+};
+
+/// How often a leader looks at services that scale themselves, at most. Ours.
+pub const SCALE_LOOK: Duration = Duration::from_secs(1);
+/// How often at least: each look is an entry of the ledger. Ours.
+pub const SCALE_LOOK_MOST: Duration = Duration::from_secs(15);
+/// How long Prometheus may take to answer what is asked of it at one time. Longer: it is not known. Ours.
+pub const SCALE_ANSWER: Duration = Duration::from_secs(10);
+/// Expressions that are asked for at one time. More: they wait. Ours.
+pub const SCALE_QUERIES: usize = 16;
+/// Services in one entry about what was measured. More: they make further entries. Ours.
+pub const SCALE_MEASURED_AT_ONCE: usize = 1_000;
+/// Bytes in an answer of Prometheus. More: it is not known. Ours: one number is needed.
+pub const PROMETHEUS_BYTES: usize = 1024 * 1024;
+
+/// How long answers of those to join through are waited for. Ours: they are asked four times meanwhile.
+pub const JOIN_ANSWERS: Duration = Duration::from_secs(5);
+/// How long answers to a query of the API count at most. More: refused. Ours: below
+/// `HTTP_REQUEST` and `CLIENT_READ`.
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How often, and how many times, a transfer of leadership is looked for after it is done.
+pub const TRANSFER_LOOK: Duration = Duration::from_millis(20);
+/// See [`TRANSFER_LOOK`].
+pub const TRANSFER_LOOKS: u32 = 100;
+
+/// Backups that may be taken of one master at a time; more are refused. Each holds an image of the ledger
+/// as long as its client reads.
+pub const BACKUPS: usize = 2;
+
+/// How long what DNS says may be kept, in seconds. Ours: instances move.
+pub const DNS_SECONDS: u32 = 5;
+/// How old what DNS says may be. Ours: a flood of questions asks the master so often.
+pub const DNS_AGE: Duration = Duration::from_secs(2);
+/// The longest answer by UDP to who says nothing of longer ones. Source: RFC 1035.
+pub const DNS_PLAIN_BYTES: u16 = 512;
+/// The longest at all, and the longest question. Source: DNS Flag Day 2020: what no path splits.
+pub const DNS_DATAGRAM_BYTES: u16 = 1232;
+/// Further records of a question that are read.
+pub const DNS_RECORDS: u16 = 8;
+/// How long a master may take to say what it has. Longer: who asks is told that it cannot be known now. Ours.
+pub const DNS_WAIT: Duration = Duration::from_secs(1);
+/// Questions by datagrams that are answered at once. More: dropped, as whoever asked asks again. Ours.
+pub const DNS_QUESTIONS: usize = 256;
+/// Connections by which DNS is asked at once; others wait.
+pub const DNS_STREAMS: usize = 64;
+/// How long one may last.
+pub const DNS_STREAM: Duration = Duration::from_secs(10);
+/// After a connection that could not be taken.
+pub const DNS_REST: Duration = Duration::from_millis(100);

@@ -1,0 +1,82 @@
+//! Joining: this node asks whoever is said to be a member, and tells who answered.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+use shoal_api::HostPort;
+use shoal_host::address::parse_host_port;
+use shoal_http::reply;
+use tokio::net::lookup_host;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Call, Outcome, bad, ended};
+use crate::limits;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Join {
+    addresses: Vec<String>,
+}
+
+impl Call<'_> {
+    /// Joins through any of the addresses, now and from time to time until it works. Tells who answered
+    /// within a moment.
+    pub async fn join(&self) -> Outcome {
+        let Join { addresses } = self.json()?;
+        if addresses.is_empty() {
+            return Err(bad("there is no address to join through", ""));
+        }
+        let limit = shoal_membership::limits::SEEDS;
+        if addresses.len() > limit {
+            let error = format!("{} addresses, at most {limit} are used", addresses.len());
+            return Err(bad(error, ""));
+        }
+        let seeds: Result<Vec<_>, _> = addresses.iter().map(|a| parse_host_port(a)).collect();
+        let seeds = seeds.map_err(|error| bad(error, ""))?;
+        let until = Instant::now() + limits::JOIN_ANSWERS;
+        let mut answers = self.gossip.answers();
+        // Names too, as what they mean may change before it works.
+        let names = seeds.iter().filter(|seed| seed.ip().is_none());
+        let joined = self.gossip.join(names.cloned().collect()).await;
+        joined.map_err(|error| ended(&error))?;
+        let mut silent = resolve(&seeds, until).await;
+        let found = silent.iter().flat_map(|(_, found)| found);
+        let found = found.map(|at| HostPort::new(&at.ip().to_string(), at.port()));
+        let joined = self.gossip.join(found.collect()).await;
+        joined.map_err(|error| ended(&error))?;
+        while !silent.is_empty() {
+            match timeout_at(until, answers.recv()).await {
+                Ok(Ok(seed)) => silent.retain(|(_, found)| !found.contains(&seed)),
+                Ok(Err(RecvError::Lagged(_))) => {}
+                Ok(Err(RecvError::Closed)) | Err(_) => break,
+            }
+        }
+        let picture = self.gossip.picture().await.map_err(|error| ended(&error))?;
+        let document = json!({
+            "contacted": seeds.len() - silent.len(),
+            "silent": silent.iter().map(|(at, _)| addresses[*at].as_str()).collect::<Vec<_>>(),
+            "name_taken_by": picture.name_holder.map(|id| id.to_string()),
+        });
+        Ok(reply::json(StatusCode::OK, &document))
+    }
+}
+
+/// Where each seed is, by its number; nowhere if its name does not say so in time.
+async fn resolve(seeds: &[HostPort], until: Instant) -> Vec<(usize, BTreeSet<SocketAddr>)> {
+    let mut lookups = JoinSet::new();
+    for (number, seed) in seeds.iter().cloned().enumerate() {
+        lookups.spawn(async move {
+            let found = timeout_at(until, lookup_host((&*seed.host, seed.port))).await;
+            let found = found.ok().and_then(Result::ok).into_iter().flatten();
+            (number, found.collect())
+        });
+    }
+    let mut all = lookups.join_all().await;
+    all.sort_unstable_by_key(|(number, _)| *number);
+    all
+}

@@ -1,0 +1,202 @@
+//! What happens among the members, and the log of the node, as server-sent events, from the request on.
+
+use std::fmt::Write;
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use serde_json::{Map, Value, json};
+use shoal_api::member::{MemberEvent, MemberStatus};
+use shoal_auth::authorize::{Action, List, Object};
+use shoal_gossip_shell::gossip::Happening;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_serve_core::followers::{Ended, Follower, Kind};
+use shoal_telemetry::log::LogFilter;
+use shoal_telemetry::log::tail::{self, Followed};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{broadcast, mpsc};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{Call, Outcome, bad, put_payload};
+use crate::limits;
+
+impl Call<'_> {
+    /// Follows what happens, and the log if that is wanted.
+    pub fn stream(&self) -> Outcome {
+        let filter = query(self.query, "log").unwrap_or_else(|| "off".to_owned());
+        if filter != "off" {
+            let action = Action::Ruled(List::AccessMesosLogs);
+            let asked = self
+                .api
+                .policy
+                .authorize(self.caller, action, Object::Everything);
+            asked.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
+        }
+        let filter = LogFilter::parse(&filter).map_err(|why| {
+            bad(
+                format!("log cannot be '{}': {why}", filter.escape_default()),
+                "a level, then TARGET=LEVEL by comma",
+            )
+        })?;
+        let seats = std::sync::Arc::clone(&self.api.event_clients);
+        let Ok(seat) = seats.try_acquire_owned() else {
+            return Err(Box::new(reply::problem(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("{} clients follow this node", limits::EVENT_CLIENTS),
+                "",
+                "follow another one: every node hears everything",
+            )));
+        };
+        let wanted = query(self.query, "type").unwrap_or_default();
+        let wanted: Vec<String> = wanted.split(',').map(str::to_owned).collect();
+        let mut source = Source {
+            happenings: self.gossip.happenings(),
+            wanted,
+            log: tail::follow(&filter),
+        };
+        let (pieces, body) = mpsc::channel(limits::EVENTS_PIECES);
+        let follower = self.api.followers.begin(Kind::Members);
+        tokio::spawn(async move {
+            let ended = pump(&mut source, pieces, &follower).await;
+            follower.end(ended);
+            drop(seat);
+        });
+        let mut reply = Reply::new(ReplyBody::Stream(body));
+        let headers = reply.headers_mut();
+        let kind = HeaderValue::from_static("text/event-stream");
+        headers.insert(CONTENT_TYPE, kind);
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        Ok(reply)
+    }
+}
+
+/// Where one client's events come from.
+struct Source {
+    happenings: broadcast::Receiver<Happening>,
+    /// Types of what happens, or how they begin.
+    wanted: Vec<String>,
+    log: tail::Follower,
+}
+
+/// Writes one client's events until either side is gone.
+async fn pump(source: &mut Source, pieces: mpsc::Sender<Bytes>, follower: &Follower) -> Ended {
+    let mut piece = Bytes::from_static(b": members\n\n");
+    loop {
+        match timeout(limits::UNREAD, pieces.send(piece)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return Ended::Left,
+            Err(_) => return Ended::Unread,
+        }
+        piece = tokio::select! {
+            next = source.next(follower) => match next {
+                Some(piece) => piece.into(),
+                // The gossip is over, and with it the node.
+                None => return Ended::Finished,
+            },
+            () = pieces.closed() => return Ended::Left,
+        };
+    }
+}
+
+impl Source {
+    /// The next piece for the client; `None` at the end of the gossip.
+    async fn next(&mut self, follower: &Follower) -> Option<String> {
+        let beat = Instant::now() + limits::EVENTS_HEARTBEAT;
+        loop {
+            tokio::select! {
+                biased;
+                happening = self.happenings.recv() => match happening {
+                    Ok(happening) if !wants(&self.wanted, word(&happening)) => {}
+                    Ok(happening) => return Some(event(word(&happening), &document(&happening))),
+                    Err(RecvError::Lagged(count)) => {
+                        follower.gap();
+                        return Some(missed(count, "events"));
+                    }
+                    Err(RecvError::Closed) => return None,
+                },
+                line = self.log.next() => return Some(match line {
+                    Followed::Line(line) => event("log", &line.document),
+                    Followed::Missed(count) => {
+                        follower.gap();
+                        missed(count, "log")
+                    }
+                }),
+                () = sleep_until(beat) => return Some(": alive\n\n".to_owned()),
+            }
+        }
+    }
+}
+
+/// Says that the client was too slow.
+fn missed(count: u64, of: &str) -> String {
+    event(
+        "missed",
+        &json!({ "type": "missed", "count": count, "of": of }),
+    )
+}
+
+/// Whether a client wants what has that word; it may have named only its beginning, as `member`.
+fn wants(wanted: &[String], word: &str) -> bool {
+    let named = |text: &String| {
+        let rest = word.strip_prefix(text.as_str());
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-') || text.is_empty())
+    };
+    wanted.iter().any(named)
+}
+
+fn event(kind: &str, document: &Value) -> String {
+    let mut text = String::new();
+    write!(text, "event: {kind}\ndata: {document}\n\n").expect("a text takes all");
+    text
+}
+
+/// Serf's word for what happens.
+pub fn word(happening: &Happening) -> &'static str {
+    match happening {
+        Happening::Member(event) => match event {
+            MemberEvent::Joined(_) => "member-join",
+            MemberEvent::StatusChanged(member) => match member.status {
+                MemberStatus::Alive => "member-alive",
+                MemberStatus::Suspect => "member-suspect",
+                MemberStatus::Leaving => "member-leaving",
+                MemberStatus::Left => "member-leave",
+                MemberStatus::Failed => "member-failed",
+            },
+            MemberEvent::Updated(_) => "member-update",
+            MemberEvent::Reaped(_) => "member-reap",
+        },
+        Happening::Event(_) => "user",
+        Happening::Query(_) => "query",
+    }
+}
+
+fn document(happening: &Happening) -> Value {
+    let mut document = match happening {
+        Happening::Member(
+            MemberEvent::Joined(member)
+            | MemberEvent::StatusChanged(member)
+            | MemberEvent::Updated(member),
+        ) => json!({ "member": super::row(member) }),
+        Happening::Member(MemberEvent::Reaped(id)) => json!({ "member": { "id": id.to_string() } }),
+        Happening::Event(event) => {
+            let mut document = Map::new();
+            document.insert("name".to_owned(), event.name.as_str().into());
+            document.insert("ltime".to_owned(), event.ltime.0.into());
+            document.insert("coalesce".to_owned(), event.coalesce.into());
+            put_payload(&mut document, &event.payload);
+            Value::Object(document)
+        }
+        Happening::Query(query) => {
+            let mut document = Map::new();
+            document.insert("name".to_owned(), query.name.as_str().into());
+            document.insert("ltime".to_owned(), query.key.ltime.0.into());
+            document.insert("from".to_owned(), query.from.to_string().into());
+            put_payload(&mut document, &query.payload);
+            Value::Object(document)
+        }
+    };
+    document["type"] = word(happening).into();
+    document["time"] = shoal_host::clock::calendar().as_seconds().into();
+    document
+}

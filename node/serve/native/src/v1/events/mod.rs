@@ -1,0 +1,371 @@
+//! `GET /shoal/v1/events`: what the ledger did, as server-sent events, from any master.
+//!
+//! A client says where it wants to begin and is sent everything from there on; one that falls behind
+//! what is kept is told so and has to begin anew. Nobody waits for a client: it is read out of the
+//! ring at its own pace (`reader`), and closed if it does not read.
+
+mod filter;
+mod form;
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use http::header::HeaderName;
+use serde_json::json;
+use shoal_api::Index;
+use shoal_auth::authorize::Sight;
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Answer, Position, View, What};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::events::ring::start_of;
+use shoal_master_shell::status_cache::Board;
+use shoal_serve_core::followers::{Ended, Follower, Kind};
+use shoal_serve_core::reader::Reader;
+use shoal_serve_core::visibility::Seen;
+
+use super::names::{agent_named, framework_named};
+use super::{Call, Outcome};
+use crate::limits;
+
+pub use filter::Filter;
+pub use form::object;
+use shoal_master_shell::events::ring::Gone;
+
+/// What a client of server-sent events sends when it comes again: it has seen this.
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// Where to begin, as a client says it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum From {
+    Oldest,
+    Now,
+    At(Position),
+}
+
+fn number(text: &str) -> Option<Position> {
+    let (index, number) = text.split_once('.').unwrap_or((text, "0"));
+    Some(Position {
+        index: Index(index.parse().ok()?),
+        number: number.parse().ok()?,
+    })
+}
+
+/// The position after what was seen: `INDEX.NUMBER` is one event, `INDEX` the whole entry.
+fn after(seen: &str) -> Option<Position> {
+    let at = number(seen)?;
+    Some(match seen.contains('.') {
+        true => Position {
+            number: at.number.checked_add(1)?,
+            ..at
+        },
+        false => start_of(Index(at.index.0.checked_add(1)?)),
+    })
+}
+
+impl Call<'_> {
+    pub(super) async fn events(&self) -> Outcome {
+        let from = self.where_from()?;
+        let filter = self.event_filter().await?;
+        let follow = match self.parameter("follow").as_deref() {
+            None | Some("true" | "") => true,
+            Some("false") => false,
+            Some(other) => {
+                let error = format!("follow is '{other}'");
+                return Err(bad(
+                    error,
+                    "true goes on for ever, false ends with what is there",
+                ));
+            }
+        };
+        let ring = self.api.board.events();
+        let news = ring.listen();
+        // What is asked for may be on its way here; what no ledger has is refused.
+        let ahead = matches!(from, From::At(at) if at.index > ring.end().index);
+        let until = if ahead || !follow {
+            let index = self.view().await?.index;
+            if let From::At(at) = from
+                && at.index.0 > index.0 + 1
+            {
+                return Err(beyond(at, index));
+            }
+            (!follow).then(|| start_of(Index(index.0 + 1)))
+        } else {
+            None
+        };
+        let from = match from {
+            From::Oldest => ring.oldest(),
+            From::Now => ring.end(),
+            From::At(at) => at,
+        };
+        ring.read(from, 0).map_err(|gone| {
+            self.api.followers.gap(Kind::Ledger);
+            gone_reply(from, gone)
+        })?;
+        let (reader, reply) = Reader::sit(&self.api.event_clients, news).ok_or_else(full)?;
+        let pump = Pump {
+            board: Arc::clone(&self.api.board),
+            filter,
+            at: from,
+            until,
+            reader,
+            eyes: Some((self.sight(), self.master.clone())).filter(|(sight, _)| sight.is_limited()),
+        };
+        tokio::spawn(pump.run(self.api.followers.begin(Kind::Ledger)));
+        Ok(reply)
+    }
+
+    fn where_from(&self) -> Result<From, Box<Reply>> {
+        let seen = self.headers.get(&LAST_EVENT_ID);
+        if let Some(seen) = seen.filter(|seen| !seen.is_empty()) {
+            let text = seen.to_str().unwrap_or("?");
+            return after(text).map(From::At).ok_or_else(|| {
+                let error = format!("Last-Event-ID '{text}' is no position");
+                bad(error, "send the id of the last event that was received")
+            });
+        }
+        match self.parameter("from").as_deref() {
+            None | Some("now") => Ok(From::Now),
+            Some("oldest") => Ok(From::Oldest),
+            Some(text) => number(text).map(From::At).ok_or_else(|| {
+                let error = format!("from '{text}' is no position");
+                bad(error, "INDEX, INDEX.NUMBER, oldest or now")
+            }),
+        }
+    }
+
+    async fn event_filter(&self) -> Result<Filter, Box<Reply>> {
+        let kinds = self.parameter("type").unwrap_or_default();
+        let sight = self.sight();
+        let mut filter = Filter {
+            kinds: Filter::kinds(&kinds).map_err(|word| {
+                let kinds = shoal_master::What::NAMES.join(", ");
+                bad(format!("'{word}' is no type of event"), &kinds)
+            })?,
+            task: self.parameter("task"),
+            agent: None,
+            framework: None,
+        };
+        if let Some(task) = &filter.task
+            && let Some((framework, task)) = task.clone().split_once('/')
+        {
+            filter.framework = Some(framework_named(
+                &self.stale().await?.state,
+                &sight,
+                framework,
+            )?);
+            filter.task = Some(task.to_owned());
+        }
+        if let Some(name) = self.parameter("agent") {
+            filter.agent = Some(agent_named(&self.stale().await?.state, &name)?);
+        }
+        if let Some(name) = self.parameter("framework") {
+            filter.framework = Some(framework_named(&self.stale().await?.state, &sight, &name)?);
+        }
+        Ok(filter)
+    }
+}
+
+fn bad(error: String, hint: &str) -> Box<Reply> {
+    // What the client sent is in there, however long.
+    let error: String = error.chars().take(200).collect();
+    Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", hint))
+}
+
+fn beyond(at: Position, index: Index) -> Box<Reply> {
+    Box::new(reply::problem(
+        StatusCode::BAD_REQUEST,
+        format!(
+            "position {at} is beyond the ledger, which ends at index {}",
+            index.0
+        ),
+        "the position is of another cluster, or of this one before it was restored",
+        "begin anew: read the lists, then follow with from=now, or take from=oldest",
+    ))
+}
+
+fn gone_reply(asked: Position, gone: Gone) -> Box<Reply> {
+    let document = json!({
+        "error": format!("events before {} are not kept, {asked} was asked for", gone.oldest),
+        "detail": "a master keeps the newest events in memory, and none from before its last snapshot",
+        "hint": format!("read the lists again, then go on with from={}", gone.oldest),
+        "oldest": gone.oldest.to_string(),
+    });
+    Box::new(reply::json(StatusCode::GONE, &document))
+}
+
+fn full() -> Box<Reply> {
+    Box::new(reply::problem(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!(
+            "{} clients follow the events of this master",
+            limits::EVENT_CLIENTS
+        ),
+        "",
+        "follow them at another master: every one has all events",
+    ))
+}
+
+/// Writes one client's events until either side is gone.
+struct Pump {
+    board: Arc<Board>,
+    filter: Filter,
+    /// What was looked at ends before this.
+    at: Position,
+    /// Where to end, if not never.
+    until: Option<Position>,
+    reader: Reader,
+    /// What a client sees that does not see everything, and who tells what events are about.
+    eyes: Option<(Sight, Mailbox)>,
+}
+
+impl Pump {
+    async fn run(mut self, follower: Follower) {
+        let ended = self.write().await;
+        follower.end(ended.map_or_else(|ended| ended, |()| Ended::Finished));
+    }
+
+    async fn write(&mut self) -> Result<(), Ended> {
+        self.reader.send(form::opening(self.at).into()).await?;
+        loop {
+            let ring = self.board.events();
+            let entries = match ring.read(self.at, limits::EVENTS_AT_ONCE) {
+                Ok(entries) => entries,
+                Err(gone) => {
+                    let piece = form::gap(self.at, gone.oldest);
+                    self.reader.send(piece.into()).await?;
+                    return Err(Ended::Behind);
+                }
+            };
+            let mut piece = Vec::new();
+            let idle = entries.is_empty();
+            let view = match &self.eyes {
+                Some((sight, master)) if !idle => Some((sight.clone(), now(master).await?)),
+                Some(_) | None => None,
+            };
+            let seen = view
+                .as_ref()
+                .map(|(sight, view)| Seen::new(&view.state, sight));
+            let sees = |what: &What| seen.as_ref().is_none_or(|seen| seen.event(what));
+            for entry in entries {
+                if self.until.is_some_and(|end| entry.index >= end.index) {
+                    return self.reader.send(piece).await;
+                }
+                for (number, event) in entry.events.iter().enumerate() {
+                    let at = Position {
+                        index: entry.index,
+                        number: u32::try_from(number).unwrap_or(u32::MAX),
+                    };
+                    if at >= self.at && self.filter.wants(&event.what) && sees(&event.what) {
+                        form::sent(at, event, &mut piece);
+                        self.reader.send_long(&mut piece).await?;
+                    }
+                }
+                self.at = start_of(Index(entry.index.0 + 1));
+            }
+            if !piece.is_empty() {
+                self.reader.send(piece).await?;
+            }
+            if self.until.is_some_and(|end| idle || self.at >= end) {
+                return Ok(());
+            }
+            // Also where the filter lets nothing through for long: the position moves on.
+            if self.reader.is_due() {
+                self.reader.send(form::heartbeat(self.at).into()).await?;
+            }
+            if idle {
+                self.reader.wait().await?;
+            }
+        }
+    }
+}
+
+/// The ledger as it is here, which has all that the ring has.
+async fn now(master: &Mailbox) -> Result<View, Ended> {
+    let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await else {
+        return Err(Ended::Leaderless);
+    };
+    Ok(view)
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::agent::HostPort;
+    use shoal_api::{RunId, Timestamp};
+    use shoal_master::{EntryEvents, Event};
+
+    use super::*;
+    use shoal_http::reply::ReplyBody;
+    use shoal_serve_core::followers::Followers;
+
+    fn at(index: u64, number: u32) -> Position {
+        Position {
+            index: Index(index),
+            number,
+        }
+    }
+
+    fn entry(index: u64) -> EntryEvents {
+        let what = What::RunKillOrdered { run: RunId(index) };
+        EntryEvents {
+            index: Index(index),
+            events: vec![Event { wall: None, what }],
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_falls_behind_is_told_where_to_begin() {
+        let board = Arc::new(Board::new(
+            HostPort::new("127.0.0.1", 5050),
+            Timestamp::default(),
+        ));
+        board.events().put(entry(4));
+        let seats = Arc::new(tokio::sync::Semaphore::new(1));
+        let (reader, reply) = Reader::sit(&seats, board.events().listen()).unwrap();
+        assert!(Reader::sit(&seats, board.events().listen()).is_none());
+        let ReplyBody::Stream(mut body) = reply.into_body() else {
+            panic!("events are a stream");
+        };
+        let pump = Pump {
+            board: Arc::clone(&board),
+            filter: Filter::default(),
+            at: at(4, 0),
+            until: None,
+            reader,
+            eyes: None,
+        };
+        let follower = Followers::new().begin(Kind::Ledger);
+        let pump = tokio::spawn(pump.run(follower));
+        let mut next = async || {
+            let piece = body.recv().await?;
+            Some(String::from_utf8(piece.to_vec()).unwrap())
+        };
+        assert!(next().await.unwrap().ends_with("id: 3\n\n"));
+        assert!(
+            next()
+                .await
+                .unwrap()
+                .starts_with("id: 4.0\nevent: run_kill_ordered\n")
+        );
+        board.events().put(entry(5));
+        assert!(next().await.unwrap().contains("\"run\":5"));
+        board.events().skip(Index(9));
+        let gap = next().await.unwrap();
+        assert!(gap.starts_with("event: gap\n"), "{gap}");
+        assert!(gap.contains("\"oldest\":\"10.0\""), "{gap}");
+        assert_eq!(next().await, None);
+        pump.await.unwrap();
+        assert_eq!(seats.available_permits(), 1);
+    }
+
+    #[test]
+    fn positions_are_read_in_both_forms() {
+        assert_eq!(number("7"), Some(at(7, 0)));
+        assert_eq!(number("7.3"), Some(at(7, 3)));
+        assert_eq!(after("7"), Some(at(8, 0)));
+        assert_eq!(after("7.3"), Some(at(7, 4)));
+        for bad in ["", "x", "7.", ".3", "-1", "7.3.1", "18446744073709551616"] {
+            assert_eq!(number(bad), None, "{bad}");
+        }
+        assert_eq!(after("18446744073709551615"), None);
+    }
+}

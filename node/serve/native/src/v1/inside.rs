@@ -1,0 +1,414 @@
+//! What only a task's agent knows, asked of it for whoever calls any master: the files of a sandbox, what tasks use,
+//! and commands in tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, UPGRADE};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use shoal_api::task::Assignment;
+use shoal_api::{AgentId, Amount, ContainerId, Timestamp};
+use shoal_auth::authorize::{Caller, List, Object, Sight, user_of};
+use shoal_client::exec;
+use shoal_host::clock;
+use shoal_http::body;
+use shoal_http::query::encode;
+use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::tunnels::Unreached;
+use shoal_serve_core::responses::switching;
+use shoal_serve_core::state::Api;
+use shoal_serve_core::visibility::Seen;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+
+use super::tasks::{Meant, Which};
+use super::{Call, Outcome, listing};
+use crate::limits;
+
+/// Agents that are asked at one time for what their tasks use.
+const ASKED_AT_ONCE: usize = 32;
+
+fn away(error: &Unreached) -> Box<Reply> {
+    let (status, hint) = match error {
+        Unreached::Silent(_) | Unreached::Broken(..) => (
+            StatusCode::BAD_GATEWAY,
+            "ask again once the agent is back, `shoal agents` shows it",
+        ),
+        Unreached::Busy => (StatusCode::SERVICE_UNAVAILABLE, ""),
+    };
+    Box::new(reply::problem(status, error.to_string(), "", hint))
+}
+
+/// A question to an agent.
+fn question(path: &str, query: &[(&str, &str)]) -> Request<Full<Bytes>> {
+    let pairs = query.iter();
+    let pairs = pairs.map(|(name, value)| format!("{name}={}", encode(value)));
+    let uri = format!("{path}?{}", pairs.collect::<Vec<String>>().join("&"));
+    let request = Request::get(uri).header(http::header::HOST, "agent");
+    request.body(Full::default()).expect("it is well-formed")
+}
+
+/// A path of a sandbox as the agent knows it.
+fn path_in(task: &Assignment, path: &str) -> String {
+    let key = task.process();
+    let container = ContainerId::of(task.agent, key.launch);
+    let inside = path.split('/').filter(|part| !matches!(*part, "" | "."));
+    let inside: Vec<&str> = inside.collect();
+    format!(
+        "/frameworks/{}/executors/{}/runs/{container}/{}",
+        key.framework,
+        key.task.executor(),
+        inside.join("/")
+    )
+}
+
+/// All of an answer that is JSON, or the agent's refusal as it is.
+async fn document(response: Response<Incoming>) -> Result<Value, Box<Reply>> {
+    let status = response.status();
+    let broken = || {
+        let why = "the agent's answer broke off";
+        Box::new(reply::problem(StatusCode::BAD_GATEWAY, why, "", ""))
+    };
+    let bytes = Limited::new(response.into_body(), limits::HTTP_BODY_BYTES);
+    let bytes = bytes.collect().await.map_err(|_| broken())?.to_bytes();
+    if !status.is_success() {
+        return Err(Box::new(reply::whole(status, "application/json", bytes)));
+    }
+    serde_json::from_slice(&bytes).map_err(|_| broken())
+}
+
+impl Call<'_> {
+    /// The task that is meant, as it is or was launched last; its executor, if only that has a process and a sandbox.
+    pub(super) async fn launched(
+        &self,
+        task: &str,
+        which: Which,
+        list: List,
+    ) -> Result<(View, Assignment), Box<Reply>> {
+        let meant = self.resolve(task, which).await?;
+        self.may_touch(list, &meant).await?;
+        let view = self.view().await?;
+        let all = Sight::default();
+        let found = match &meant {
+            Meant::Task(framework, task) => {
+                let seen = Seen::new(&view.state, &all);
+                seen.assignment(framework, task.as_str()).cloned()
+            }
+            Meant::NoTask(_) => None,
+        };
+        let Some(found) = found else {
+            return Err(Box::new(reply::problem(
+                StatusCode::NOT_FOUND,
+                format!("task {task} does not exist, or has no sandbox"),
+                "",
+                "`shoal tasks --all` lists tasks; one that waits for resources has not begun",
+            )));
+        };
+        let process = found.process();
+        // One that has ended is not there any more; its sandbox may be.
+        let executor = view.state.offers.task(&process);
+        let Some(executor) = executor.filter(|_| process != found.key) else {
+            return Ok((view, found));
+        };
+        let executor = Assignment::clone(&executor.assignment);
+        self.may(list, Object::Named(user_of(&executor)))?;
+        Ok((view, executor))
+    }
+
+    async fn ask_agent(
+        &self,
+        agent: AgentId,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, Box<Reply>> {
+        let asked = self.api.tunnels.ask(self.master, agent, request).await;
+        asked.map_err(|error| away(&error))
+    }
+
+    /// What a folder of a sandbox has.
+    pub(super) async fn task_files(&self, task: &str) -> Outcome {
+        let (_, task) = self
+            .launched(task, Which::Any, List::AccessSandboxes)
+            .await?;
+        let path = self.parameter("path").unwrap_or_default();
+        let request = question("/files", &[("path", &path_in(&task, &path))]);
+        let answer = document(self.ask_agent(task.agent, request).await?).await?;
+        Ok(reply::json(StatusCode::OK, &answer))
+    }
+
+    /// One file of a sandbox, all of it.
+    pub(super) async fn task_file(&self, task: &str) -> Outcome {
+        let (_, task) = self
+            .launched(task, Which::Any, List::AccessSandboxes)
+            .await?;
+        let path = self.parameter("path").unwrap_or_default();
+        let request = question("/file", &[("path", &path_in(&task, &path))]);
+        let response = self.ask_agent(task.agent, request).await?;
+        Ok(passed_on(response))
+    }
+
+    /// Where in what a task wrote begins what it wrote so many seconds ago.
+    pub(super) async fn offset_of(
+        &self,
+        task: &Assignment,
+        file: &str,
+        seconds: f64,
+    ) -> Result<u64, Box<Reply>> {
+        let then = clock::calendar().as_nanos() as f64 - seconds * 1e9;
+        let then = Timestamp::from_nanos(then.max(0.0) as i64);
+        let key = task.process();
+        let query = [
+            ("framework", key.framework.as_str()),
+            ("task", key.task.as_str()),
+            ("launch", &key.launch.0.to_string()),
+            ("file", file),
+            ("then", &then.as_nanos().to_string()),
+        ];
+        let response = self
+            .ask_agent(task.agent, question("/since", &query))
+            .await?;
+        Ok(document(response).await?["offset"].as_u64().unwrap_or(0))
+    }
+
+    /// What tasks use: all that run and that the caller sees, or one.
+    pub(super) async fn usage(&self, task: Option<&str>) -> Outcome {
+        let (view, wanted) = match task {
+            Some(task) => {
+                let (view, task) = self
+                    .launched(task, Which::Running, List::ViewContainers)
+                    .await?;
+                (view, vec![task])
+            }
+            None => {
+                let view = self.view().await?;
+                let sight = self.sight();
+                let all = seen_by(&view, &sight);
+                (view, all)
+            }
+        };
+        let mut missing: BTreeSet<AgentId> = wanted.iter().map(|task| task.agent).collect();
+        let found = used_on(self.api, self.master, &view, &mut missing).await;
+        let rows = wanted.iter().filter_map(|one| {
+            let key = &one.key;
+            let name = (
+                key.framework.as_str().to_owned(),
+                key.task.as_str().to_owned(),
+            );
+            let mut row = found.get(&name)?.clone();
+            let agent = view.state.offers.agent(one.agent);
+            row["task"] = match task {
+                Some(task) => json!(task),
+                None => json!(key.task.executor().as_str()),
+            };
+            row["agent"] = json!(one.agent.to_string());
+            row["agent_name"] = json!(agent.map(|row| row.info.name.as_str()));
+            row["has"] = has(&view, one);
+            Some(row)
+        });
+        let rows: Vec<Value> = rows.collect();
+        if let (Some(task), [], true) = (task, &rows[..], missing.is_empty()) {
+            let why = format!("task {task} does not run");
+            let hint = "`shoal explain` tells how it ended";
+            return Err(Box::new(reply::problem(
+                StatusCode::CONFLICT,
+                why,
+                "",
+                hint,
+            )));
+        }
+        let missing: Vec<String> = missing.iter().map(AgentId::to_string).collect();
+        Ok(listing(
+            &view,
+            &json!({ "tasks": rows, "missing": missing }),
+        ))
+    }
+}
+
+/// What the tasks of some agents use, by framework and task. Only who does not say is left of them.
+pub async fn used_on(
+    api: &Arc<Api>,
+    master: &Mailbox,
+    view: &View,
+    agents: &mut BTreeSet<AgentId>,
+) -> BTreeMap<(String, String), Value> {
+    let turns = Arc::new(Semaphore::new(ASKED_AT_ONCE));
+    let mut asked = JoinSet::new();
+    // Others would be waited for in vain.
+    let is_there = |agent: &AgentId| {
+        let row = view.state.offers.agent(*agent);
+        row.is_some_and(|row| row.is_connected())
+    };
+    for agent in agents.iter().copied().filter(is_there) {
+        let (api, master, turns) = (Arc::clone(api), master.clone(), Arc::clone(&turns));
+        asked.spawn(async move {
+            let _turn = turns.acquire().await;
+            let question = question("/usage", &[]);
+            let answer = api.tunnels.ask(&master, agent, question).await.ok();
+            let answer = match answer {
+                Some(answer) => document(answer).await.ok(),
+                None => None,
+            };
+            (agent, answer)
+        });
+    }
+    let mut found = BTreeMap::new();
+    while let Some(done) = asked.join_next().await {
+        let Ok((agent, Some(mut answer))) = done else {
+            continue;
+        };
+        let Some(Value::Array(rows)) = answer.get_mut("tasks").map(Value::take) else {
+            continue;
+        };
+        agents.remove(&agent);
+        for row in rows {
+            let text = |name: &str| row[name].as_str().unwrap_or_default().to_owned();
+            found.insert((text("framework"), text("task")), row);
+        }
+    }
+    found
+}
+
+/// All tasks that have not ended and whose use a caller may see; those that an executor of their framework runs are
+/// seen by that.
+fn seen_by(view: &View, sight: &Sight) -> Vec<Assignment> {
+    let seen = Seen::new(&view.state, sight);
+    let offers = &view.state.offers;
+    let all = offers.tasks().chain(offers.executors());
+    let all = all.filter(|task| task.row.holds());
+    let all = all.map(|task| &*task.row.assignment);
+    let all =
+        all.filter(|task| seen.assigned(task) && sight.sees(List::ViewContainers, user_of(task)));
+    all.cloned().collect()
+}
+
+/// What the processes of a task may use: those of an executor what its tasks have, too.
+fn has(view: &View, task: &Assignment) -> Value {
+    let mut all = vec![&task.spec.resources];
+    if task.key.task.is_executor() {
+        let others = view.state.offers.tasks_of_agent(task.agent);
+        let others = others.filter(|other| other.row.holds());
+        let others = others.map(|other| &*other.row.assignment);
+        let own = others.filter(|other| other.process() == task.key);
+        all.extend(own.map(|own| &own.spec.resources));
+    }
+    let sum = |name| {
+        let amounts = all.iter().map(|resources| resources.scalar(name).0);
+        Amount(amounts.sum()).as_f64()
+    };
+    json!({ "cpus": sum("cpus"), "mem": sum("mem"), "disk": sum("disk") })
+}
+
+/// An agent's answer as the caller's: its status, what it is, and the body as it comes.
+fn passed_on(response: Response<Incoming>) -> Reply {
+    let (parts, mut incoming) = response.into_parts();
+    let (pieces, stream) = mpsc::channel(limits::HTTP_STREAM_PIECES);
+    tokio::spawn(async move {
+        while let Some(Ok(frame)) = incoming.frame().await {
+            if let Ok(piece) = frame.into_data()
+                && pieces.send(piece).await.is_err()
+            {
+                return;
+            }
+        }
+    });
+    let mut reply = Reply::new(ReplyBody::Stream(stream));
+    *reply.status_mut() = parts.status;
+    for name in [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_DISPOSITION] {
+        if let Some(value) = parts.headers.get(&name) {
+            reply.headers_mut().insert(name, value.clone());
+        }
+    }
+    reply
+}
+
+/// Runs a command in a task: the caller's connection becomes the command's.
+pub async fn run(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    task: &str,
+    mut request: Request<Incoming>,
+) -> Reply {
+    if request.method() != Method::POST {
+        return reply::method_not_allowed("POST");
+    }
+    let upgrade = hyper::upgrade::on(&mut request);
+    let (parts, incoming) = request.into_parts();
+    let asks = parts.headers.get(UPGRADE);
+    if asks.is_none_or(|asks| asks != exec::PROTOCOL) {
+        let why = format!(
+            "a command takes a connection of its own: 'Upgrade: {}'",
+            exec::PROTOCOL
+        );
+        return reply::problem(StatusCode::UPGRADE_REQUIRED, why, "", "use `shoal exec`");
+    }
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
+    };
+    let call = Call {
+        api,
+        caller,
+        master,
+        query: parts.uri.query(),
+        headers: &parts.headers,
+        body: &bytes,
+    };
+    let begun = match call.begin(task, bytes.clone()).await {
+        Ok(begun) => begun,
+        Err(refusal) => return *refusal,
+    };
+    let who = caller.principal.as_ref().map(ToString::to_string);
+    tracing::info!(from = %caller.from, who, task, "runs a command in a task");
+    tokio::spawn(async move {
+        let (Ok(caller), Ok(agent)) = tokio::join!(upgrade, hyper::upgrade::on(begun)) else {
+            return;
+        };
+        let (mut caller, mut agent) = (TokioIo::new(caller), TokioIo::new(agent));
+        // Whoever goes first takes the other along.
+        let ended = tokio::io::copy_bidirectional(&mut caller, &mut agent).await;
+        tracing::debug!(?ended, "a command in a task is over");
+    });
+    switching()
+}
+
+impl Call<'_> {
+    /// Has the agent begin; its answer is the connection to the command.
+    async fn begin(&self, task: &str, wanted: Bytes) -> Result<Response<Incoming>, Box<Reply>> {
+        let (_, task) = self
+            .launched(task, Which::Running, List::EnterTasks)
+            .await?;
+        self.may(List::EnterTasksAs, Object::Named(user_of(&task)))?;
+        let key = &task.key;
+        let mut request = question(
+            "/exec",
+            &[
+                ("framework", key.framework.as_str()),
+                ("task", key.task.as_str()),
+                ("launch", &key.launch.0.to_string()),
+            ],
+        );
+        *request.method_mut() = Method::POST;
+        *request.body_mut() = Full::new(wanted);
+        let headers: &mut HeaderMap = request.headers_mut();
+        headers.insert(UPGRADE, http::HeaderValue::from_static(exec::PROTOCOL));
+        headers.insert(
+            http::header::CONNECTION,
+            http::HeaderValue::from_static("upgrade"),
+        );
+        let response = self.ask_agent(task.agent, request).await?;
+        match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => Ok(response),
+            _ => Err(match document(response).await {
+                Err(refusal) => refusal,
+                Ok(_) => Box::new(super::unexpected()),
+            }),
+        }
+    }
+}

@@ -1,0 +1,352 @@
+//! Lists of agents, frameworks, offers and tasks, from one moment of the ledger.
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use shoal_api::task::Exit;
+use shoal_api::{AgentId, FrameworkId, Resources, Role, SlotState, TaskKey, TaskState};
+use shoal_auth::authorize::Sight;
+use shoal_http::reply::{self, Reply};
+use shoal_master::{State, View, runs_framework};
+use shoal_offers::{AgentRow, CompletedTask, FrameworkRow, Presence, Report, Standing, TaskRow};
+use shoal_serve_core::visibility::Seen;
+
+use super::names::{agent_named, framework_named};
+use super::{Call, Outcome, agents, volumes};
+
+impl Call<'_> {
+    pub(super) async fn agents(&self) -> Outcome {
+        let view = self.view().await?;
+        let wants = |name| self.parameter(name).is_some_and(|text| text != "false");
+        let (gone, with_volumes) = (wants("gone"), wants("volumes"));
+        let sight = self.sight();
+        let write = move |view: &View| {
+            let offers = &view.state.offers;
+            let rows: Vec<Value> = offers
+                .agents()
+                .map(|(id, row)| {
+                    let mut value = agent(id, row, &sight, offers.tasks_of_agent(id).count());
+                    agents::put_orders(&view.state, id, &mut value);
+                    let lent = offers.lent_by(id).map(ToString::to_string);
+                    value["lends"] = json!(lent);
+                    value
+                })
+                .collect();
+            let mut document = json!({ "agents": rows });
+            if gone {
+                document["gone"] = json!(agents::gone(&view.state));
+            }
+            if with_volumes {
+                document["volumes"] = json!(volumes::volumes(&view.state, &sight));
+            }
+            document
+        };
+        self.written(view, write).await
+    }
+
+    pub(super) async fn frameworks(&self) -> Outcome {
+        let view = self.view().await?;
+        let sight = self.sight();
+        let write = move |view: &View| {
+            let offers = &view.state.offers;
+            let rows: Vec<Value> = offers
+                .frameworks()
+                .filter(|(_, row)| sight.framework(&row.info))
+                .map(|(id, row)| {
+                    let mut value = framework(row);
+                    value["id"] = json!(id.as_str());
+                    value["tasks"] = json!(offers.tasks_of_framework(id).count());
+                    value["offers"] = json!(offers.offers_of(id).count());
+                    value
+                })
+                .collect();
+            json!({ "frameworks": rows })
+        };
+        self.written(view, write).await
+    }
+
+    pub(super) async fn offers(&self) -> Outcome {
+        let view = self.view().await?;
+        let wanted = self.wanted(&view.state)?;
+        let write = move |view: &View| {
+            let state = &view.state;
+            let seen = Seen::new(state, &wanted.sight);
+            let rows: Vec<Value> = state
+                .offers
+                .offers()
+                .filter(|row| wanted.has(&row.offer.framework, Some(row.offer.agent)))
+                .filter(|row| seen.framework(&row.offer.framework))
+                .map(|row| {
+                    let offer = &row.offer;
+                    let mut value = named(state, &offer.framework);
+                    put_place(state, &mut value, offer.agent, &offer.resources);
+                    value["id"] = json!(offer.id.to_string());
+                    value["role"] = json!(offer.role.as_str());
+                    value["age_seconds"] = json!(view.time.since(row.made).as_secs_f64());
+                    value
+                })
+                .collect();
+            json!({ "offers": rows })
+        };
+        self.written(view, write).await
+    }
+
+    pub(super) async fn tasks(&self) -> Outcome {
+        let view = self.view().await?;
+        let wanted = self.wanted(&view.state)?;
+        let all = self.parameter("all").is_some_and(|all| all != "false");
+        let all = all || wanted.state.is_some_and(TaskState::is_terminal);
+        let write = move |view: &View| json!({ "tasks": wanted.tasks(view, all) });
+        self.written(view, write).await
+    }
+
+    /// The filters of a listing.
+    fn wanted(&self, state: &State) -> Result<Wanted, Box<Reply>> {
+        let agent = self.parameter("agent");
+        let framework = self.parameter("framework");
+        let sight = self.sight();
+        let mut wanted = Wanted {
+            agent: agent.map(|name| agent_named(state, &name)).transpose()?,
+            framework: framework
+                .map(|name| framework_named(state, &sight, &name))
+                .transpose()?,
+            state: None,
+            waiting: false,
+            sight,
+        };
+        if let Some(text) = self.parameter("state") {
+            let word = text.to_ascii_uppercase();
+            let word = word.strip_prefix("TASK_").unwrap_or(&word);
+            wanted.waiting = word == "WAITING";
+            wanted.state = TaskState::ALL
+                .into_iter()
+                .find(|state| state.as_str().strip_prefix("TASK_") == Some(word));
+            if wanted.state.is_none() && !wanted.waiting {
+                let names = TaskState::ALL.map(TaskState::as_str).join(", ");
+                return Err(Box::new(reply::problem(
+                    StatusCode::BAD_REQUEST,
+                    format!("'{text}' is no state of a task"),
+                    "",
+                    format!("WAITING, {names}"),
+                )));
+            }
+        }
+        Ok(wanted)
+    }
+}
+
+/// What a listing is narrowed to.
+struct Wanted {
+    agent: Option<AgentId>,
+    framework: Option<FrameworkId>,
+    state: Option<TaskState>,
+    /// Only what waits for an offer.
+    waiting: bool,
+    /// What the caller sees.
+    sight: Sight,
+}
+
+impl Wanted {
+    /// The tasks that are wanted; those that have ended, too, if `all` are.
+    fn tasks(&self, view: &View, all: bool) -> Vec<Value> {
+        let mut rows = Vec::new();
+        let seen = Seen::new(&view.state, &self.sight);
+        if self.agent.is_none() && self.state.is_none() && self.has(&runs_framework(), None) {
+            rows = waiting(view, &seen);
+        }
+        if self.waiting {
+            return rows;
+        }
+        let live = view.state.offers.tasks();
+        let live = live.filter(|task| {
+            let row = task.row;
+            (all || !row.reported.is_terminal())
+                && self.has(&task.key.framework, Some(row.assignment.agent))
+                && self.state.is_none_or(|state| state == row.state_seen())
+                && seen.assigned(&row.assignment)
+        });
+        rows.extend(live.map(|found| task(&view.state, found.key, found.row)));
+        if all {
+            let ended = view.state.offers.completed_tasks().filter(|ended| {
+                let assignment = &ended.assignment;
+                self.has(&assignment.key.framework, Some(assignment.agent))
+                    && self.state.is_none_or(|state| state == ended.state)
+                    && seen.assigned(assignment)
+            });
+            rows.extend(ended.map(|ended| completed(&view.state, ended)));
+        }
+        rows
+    }
+}
+
+impl Wanted {
+    fn has(&self, framework: &FrameworkId, agent: Option<AgentId>) -> bool {
+        self.framework.as_ref().is_none_or(|only| only == framework)
+            && (self.agent.is_none() || self.agent == agent)
+    }
+}
+
+/// Whether an agent is there.
+pub(super) fn status(row: &AgentRow) -> &'static str {
+    match row.presence {
+        Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => {
+            "connected"
+        }
+        Presence::Disconnected { .. } => "disconnected",
+        Presence::Unreachable { .. } => "unreachable",
+    }
+}
+
+fn agent(id: AgentId, row: &AgentRow, sight: &Sight, tasks: usize) -> Value {
+    let master = row.presence.master().map(|master| master.to_string());
+    json!({
+        "id": id.to_string(),
+        "name": row.info.name.as_str(),
+        "node": row.info.node.to_string(),
+        "http": row.info.http.to_string(),
+        "status": status(row),
+        "disk_full": matches!(row.presence, Presence::Full { .. }),
+        "disk_read_only": matches!(row.presence, Presence::ReadOnly { .. }),
+        "master": master,
+        "epoch": row.epoch.0,
+        "domain": row.info.domain().map(ToString::to_string),
+        "resources": sight.resources(&row.info.resources).to_string(),
+        "free": sight.resources(&row.free).to_string(),
+        "tasks": tasks,
+    })
+}
+
+fn framework(row: &FrameworkRow) -> Value {
+    let status = match row.stream() {
+        Some(_) => "connected",
+        None => "disconnected",
+    };
+    let roles: Vec<&str> = row.info.roles.iter().map(Role::as_str).collect();
+    json!({
+        "name": &*row.info.name,
+        "status": status,
+        "roles": roles,
+        "failover_timeout": row.info.failover_timeout.as_secs_f64(),
+    })
+}
+
+/// Slots of runs that no offer was accepted for.
+fn waiting(view: &View, seen: &Seen<'_>) -> Vec<Value> {
+    let runs = &view.state.runs;
+    let shown = runs.waiting().filter(|slot| seen.run(slot.run));
+    let rows = shown.filter_map(|slot| {
+        let spec = &runs.run(slot.run)?.spec;
+        let mut row = named(&view.state, &shoal_master::runs_framework());
+        row["id"] = json!(slot.task_id(&spec.name).ok()?.as_str());
+        row["name"] = json!(&*spec.name);
+        row["state"] = json!("WAITING");
+        row["resources"] = json!(spec.resources.to_string());
+        row["terminal"] = json!(false);
+        Some(row)
+    });
+    rows.collect()
+}
+
+fn named(state: &State, framework: &shoal_api::FrameworkId) -> Value {
+    let name = match state.offers.framework(framework) {
+        Some(row) => row.info.name.to_string(),
+        None => framework.to_string(),
+    };
+    json!({ "framework": framework.as_str(), "framework_name": name })
+}
+
+/// One task that has a row.
+pub(super) fn task(state: &State, key: &TaskKey, row: &TaskRow) -> Value {
+    let mut value = named(state, &key.framework);
+    let assignment = &row.assignment;
+    put_place(
+        state,
+        &mut value,
+        assignment.agent,
+        &assignment.spec.resources,
+    );
+    value["id"] = json!(key.task.as_str());
+    value["name"] = json!(&*assignment.spec.name);
+    value["launch"] = json!(key.launch.to_string());
+    value["state"] = json!(row.state_seen().as_str());
+    value["terminal"] = json!(row.reported.is_terminal());
+    value["killed"] = json!(row.kill.is_some());
+    value["orphan"] = json!(row.standing == Standing::Orphan);
+    put_report(&mut value, row.statuses.last());
+    value
+}
+
+/// One task that has ended and whose end was acknowledged.
+pub(super) fn completed(state: &State, ended: &CompletedTask) -> Value {
+    let assignment = &ended.assignment;
+    let mut value = named(state, &assignment.key.framework);
+    put_place(
+        state,
+        &mut value,
+        assignment.agent,
+        &assignment.spec.resources,
+    );
+    value["id"] = json!(assignment.key.task.as_str());
+    value["name"] = json!(&*assignment.spec.name);
+    value["launch"] = json!(assignment.key.launch.to_string());
+    value["state"] = json!(ended.state.as_str());
+    value["terminal"] = json!(true);
+    put_report(&mut value, ended.statuses.last());
+    value
+}
+
+fn put_place(state: &State, value: &mut Value, agent: AgentId, resources: &Resources) {
+    value["agent"] = json!(agent.to_string());
+    let row = state.offers.agent(agent);
+    value["agent_name"] = json!(row.map(|row| row.info.name.as_str()));
+    value["resources"] = json!(resources.to_string());
+}
+
+fn put_report(value: &mut Value, report: Option<&Report>) {
+    value["exit"] = report
+        .and_then(|report| report.exit)
+        .map_or(Value::Null, exit);
+    value["healthy"] = json!(report.and_then(|report| report.source.findings().healthy));
+    value["message"] = json!(report.map(|report| &*report.message));
+}
+
+/// How a process ended.
+pub(super) fn exit(exit: Exit) -> Value {
+    match exit {
+        Exit::Code(code) => json!({ "code": code }),
+        Exit::Signal(signal) => json!({ "signal": signal }),
+    }
+}
+
+/// Where a slot of a run stands.
+pub(super) fn slot(state: &State, slot: &SlotState) -> Value {
+    let agent_name = |agent: AgentId| {
+        let row = state.offers.agent(agent);
+        row.map(|row| row.info.name.to_string())
+    };
+    match slot {
+        SlotState::Waiting => json!({ "state": "WAITING", "terminal": false, "started": false }),
+        SlotState::Placed { agent, state: task } => json!({
+            "state": task.as_str(),
+            "terminal": false,
+            "started": true,
+            "agent": agent.to_string(),
+            "agent_name": agent_name(*agent),
+        }),
+        SlotState::Ended {
+            agent,
+            state: task,
+            exit: how,
+            message,
+            at,
+        } => json!({
+            "state": task.as_str(),
+            "terminal": true,
+            "started": how.is_some(),
+            "agent": agent.map(|agent| agent.to_string()),
+            "agent_name": agent.and_then(agent_name),
+            "exit": how.map_or(Value::Null, exit),
+            "message": &**message,
+            "ended": at.as_seconds(),
+        }),
+    }
+}

@@ -1,0 +1,185 @@
+//! Maintenance of machines: what is planned, and what an operator orders of one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use shoal_api::call::InverseAnswer;
+use shoal_api::{AgentId, Machine, Timestamp, Unavailability, Window};
+use shoal_auth::authorize::List;
+use shoal_host::clock;
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Answer, Request, State};
+use shoal_offers::{MachineMode, MaintenanceOrder};
+use shoal_serve_core::listing;
+use shoal_serve_core::route::MachineVerb;
+
+use super::{Call, Outcome, done, listing};
+
+/// The body of a request to plan.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Plan {
+    #[serde(default)]
+    start: Option<f64>,
+    #[serde(default)]
+    duration: Option<f64>,
+}
+
+/// The body of the other requests.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Nothing {}
+
+impl Call<'_> {
+    pub(super) async fn maintenance(&self) -> Outcome {
+        let view = self.view().await?;
+        let sight = self.sight();
+        let is_shown = sight.sees_all(List::GetMaintenanceStatuses);
+        let machines = view.state.offers.machines().filter(|_| is_shown);
+        let rows = machines.map(|row| {
+            let agents = agents_of(&view.state, &row.machine);
+            let agents = agents
+                .iter()
+                .map(|(id, name)| json!({ "id": id.to_string(), "name": name }));
+            json!({
+                "hostname": &*row.machine.hostname,
+                "ip": &*row.machine.ip,
+                "mode": match row.mode {
+                    MachineMode::Draining => "draining",
+                    MachineMode::Down => "down",
+                },
+                "start": row.unavailability.start.as_seconds(),
+                "duration": row.unavailability.duration.map(|duration| duration.as_secs_f64()),
+                "agents": agents.collect::<Vec<Value>>(),
+                "answers": answers_of(&view.state, &row.machine),
+            })
+        });
+        let rows: Vec<Value> = rows.collect();
+        Ok(listing(&view, &json!({ "machines": rows })))
+    }
+
+    pub(super) async fn maintain(&self, verb: MachineVerb, name: &str) -> Outcome {
+        let view = self.view().await?;
+        let machine = machine_named(&view.state, name)?;
+        let agents = agents_of(&view.state, &machine);
+        let tasks = agents
+            .iter()
+            .flat_map(|(id, _)| view.state.offers.tasks_of_agent(*id));
+        let tasks = tasks.filter(|task| task.row.holds()).count();
+        let document =
+            json!({ "hostname": &*machine.hostname, "ip": &*machine.ip, "tasks": tasks });
+        let order = self.machine_order(verb, machine)?;
+        match self.master.ask(Request::Maintain(order)).await {
+            Answer::Done => Ok(reply::json(StatusCode::OK, &document)),
+            answer => done(&answer),
+        }
+    }
+
+    fn machine_order(
+        &self,
+        verb: MachineVerb,
+        machine: Machine,
+    ) -> Result<MaintenanceOrder, Box<Reply>> {
+        if verb != MachineVerb::Schedule {
+            let Nothing {} = self.json()?;
+        }
+        let machines = vec![machine];
+        Ok(match verb {
+            MachineVerb::Cancel => MaintenanceOrder::Cancel(machines),
+            MachineVerb::Down => MaintenanceOrder::Down(machines),
+            MachineVerb::Up => MaintenanceOrder::Up(machines),
+            MachineVerb::Schedule => {
+                let Plan { start, duration } = self.json()?;
+                let duration = duration.map(Duration::try_from_secs_f64).transpose();
+                let duration = duration.map_err(|_| {
+                    let error = "duration is no number of seconds";
+                    Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
+                })?;
+                // Beyond its range a time is the end of it.
+                let start = start.map(|start| Timestamp::from_nanos((start * 1e9) as i64));
+                let unavailability = Unavailability {
+                    start: start.unwrap_or_else(clock::calendar),
+                    duration,
+                };
+                MaintenanceOrder::Plan(Window {
+                    machines,
+                    unavailability,
+                })
+            }
+        })
+    }
+}
+
+/// What frameworks said to the maintenance of a machine.
+fn answers_of(state: &State, machine: &Machine) -> Vec<Value> {
+    let all = listing::answers(state, machine).into_iter();
+    let rows = all.map(|(framework, answer, at)| {
+        json!({
+            "framework": framework.as_str(),
+            "answer": match answer {
+                InverseAnswer::Accept => "accept",
+                InverseAnswer::Decline => "decline",
+            },
+            "time": at.as_seconds(),
+        })
+    });
+    rows.collect()
+}
+
+/// The agents on a machine, also those that are down with it.
+fn agents_of(state: &State, machine: &Machine) -> Vec<(AgentId, String)> {
+    let offers = &state.offers;
+    let there = offers.agents_at(machine).filter_map(|id| {
+        let row = offers.agent(id)?;
+        Some((id, row.info.name.to_string()))
+    });
+    let folded = machine.folded();
+    let down = offers.down_agents();
+    let down = down.filter(|(_, row)| row.machine == folded);
+    there
+        .chain(down.map(|(id, row)| (id, row.name.to_string())))
+        .collect()
+}
+
+/// The machine of an agent by the agent's id or name, or the one with that hostname or address.
+fn machine_named(state: &State, text: &str) -> Result<Machine, Box<Reply>> {
+    let offers = &state.offers;
+    let is_it = |machine: &Machine| {
+        machine.hostname.eq_ignore_ascii_case(text) || (&*machine.ip == text && !text.is_empty())
+    };
+    let of_agents = offers.agents().filter_map(|(id, row)| {
+        let machine = Machine::of(&row.info.http);
+        let named = row.info.name.as_str() == text || id.to_string() == text;
+        (named || is_it(&machine)).then_some(machine)
+    });
+    let down = offers.down_agents().filter_map(|(id, row)| {
+        let named = row.name.as_str() == text || id.to_string() == text;
+        named.then(|| row.machine.clone())
+    });
+    let planned = offers
+        .machines()
+        .map(|row| row.machine.clone())
+        .filter(is_it);
+    let all = of_agents.chain(down).chain(planned);
+    let mut found: BTreeMap<Machine, Machine> =
+        all.map(|machine| (machine.folded(), machine)).collect();
+    let text: String = text.chars().take(200).collect();
+    match (found.pop_first(), found.len()) {
+        (Some((_, machine)), 0) => Ok(machine),
+        (None, _) => Err(Box::new(reply::problem(
+            StatusCode::NOT_FOUND,
+            format!("no machine and no agent is named '{text}'"),
+            "",
+            "`shoal agents` lists agents, `shoal maintenance list` the machines that are planned for",
+        ))),
+        (Some(_), more) => Err(Box::new(reply::problem(
+            StatusCode::CONFLICT,
+            format!("{} machines are named '{text}'", more + 1),
+            "",
+            "name the one you mean by an agent's id",
+        ))),
+    }
+}

@@ -1,0 +1,324 @@
+//! Shoal's own API, `/shoal/v1`: JSON in, JSON out, errors that say what, why and what to do.
+
+mod agents;
+mod backup;
+mod deployments;
+mod events;
+mod inside;
+mod jobs;
+mod lists;
+mod maintenance;
+mod names;
+mod quorum;
+mod roles;
+mod runs;
+mod scaling;
+mod targets;
+mod tasks;
+mod timeline;
+mod volumes;
+mod why;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::HeaderValue;
+use http::{HeaderMap, Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use shoal_api::job::{JobRefusal, Switch};
+use shoal_api::{Index, RunRefusal, ServiceRefusal};
+use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
+use shoal_http::body;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Answer, Refused, View};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::page;
+use shoal_serve_core::route::{Deployments, Ours};
+use shoal_serve_core::state::Api;
+
+pub use inside::used_on;
+pub use quorum::leader;
+#[cfg(feature = "fuzzing")]
+pub use runs::read_run;
+
+/// A refusal on its way to the client.
+type Outcome = Result<Reply, Box<Reply>>;
+
+/// Answers a request to an endpoint that needs a master.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    ours: Ours,
+    request: Request<Incoming>,
+) -> Reply {
+    if let Ours::TaskExec(task) = &ours {
+        return inside::run(api, caller, master, task, request).await;
+    }
+    let (parts, incoming) = request.into_parts();
+    let read = parts.method == Method::GET || parts.method == Method::HEAD;
+    if ours.changes() && parts.method != Method::POST {
+        return reply::method_not_allowed("POST");
+    }
+    if !ours.changes() && !read {
+        return reply::method_not_allowed("GET");
+    }
+    let bytes = match body::read(&parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
+    };
+    if ours.changes()
+        && !bytes.is_empty()
+        && let Err(refused) = page::refuse_form(&parts.headers)
+    {
+        return *refused;
+    }
+    let call = Call {
+        api,
+        caller,
+        master,
+        query: parts.uri.query(),
+        headers: &parts.headers,
+        body: &bytes,
+    };
+    let outcome = call.serve(ours).await;
+    outcome.unwrap_or_else(|refusal| *refusal)
+}
+
+/// One request, taken apart.
+struct Call<'a> {
+    api: &'a Arc<Api>,
+    caller: &'a Caller,
+    master: &'a Mailbox,
+    query: Option<&'a str>,
+    headers: &'a HeaderMap,
+    body: &'a [u8],
+}
+
+impl Call<'_> {
+    async fn serve(&self, ours: Ours) -> Outcome {
+        match ours {
+            Ours::Events => self.events().await,
+            Ours::Agents => self.agents().await,
+            Ours::AgentOrder(verb, agent) => self.order_agent(verb, &agent).await,
+            Ours::Maintenance => self.maintenance().await,
+            Ours::Maintain(verb, machine) => self.maintain(verb, &machine).await,
+            Ours::Frameworks => self.frameworks().await,
+            Ours::Teardown(framework) => self.teardown(&framework).await,
+            Ours::Offers => self.offers().await,
+            Ours::Tasks => self.tasks().await,
+            Ours::Task(task) => self.task(&task).await,
+            Ours::TaskLogs(task) => self.task_logs(&task).await,
+            Ours::TaskFiles(task) => self.task_files(&task).await,
+            Ours::TaskFile(task) => self.task_file(&task).await,
+            Ours::Usage => self.usage(None).await,
+            Ours::TaskUsage(task) => self.usage(Some(&task)).await,
+            Ours::TaskExec(_) => unreachable!("answered above"),
+            Ours::Timeline(task) => self.timeline(&task).await,
+            Ours::TaskKill(task) => self.task_kill(&task).await,
+            Ours::Jobs => self.jobs().await,
+            Ours::JobsPause => self.pause_jobs(Switch::On).await,
+            Ours::JobsResume => self.pause_jobs(Switch::Off).await,
+            Ours::JobRuns(job) => self.job_runs(&job).await,
+            Ours::JobOrder(verb, job) => self.order_job(verb, &job).await,
+            Ours::Runs => self.create_run().await,
+            Ours::Run(run) => self.run(&run).await,
+            Ours::RunKill(run) => self.kill_run(&run).await,
+            Ours::Roles => self.roles().await,
+            Ours::Targets => self.targets().await,
+            Ours::RoleWeight(role) => self.set_weight(&role).await,
+            Ours::RoleQuota(role) => self.set_quota(&role).await,
+            Ours::Deployments(Deployments::List) => self.deployments().await,
+            Ours::Deployments(Deployments::One(id)) => self.deployment(&id).await,
+            Ours::Deployments(Deployments::Scaling) => self.scaling().await,
+            Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
+            Ours::Why(name) => self.why(&name).await,
+            Ours::Quorum => self.quorum().await,
+            Ours::Backup => self.backup().await,
+            Ours::QuorumRemove => self.quorum_remove().await,
+            Ours::QuorumTransfer => self.quorum_transfer().await,
+            Ours::QuorumPromote => self.quorum_promote().await,
+        }
+    }
+
+    /// A value of the query.
+    fn parameter(&self, name: &str) -> Option<String> {
+        query(self.query, name)
+    }
+
+    /// Whether the caller may do this to what the request names.
+    fn may(&self, list: List, object: Object<'_>) -> Result<(), Box<Reply>> {
+        let policy = &self.api.policy;
+        allowed(policy.authorize(self.caller, Action::Ruled(list), object))
+    }
+
+    /// What the caller sees.
+    fn sight(&self) -> Sight {
+        self.api.policy.sight(self.caller)
+    }
+
+    /// The body as JSON of that form; an empty body is an empty object.
+    fn json<T: DeserializeOwned>(&self) -> Result<T, Box<Reply>> {
+        let text: &[u8] = if self.body.is_empty() {
+            b"{}"
+        } else {
+            self.body
+        };
+        serde_json::from_slice(text).map_err(|error| {
+            Box::new(reply::problem(
+                StatusCode::BAD_REQUEST,
+                "the body is not what is expected here",
+                error.to_string(),
+                "",
+            ))
+        })
+    }
+
+    /// The ledger, current; with `stale=ok` as it is here.
+    async fn view(&self) -> Result<View, Box<Reply>> {
+        match self.parameter("stale").as_deref() {
+            Some("ok") => self.stale().await,
+            Some(_) | None => self.ask_for_view(shoal_master::Request::Read).await,
+        }
+    }
+
+    /// A listing, written aside: neither the machine nor other connections wait for it.
+    async fn written(
+        &self,
+        view: View,
+        write: impl FnOnce(&View) -> Value + Send + 'static,
+    ) -> Outcome {
+        let of = (view.index, view.age);
+        let write = move || format!("{}\n", write(&view));
+        let written = shoal_serve_core::listing::written(self.api, "application/json", write).await;
+        let mut reply = written.map_err(|_| busy())?;
+        put_age(&mut reply, of);
+        Ok(reply)
+    }
+
+    /// The ledger as it is here.
+    async fn stale(&self) -> Result<View, Box<Reply>> {
+        self.ask_for_view(shoal_master::Request::ReadStale).await
+    }
+
+    async fn ask_for_view(&self, request: shoal_master::Request) -> Result<View, Box<Reply>> {
+        match self.master.ask(request).await {
+            Answer::State(view) => Ok(view),
+            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
+            Answer::Done
+            | Answer::RunCreated(_)
+            | Answer::Deployed(_)
+            | Answer::File(_)
+            | Answer::Explained(_) => Err(Box::new(unexpected())),
+        }
+    }
+}
+
+fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
+    asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
+}
+
+/// A listing with the age of what it lists.
+fn listing(view: &View, document: &Value) -> Reply {
+    let mut reply = reply::json(StatusCode::OK, document);
+    put_age(&mut reply, (view.index, view.age));
+    reply
+}
+
+/// Of which index the answer is, and how old.
+fn put_age(reply: &mut Reply, (index, age): (Index, Duration)) {
+    let headers = reply.headers_mut();
+    headers.insert("shoal-index", HeaderValue::from(index.0));
+    let age = format!("{:.3}", age.as_secs_f64());
+    let age = HeaderValue::from_str(&age).expect("a number is a header value");
+    headers.insert("shoal-age-seconds", age);
+}
+
+fn busy() -> Box<Reply> {
+    Box::new(reply::problem(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "too many listings are being written or sent",
+        "",
+        "ask again in a moment, or another master",
+    ))
+}
+
+fn unexpected() -> Reply {
+    reply::problem(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "the machine answered something else than what was asked",
+        "",
+        "this is a bug",
+    )
+}
+
+/// How the master's refusals look.
+pub fn refusal(refused: &Refused) -> Reply {
+    let hint = match refused {
+        Refused::Unavailable => {
+            "tasks keep running; `shoal quorum list` and /shoal/v1/members show which masters are \
+             there, `shoal doctor` on a master what ails it (a full disk, for one), and ?stale=ok \
+             lists without a leader"
+        }
+        Refused::Unanswered => {
+            "look before you ask again: `shoal tasks --all` lists what was launched, `shoal events` what was done, \
+             and `shoal doctor` on a master says what ails it (a full disk, for one)"
+        }
+        Refused::NoRoom => {
+            "`shoal doctor` there says how much room is missing; SHOAL_ADDR takes several masters"
+        }
+        Refused::Busy => "ask again in a moment",
+        Refused::Run(RunRefusal::TooMany(_)) => "wait until some of them have ended",
+        Refused::NoSuchTask(_) => "`shoal tasks --all` lists tasks",
+        Refused::TaskEnded(_) => "`shoal explain` tells how",
+        Refused::Offers(_)
+        | Refused::Run(_)
+        | Refused::Service(_)
+        | Refused::Job(_)
+        | Refused::Quorum(_)
+        | Refused::TooLarge => "",
+    };
+    let status = match refused {
+        Refused::Busy | Refused::NoRoom | Refused::Unavailable => {
+            return reply::unchanged(refused.to_string(), hint);
+        }
+        Refused::Unanswered => StatusCode::SERVICE_UNAVAILABLE,
+        Refused::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Refused::NoSuchTask(_) | Refused::Run(RunRefusal::NotFound(_)) => StatusCode::NOT_FOUND,
+        Refused::Run(RunRefusal::TooMany(_)) => StatusCode::TOO_MANY_REQUESTS,
+        Refused::Run(_) => StatusCode::BAD_REQUEST,
+        Refused::Service(ServiceRefusal::NotFound(_) | ServiceRefusal::NoDeployment(_)) => {
+            StatusCode::NOT_FOUND
+        }
+        Refused::Service(
+            ServiceRefusal::Locked(_) | ServiceRefusal::Changed(_) | ServiceRefusal::NotSo(..),
+        ) => StatusCode::CONFLICT,
+        Refused::Service(
+            ServiceRefusal::Cycle(_)
+            | ServiceRefusal::Clash(_)
+            | ServiceRefusal::OtherKind(_)
+            | ServiceRefusal::Resident(_),
+        ) => StatusCode::UNPROCESSABLE_ENTITY,
+        Refused::Service(ServiceRefusal::TooMany { .. }) => StatusCode::FORBIDDEN,
+        Refused::Job(JobRefusal::NotFound(_)) => StatusCode::NOT_FOUND,
+        Refused::Job(_) => StatusCode::BAD_REQUEST,
+        Refused::Offers(_) | Refused::Quorum(_) | Refused::TaskEnded(_) => StatusCode::CONFLICT,
+    };
+    reply::problem(status, refused.to_string(), "", hint)
+}
+
+/// How an answer without content looks.
+fn done(answer: &Answer) -> Outcome {
+    match answer {
+        Answer::Done => Ok(reply::json(StatusCode::OK, &json!({}))),
+        Answer::Refused(refused) => Err(Box::new(refusal(refused))),
+        Answer::State(_)
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::File(_)
+        | Answer::Explained(_) => Err(Box::new(unexpected())),
+    }
+}

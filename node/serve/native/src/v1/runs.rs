@@ -1,0 +1,259 @@
+//! Runs: create one, look at it, end it.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use shoal_agent::image::ImageName;
+use shoal_api::standing::Priority;
+use shoal_api::{Command, Image, Resources, RunId, RunRefusal, RunSpec, Slot};
+use shoal_auth::authorize::{List, Object};
+use shoal_http::reply;
+use shoal_master::{Answer, Refused, Request, State};
+use shoal_serve_core::visibility::Seen;
+
+use super::{Call, Outcome, done, listing, lists, refusal, unexpected};
+
+/// The body of a request for a run.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewRun {
+    name: String,
+    #[serde(default)]
+    command: Vec<String>,
+    #[serde(default)]
+    image: Option<String>,
+    #[serde(default)]
+    environment: Vec<Variable>,
+    resources: String,
+    #[serde(default)]
+    user: Option<String>,
+    #[serde(default)]
+    kill_grace: Option<f64>,
+    #[serde(default = "one")]
+    count: u32,
+    #[serde(default)]
+    priority: Option<i16>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Variable {
+    name: String,
+    value: String,
+}
+
+fn one() -> u32 {
+    1
+}
+
+/// Bytes in all words of a command and its environment together. Ours.
+const COMMAND_BYTES: usize = 128 * 1024;
+
+fn spec(run: NewRun) -> Result<RunSpec, String> {
+    if run.name.is_empty() {
+        return Err("the name is empty".to_owned());
+    }
+    let words = run.command.iter().map(String::len).sum::<usize>();
+    let variables = run
+        .environment
+        .iter()
+        .map(|v| v.name.len() + v.value.len())
+        .sum::<usize>();
+    if words + variables > COMMAND_BYTES {
+        return Err(format!(
+            "command and environment have more than {COMMAND_BYTES} bytes"
+        ));
+    }
+    let nul = |text: &String| text.contains('\0');
+    if run.command.iter().any(nul)
+        || run
+            .environment
+            .iter()
+            .any(|v| nul(&v.name) || nul(&v.value))
+    {
+        return Err("a word has a zero byte".to_owned());
+    }
+    let is_level = |level: i16| (-Priority::MOST..=Priority::MOST).contains(&level);
+    if !run.priority.is_none_or(is_level) {
+        return Err(format!("the priority is from -{0} to {0}", Priority::MOST));
+    }
+    let command = command(&run)?;
+    let kill_grace = match run.kill_grace {
+        None => None,
+        Some(seconds) => Some(
+            std::time::Duration::try_from_secs_f64(seconds)
+                .map_err(|_| "kill_grace is no number of seconds")?,
+        ),
+    };
+    Ok(RunSpec {
+        name: Arc::from(run.name),
+        command,
+        environment: run
+            .environment
+            .into_iter()
+            .map(|variable| (Arc::from(variable.name), Arc::from(variable.value)))
+            .collect(),
+        resources: resources(&run.resources)?,
+        user: run.user.map(Arc::from),
+        kill_grace,
+        count: run.count,
+        image: run.image.as_deref().map(Image::named),
+        priority: run.priority,
+    })
+}
+
+/// What its tasks run: with an image, what `docker run` would.
+fn command(run: &NewRun) -> Result<Command, String> {
+    let arguments: Vec<Arc<str>> = run.command.iter().map(|word| Arc::from(&**word)).collect();
+    if let Some(image) = &run.image {
+        ImageName::parse(image)?;
+        return Ok(Command::Image { arguments });
+    }
+    let program = arguments.first().filter(|program| !program.is_empty());
+    let program = Arc::clone(program.ok_or("the command is empty")?);
+    Ok(Command::Exec { program, arguments })
+}
+
+/// The run that a body asks for, if it can be created.
+#[cfg(feature = "fuzzing")]
+pub fn read_run(body: &[u8]) -> Option<RunSpec> {
+    let spec = spec(serde_json::from_slice(body).ok()?).ok()?;
+    spec.check().is_ok().then_some(spec)
+}
+
+fn resources(text: &str) -> Result<Resources, String> {
+    let resources = Resources::parse(text).map_err(|error| error.to_string())?;
+    match resources.iter().find(|resource| resource.terms.is_some()) {
+        None => Ok(resources),
+        Some(reserved) => Err(format!(
+            "resource '{reserved}' is reserved, and a run takes what is not: leave the (ROLE) out"
+        )),
+    }
+}
+
+impl Call<'_> {
+    pub(super) async fn create_run(&self) -> Outcome {
+        let bad = |why: String| {
+            let error = "the run cannot be created as asked";
+            Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
+        };
+        let spec = spec(self.json()?).map_err(bad)?;
+        spec.check().map_err(|refused| bad(refused.to_string()))?;
+        let user = spec.user.as_deref().unwrap_or_default();
+        self.may(List::RunTasks, Object::Named(user))?;
+        let (name, count) = (Arc::clone(&spec.name), spec.count);
+        match self.master.ask(Request::CreateRun(Box::new(spec))).await {
+            Answer::RunCreated(run) => {
+                let tasks: Vec<Value> = (0..count)
+                    .filter_map(|number| Slot { run, number }.task_id(&name).ok())
+                    .map(|task| json!(task.as_str()))
+                    .collect();
+                let document = json!({ "run": run.0, "tasks": tasks });
+                Ok(reply::json(StatusCode::CREATED, &document))
+            }
+            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
+            Answer::Done
+            | Answer::State(_)
+            | Answer::Deployed(_)
+            | Answer::File(_)
+            | Answer::Explained(_) => Err(Box::new(unexpected())),
+        }
+    }
+
+    pub(super) async fn run(&self, run: &str) -> Outcome {
+        let run = number(run)?;
+        let view = self.view().await?;
+        let runs = &view.state.runs;
+        let sight = self.sight();
+        let seen = Seen::new(&view.state, &sight);
+        let Some(row) = runs.run(run).filter(|_| seen.run(run)) else {
+            return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
+        };
+        let tasks: Vec<Value> = runs
+            .slots_of(run)
+            .map(|(slot, slot_row)| {
+                let mut value = lists::slot(&view.state, &slot_row.state);
+                let task = slot.task_id(&row.spec.name).ok();
+                value["id"] = json!(task.as_ref().map(|task| task.as_str()));
+                value
+            })
+            .collect();
+        let document = json!({
+            "run": run.0,
+            "name": &*row.spec.name,
+            "count": row.spec.count,
+            "unfinished": row.unfinished,
+            "killed": row.killed,
+            "tasks": tasks,
+        });
+        Ok(listing(&view, &document))
+    }
+
+    pub(super) async fn kill_run(&self, run: &str) -> Outcome {
+        let run = number(run)?;
+        if self.api.policy.acls.is_some() {
+            let view = self.view().await?;
+            let user = user_of(&view.state, run);
+            self.may(
+                List::RunTasks,
+                user.map_or(Object::Everything, Object::Named),
+            )?;
+        }
+        done(&self.master.ask(Request::KillRun(run)).await)
+    }
+}
+
+/// As whom the tasks of a run run: a text without letters if that was not said.
+pub(super) fn user_of(state: &State, run: RunId) -> Option<&str> {
+    let run = state.runs.run(run)?;
+    Some(run.spec.user.as_deref().unwrap_or_default())
+}
+
+fn number(text: &str) -> Result<RunId, Box<reply::Reply>> {
+    text.parse().map(RunId).map_err(|_| {
+        let error = format!("'{text}' is no run");
+        Box::new(reply::problem(
+            StatusCode::BAD_REQUEST,
+            error,
+            "",
+            "a run has a number",
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<RunSpec, String> {
+        spec(serde_json::from_str(text).map_err(|error| error.to_string())?)
+    }
+
+    #[test]
+    fn a_run_needs_a_command_and_resources() {
+        let good = read(r#"{"name":"a","command":["ls","-l"],"resources":"cpus:1"}"#).unwrap();
+        assert_eq!(good.count, 1);
+        for bad in [
+            r#"{"name":"a","command":[],"resources":"cpus:1"}"#,
+            r#"{"name":"a","command":["a\u0000"],"resources":"cpus:1"}"#,
+            r#"{"name":"a","command":["a"],"resources":"cpus:x"}"#,
+            r#"{"name":"a","command":["a"],"resources":"cpus:1","kill_grace":-1}"#,
+            r#"{"name":"a","command":"ls","resources":"cpus:1"}"#,
+            r#"{"command":["a"],"resources":"cpus:1"}"#,
+            r#"{"name":"","command":["a"],"resources":"cpus:1"}"#,
+            r#"{"name":"a","command":["a"],"resources":"cpus:1","retries":3}"#,
+            r#"{"name":"a","image":"UPPER","resources":"cpus:1"}"#,
+        ] {
+            assert!(read(bad).is_err(), "{bad}");
+        }
+        let good = read(r#"{"name":"a","image":"alpine","resources":"cpus:1"}"#).unwrap();
+        assert_eq!(
+            good.command,
+            Command::Image {
+                arguments: Vec::new()
+            }
+        );
+    }
+}

@@ -1,0 +1,66 @@
+//! `GET /shoal/v1/targets`: what Prometheus can scrape, in the form of its HTTP service discovery: every node, and
+//! every port of every instance of a service.
+
+use http::StatusCode;
+use serde_json::{Map, Value, json};
+use shoal_api::TaskState;
+use shoal_api::member::MemberStatus;
+use shoal_gossip_shell::tags;
+use shoal_http::reply;
+use shoal_marathon::stored;
+
+use super::{Call, Outcome};
+
+impl Call<'_> {
+    pub(super) async fn targets(&self) -> Outcome {
+        let view = self.view().await?;
+        let (services, sight) = (&view.state.services, self.sight());
+        let members = self.api.board.members();
+        let living = members
+            .iter()
+            .filter(|member| member.status == MemberStatus::Alive);
+        let nodes = living.filter_map(|member| {
+            let http = tags::http(member)?;
+            let labels =
+                json!({ "__meta_shoal_node": member.name.as_ref().map(|name| name.as_str()) });
+            Some(json!({ "targets": [http.to_string()], "labels": labels }))
+        });
+        let mut targets: Vec<Value> = nodes.collect();
+        for (id, row) in services.services() {
+            if !sight.service(&row.spec) {
+                continue;
+            }
+            let kept = stored(&row.spec);
+            let own = kept.get("labels").and_then(Value::as_object).cloned();
+            let own = own.unwrap_or_default();
+            let placed = services.instances_of(row.number);
+            let placed = placed.filter_map(|(one, instance)| Some((one, instance.placed()?)));
+            for (one, placed) in placed.filter(|(_, placed)| placed.state == TaskState::Running) {
+                for at in 0..placed.ports.len() {
+                    let (address, Some(port)) = placed.place(&row.spec, at) else {
+                        continue;
+                    };
+                    let name = row.spec.ports.get(at).and_then(|port| port.name.as_deref());
+                    let mut labels = Map::new();
+                    let mut put = |key: String, value: &str| {
+                        labels.insert(format!("__meta_shoal_{key}"), json!(value));
+                    };
+                    put("service".to_owned(), id.as_str());
+                    put("instance".to_owned(), &one.name(id));
+                    put("port_index".to_owned(), &at.to_string());
+                    put("port_name".to_owned(), name.unwrap_or_default());
+                    for (key, value) in &own {
+                        let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
+                        let key: String = key.chars().map(plain).collect();
+                        put(format!("label_{key}"), value.as_str().unwrap_or_default());
+                    }
+                    let host =
+                        address.map_or_else(|| placed.host.to_string(), |own| own.to_string());
+                    let target = format!("{host}:{port}");
+                    targets.push(json!({ "targets": [target], "labels": labels }));
+                }
+            }
+        }
+        Ok(reply::json(StatusCode::OK, &Value::from(targets)))
+    }
+}

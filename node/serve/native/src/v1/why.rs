@@ -1,0 +1,200 @@
+//! Why a framework gets no offers, or why a run's task waits: what the leader's allocator says, with what
+//! the ledger knows beside it.
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use shoal_api::{FrameworkId, Role, SlotState, TaskId};
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Answer, Request, State, runs_framework};
+use shoal_offers::allocator::{Explanation, Reasons, RoleExplanation};
+use shoal_serve_core::visibility::Seen;
+
+use super::names::framework_named;
+use super::tasks::slot_named;
+use super::{Call, Outcome, listing, refusal, unexpected};
+
+impl Call<'_> {
+    pub(super) async fn why(&self, name: &str) -> Outcome {
+        let view = self.view().await?;
+        let state = &view.state;
+        let sight = self.sight();
+        let seen = Seen::new(state, &sight);
+        if let Some(document) = self.why_service(&view, &seen, name) {
+            return Ok(listing(&view, &document));
+        }
+        let task = waiting(state, &seen, name);
+        let framework = match &task {
+            Some(_) => runs_framework(),
+            None => framework_named(state, &sight, name)
+                .map_err(|refusal| placed(state, &seen, name, refusal))?,
+        };
+        let explained = self.explanation(framework.clone()).await?;
+        let mut document = describe(state, &framework, &explained);
+        document["task"] = task.unwrap_or(Value::Null);
+        Ok(listing(&view, &document))
+    }
+
+    async fn explanation(&self, framework: FrameworkId) -> Result<Explanation, Box<Reply>> {
+        match self.master.ask(Request::Explain(framework)).await {
+            Answer::Explained(explained) => Ok(*explained),
+            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
+            Answer::Done
+            | Answer::State(_)
+            | Answer::RunCreated(_)
+            | Answer::Deployed(_)
+            | Answer::File(_) => Err(Box::new(unexpected())),
+        }
+    }
+}
+
+/// Of a task that waits no longer, that is said; of anything else what was to be said before.
+fn placed(state: &State, seen: &Seen<'_>, name: &str, otherwise: Box<Reply>) -> Box<Reply> {
+    let slot = TaskId::new(name).ok().and_then(|id| slot_named(state, &id));
+    let tasks = state.offers.tasks().map(|task| &*task.row.assignment);
+    let ended = state.offers.completed_tasks().map(|task| &*task.assignment);
+    let is_known = slot.is_some_and(|slot| seen.run(slot.run))
+        || tasks
+            .chain(ended)
+            .any(|task| task.key.task.as_str() == name && seen.assigned(task));
+    if !is_known && name.starts_with('/') {
+        let name: String = name.chars().take(200).collect();
+        return Box::new(reply::problem(
+            StatusCode::NOT_FOUND,
+            format!("service '{name}' does not exist"),
+            "",
+            "`shoal services` lists them",
+        ));
+    }
+    if !is_known {
+        return otherwise;
+    }
+    Box::new(reply::problem(
+        StatusCode::CONFLICT,
+        format!("task '{name}' does not wait: it was placed, or has ended"),
+        "",
+        format!("`shoal explain {name}` tells its life"),
+    ))
+}
+
+/// A run's task of that name that waits, and which agents could hold it.
+fn waiting(state: &State, seen: &Seen<'_>, name: &str) -> Option<Value> {
+    let task = TaskId::new(name).ok()?;
+    let slot = slot_named(state, &task)?;
+    let row = state.runs.slot(slot)?;
+    if !matches!(row.state, SlotState::Waiting) || !seen.run(slot.run) {
+        return None;
+    }
+    let wanted = &state.runs.run(slot.run)?.spec.resources;
+    let connected = || state.offers.agents().filter(|(_, row)| row.is_connected());
+    let large = connected().filter(|(_, row)| row.info.resources.contains(wanted));
+    let free = connected().filter(|(_, row)| row.free.contains(wanted));
+    Some(json!({
+        "id": name,
+        "resources": wanted.to_string(),
+        "agents": connected().count(),
+        "large_enough": large.count(),
+        "free_enough": free.count(),
+    }))
+}
+
+fn describe(state: &State, framework: &FrameworkId, explained: &Explanation) -> Value {
+    let offers = &state.offers;
+    let row = offers.framework(framework);
+    let tasks = offers.tasks_of_framework(framework);
+    let others = offers
+        .offers()
+        .filter(|row| row.offer.framework != *framework);
+    json!({
+        "framework": framework.as_str(),
+        "name": row.map(|row| &*row.info.name),
+        "connected": row.is_some_and(|row| row.stream().is_some()),
+        "tasks": tasks.filter(|task| task.row.holds()).count(),
+        "offers": offers.offers_of(framework).count(),
+        "offers_of_others": others.count(),
+        "hoarded_for_seconds": explained.hoarded_for.map(|left| left.as_secs_f64()),
+        "roles": explained
+            .roles
+            .iter()
+            .map(|role| describe_role(state, framework, role))
+            .collect::<Vec<Value>>(),
+    })
+}
+
+fn describe_role(state: &State, framework: &FrameworkId, explained: &RoleExplanation) -> Value {
+    let RoleExplanation {
+        role,
+        wants,
+        share,
+        ahead,
+        agents,
+        filtered_for,
+    } = explained;
+    let row = state.offers.framework(framework);
+    json!({
+        "role": role.as_str(),
+        "wants_offers": wants,
+        "suppressed": row.is_some_and(|row| row.suppressed.contains(role)),
+        "share": *share as f64 / 1e6,
+        "ahead": ahead,
+        "quota": quota(state, &role.top()),
+        "own_minimum": own_minimum(state, framework, role),
+        "agents": counts(agents),
+        "filtered_for_seconds": filtered_for.map(|left| left.as_secs_f64()),
+    })
+}
+
+/// What the framework wants offers to have at least in a role: all of one of these; null if it does not say.
+fn own_minimum(state: &State, framework: &FrameworkId, role: &Role) -> Value {
+    let mut constraints = state.offers.constraints_of(framework).iter();
+    let own = constraints.find(|own| own.role == *role);
+    let Some(least) = own.and_then(|own| own.least.as_ref()) else {
+        return Value::Null;
+    };
+    least.iter().map(ToString::to_string).collect()
+}
+
+/// What an operator said of a role at the top, with what is consumed of it.
+fn quota(state: &State, top: &Role) -> Value {
+    let Some((_, quota)) = state.offers.quotas().find(|(role, _)| *role == top) else {
+        return Value::Null;
+    };
+    let consumption = state.offers.consumption();
+    json!({
+        "role": top.as_str(),
+        "guarantees": quota.guarantees.to_string(),
+        "limits": quota.limits.to_string(),
+        "consumed": consumption.get(top).map(ToString::to_string),
+    })
+}
+
+/// The agents by reason; those that nothing keeps from it first.
+fn counts(reasons: &Reasons) -> Value {
+    let Reasons {
+        offerable,
+        not_connected,
+        unsettled,
+        too_small,
+        constraints,
+        gpus,
+        region,
+        reserved,
+        below_own_minimum,
+        limit,
+        guarantees,
+        filtered,
+    } = reasons;
+    json!({
+        "offerable": offerable,
+        "not_connected": not_connected,
+        "being_offered": unsettled,
+        "nothing_free": too_small,
+        "excluded_by_constraints": constraints,
+        "gpus_not_asked_for": gpus,
+        "other_region": region,
+        "reserved_for_others": reserved,
+        "below_own_minimum": below_own_minimum,
+        "quota_limit": limit,
+        "held_for_guarantees": guarantees,
+        "filtered": filtered,
+    })
+}

@@ -1,0 +1,185 @@
+//! `shoal config`: checks a file, shows what holds and why, prints the reference.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use shoal_cli::flags::OutputForm;
+use shoal_cli::output::{Column, print_json, print_list, print_text, say, text_at};
+use shoal_config;
+use shoal_config::flags::NodeFlags;
+use shoal_config::key::{Key, Reload, Standard};
+use shoal_config::layers::DEFAULT_FILE;
+use shoal_config::problem::{Origin, Problem, Problems};
+use shoal_config::settings::KEYS;
+use shoal_config::{Loaded, reference};
+use shoal_host::failure::{Exit, Failure};
+
+/// Runs it.
+///
+/// # Errors
+/// What is wrong with the configuration.
+pub fn run(form: OutputForm, command: &ConfigCommand) -> Result<ExitCode, Failure> {
+    match command {
+        ConfigCommand::Check { file, config } => {
+            return check(form, file.as_deref().or(config.as_deref()));
+        }
+        ConfigCommand::Show(flags) => {
+            let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+            for (name, near) in shoal_config::layers::misspelt(variables) {
+                say(format_args!(
+                    "shoal: the variable {name} means nothing; did you mean {near}?"
+                ));
+            }
+            show(form, &shoal_config::load(&flags.node())?)?;
+        }
+        ConfigCommand::Reference => print_text(&reference::page())?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
+    let file = match file {
+        Some(file) => file.to_owned(),
+        None => standard_file()?,
+    };
+    let problems = match shoal_config::load_file(&file) {
+        Ok(loaded) => shoal_config::files(&loaded),
+        Err(Problems(problems)) => problems,
+    };
+    let code = match problems.is_empty() {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::from(Exit::Usage.code()),
+    };
+    match form {
+        OutputForm::Json => {
+            let rows: Vec<Value> = problems.iter().map(problem_row).collect();
+            let valid = problems.is_empty();
+            print_json(&json!({ "file": file, "valid": valid, "problems": rows }))?;
+        }
+        OutputForm::Table if problems.is_empty() => {
+            print_text(&format!("{} is valid\n", file.display()))?;
+        }
+        OutputForm::Table => return Err(Problems(problems).into()),
+    }
+    Ok(code)
+}
+
+/// The file that a node would read, if nobody names one.
+fn standard_file() -> Result<PathBuf, Failure> {
+    let named =
+        std::env::var_os(shoal_config::layers::FILE_VARIABLE).filter(|name| !name.is_empty());
+    let file = named.map_or_else(|| PathBuf::from(DEFAULT_FILE), PathBuf::from);
+    match file.exists() {
+        true => Ok(file),
+        false => Err(Failure::new(
+            Exit::Usage,
+            format!("{} is not there", file.display()),
+            "name the file to check",
+        )),
+    }
+}
+
+fn problem_row(problem: &Problem) -> Value {
+    json!({
+        "key": problem.key,
+        "origin": problem.origin.kind(),
+        "from": from(&problem.origin),
+        "error": problem.error,
+        "hint": problem.hint,
+    })
+}
+
+/// Which flag, variable or place; nothing for a default.
+fn from(origin: &Origin) -> Value {
+    match origin {
+        Origin::Default => Value::Null,
+        Origin::Flag(_) | Origin::Variable(_) | Origin::File(_) => Value::from(origin.to_string()),
+    }
+}
+
+fn show(form: OutputForm, loaded: &Loaded) -> Result<(), Failure> {
+    let keys = KEYS.iter().zip(loaded.settings.texts());
+    let rows: Vec<Value> = keys.map(|(key, texts)| row(loaded, key, &texts)).collect();
+    let document = json!({ "file": loaded.layers.file, "keys": rows });
+    let columns = [
+        Column {
+            heading: "KEY",
+            cell: |row| text_at(row, "/key"),
+        },
+        Column {
+            heading: "VALUE",
+            cell: |row| match row["value"].as_array() {
+                _ if row["unset"].is_string() => format!("({})", text_at(row, "/unset")),
+                Some(items) => {
+                    let texts = items.iter().filter_map(Value::as_str);
+                    texts.collect::<Vec<_>>().join(",")
+                }
+                None => text_at(row, "/value"),
+            },
+        },
+        Column {
+            heading: "FROM",
+            cell: |row| match text_at(row, "/from") {
+                from if from.is_empty() => text_at(row, "/origin"),
+                from => from,
+            },
+        },
+    ];
+    print_list(form, &document, "keys", &columns)
+}
+
+fn row(loaded: &Loaded, key: &Key, texts: &[String]) -> Value {
+    let origin = loaded.layers.origin(key.name);
+    let mut row = json!({
+        "key": key.name,
+        "value": shoal_config::key::json(key.shape, texts),
+        "origin": origin.kind(),
+        "from": from(&origin),
+        "flag": format!("--{}", key.flag()),
+        "variable": key.variable(),
+        "reload": key.reload == Reload::Live,
+    });
+    if let (true, Standard::Unset(meaning)) = (texts.is_empty(), key.default) {
+        row["unset"] = Value::from(meaning.replace('`', ""));
+    }
+    row
+}
+
+/// `shoal config`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum ConfigCommand {
+    /// Say everything that is wrong with a file.
+    Check {
+        /// The file; that of `shoal node` by default.
+        file: Option<PathBuf>,
+        /// The same, named as for `shoal node`.
+        #[arg(long, value_name = "FILE", conflicts_with = "file")]
+        config: Option<PathBuf>,
+    },
+    /// Print every value and where it comes from; takes the flags of `shoal node`.
+    Show(ShowFlags),
+    /// Print the page of all keys.
+    Reference,
+}
+
+/// `shoal config show`.
+#[derive(Args, Clone, Debug)]
+pub struct ShowFlags {
+    /// The file to read, as by --config.
+    #[arg(conflicts_with = "config")]
+    file: Option<PathBuf>,
+    /// Those of the node.
+    #[command(flatten)]
+    node: Box<NodeFlags>,
+}
+
+impl ShowFlags {
+    /// The flags of a node that is told the same.
+    pub fn node(&self) -> NodeFlags {
+        let mut node = NodeFlags::clone(&self.node);
+        node.config = self.file.clone().or(node.config);
+        node
+    }
+}

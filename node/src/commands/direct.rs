@@ -1,0 +1,85 @@
+//! Commands that stay, and those that agents start for tasks. They are read by their own flags alone: the
+//! definitions of all commands take a megabyte, which a process that stays would keep, and milliseconds, for which a
+//! task would wait. Words that these flags do not know are left to the whole command line.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{Args, Command};
+use shoal_cli::inside_flags::EnterFlags;
+use shoal_config::flags::NodeFlags;
+use shoal_host::failure::Failure;
+
+use crate::commands::tree::KeeperFlags;
+use crate::dev::flags::DevFlags;
+
+/// Runs the command of this process if it is one of these.
+pub fn run() -> Option<Result<ExitCode, Failure>> {
+    let mut words = std::env::args_os().skip(1);
+    let name = words.next()?;
+    match name.to_str()? {
+        "keeper" => read::<KeeperFlags>(words).map(|flags| crate::commands::keeper(&flags)),
+        "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
+        "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
+        "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
+        _ => None,
+    }
+}
+
+/// Whether the environment names a credential, which the whole command line reads.
+fn speaks() -> bool {
+    std::env::var_os("SHOAL_CREDENTIAL").is_some_and(|file| !file.is_empty())
+}
+
+/// Flags of one command; `None` if anything else stands there.
+fn read<T: Args>(words: impl Iterator<Item = OsString>) -> Option<T> {
+    let command = T::augment_args(Command::new("shoal").no_binary_name(true));
+    let matches = command.try_get_matches_from(words).ok()?;
+    T::from_arg_matches(&matches).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::commands::tree::{Command as All, Flags};
+
+    fn own<T: Args>(words: &[&str]) -> Option<T> {
+        read(words.iter().map(OsString::from))
+    }
+
+    #[test]
+    fn flags_are_read_as_by_the_whole_command_line() {
+        let all = |name: &str, words: &[&str]| {
+            let flags = Flags::try_parse_from(["shoal", name].iter().chain(words));
+            flags.expect("valid flags").command
+        };
+        let words = ["--name", "a", "--join", "b:1", "c:2", "--lifeline"];
+        let All::Node(node) = all("node", &words) else {
+            panic!("not a node");
+        };
+        let read = own::<NodeFlags>(&words).expect("valid flags");
+        assert_eq!(format!("{read:?}"), format!("{node:?}"));
+        let words = ["--masters", "3", "--clean", "--http=127.0.0.9:6000"];
+        let All::Dev(dev) = all("dev", &words) else {
+            panic!("not dev");
+        };
+        let read = own::<DevFlags>(&words).expect("valid flags");
+        assert_eq!(format!("{read:?}"), format!("{dev:?}"));
+        let keeper = own::<KeeperFlags>(&["--dir", "/d", "--lifeline"]).expect("valid flags");
+        assert!(keeper.lifeline && keeper.dir.as_os_str() == "/d");
+        let enter = own::<EnterFlags>(&["--become", "{}"]).expect("valid flags");
+        assert_eq!(enter.entry.as_deref(), Some("{}"));
+    }
+
+    #[test]
+    fn everything_else_is_left_to_it() {
+        for word in ["--help", "--version", "--addr=a:1", "-ojson", "--nonsense"] {
+            assert!(own::<NodeFlags>(&[word]).is_none(), "{word}");
+            assert!(own::<DevFlags>(&["--clean", word]).is_none(), "{word}");
+        }
+        assert!(own::<KeeperFlags>(&[]).is_none(), "a folder is missing");
+        assert!(own::<DevFlags>(&["--masters", "2"]).is_none());
+    }
+}

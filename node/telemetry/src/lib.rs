@@ -1,0 +1,10 @@
+//! Logging and the metrics registry.
+//!
+//! Metric names are defined in `shoal-catalogue`; each crate updates its own metrics.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod limits;
+pub mod log;
+pub mod metrics;

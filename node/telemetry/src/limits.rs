@@ -1,0 +1,7 @@
+//! The limits of this crate, each with what happens when it is reached and the source of its value.
+
+/// Lines of the log that wait for one who follows it. Full: the oldest are dropped, and the follower
+/// is told how many.
+pub const LOG_LINES: usize = 1_024;
+/// Bytes of a line of the log as it is told to followers; a longer one is cut.
+pub const LOG_LINE_BYTES: usize = 8 * 1_024;
