@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use metrics::{Counter, Gauge};
 use shoal_api::agent::HostPort;
-use shoal_config::flags::NodeFlags;
 use shoal_config::given_tags::GivenTags;
 use shoal_config::key::Reload;
 use shoal_config::load;
 use shoal_config::problem::Problems;
+use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::{KEYS, Settings};
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::handlers::{HandlerSpec, Handlers};

@@ -4,7 +4,7 @@
 //! What deliberately does not live here: verdicts. Whether a figure is good is the reader's to say.
 
 use serde_json::{Value, json};
-use shoal_cli::flags::OutputForm;
+use shoal_cli::output::OutputForm;
 use shoal_cli::{print_json, print_text};
 use shoal_host::failure::Failure;
 

@@ -41,7 +41,7 @@ mod wire;
 use std::process::ExitCode;
 
 use clap::Args;
-use shoal_cli::flags::OutputForm;
+use shoal_cli::output::OutputForm;
 use shoal_cli::{print_json, print_text};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;

@@ -10,9 +10,8 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
 use crate::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
-use crate::flags::OutputForm;
 use crate::list::confirm;
-use crate::output::{Column, print_list, printable, sums, text_at};
+use crate::output::{Column, OutputForm, print_list, printable, sums, text_at};
 use crate::{ask, limits};
 
 /// `shoal agents`.

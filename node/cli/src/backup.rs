@@ -11,9 +11,10 @@ use shoal_disk::{Backup, create_private};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Progress;
 
-use crate::flags::{BackupFlags, OutputForm};
+use crate::flags::BackupFlags;
 use crate::list::confirm;
 use crate::offline::failed;
+use crate::output::OutputForm;
 
 /// Takes a backup.
 ///

@@ -8,9 +8,9 @@ use shoal_client::stream::Sent;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::{EventsFlags, OutputForm};
+use crate::flags::EventsFlags;
 use crate::limits;
-use crate::output::{calendar, print_line, printable};
+use crate::output::{OutputForm, calendar, print_line, printable};
 
 /// What comes first in a line for people; the rest follows by name.
 const FIRST: &[&str] = &["framework", "task", "state", "agent"];

@@ -4,8 +4,8 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 
-use crate::flags::{ExplainFlags, OutputForm};
-use crate::output::{calendar, print_json, print_text, printable, text_at};
+use crate::flags::ExplainFlags;
+use crate::output::{OutputForm, calendar, print_json, print_text, printable, text_at};
 use crate::tasks::task_path;
 
 /// `shoal explain`.

@@ -3,26 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
-
-use crate::inside_flags::ago;
-
-pub use crate::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
-pub use crate::import::ImportCommand;
-pub use crate::jobs::JobCommand;
-pub use crate::maintenance::MaintenanceCommand;
-pub use crate::members_flags::MembersCommand;
-pub use crate::resource_flags::{ReserveFlags, VolumesCommand};
-pub use crate::services::ServicesCommand;
-
-/// How results are printed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum OutputForm {
-    /// Columns for people.
-    Table,
-    /// One JSON document, as the API gave it.
-    Json,
-}
+use clap::{Args, Subcommand};
 
 /// `shoal dashboards`.
 #[derive(Args, Clone, Debug)]
@@ -369,6 +350,23 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(number).map_err(|_| format!("'{text}' is out of range"))
 }
 
+/// A time that is over: `90`, `90s`, `10m`, `2h` or `1d`.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn ago(text: &str) -> Result<Duration, String> {
+    const UNITS: [(char, u32); 4] = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
+    let unit = UNITS
+        .iter()
+        .find_map(|(name, unit)| Some((text.strip_suffix(*name)?, *unit)));
+    let (number, unit) = unit.unwrap_or((text, 1));
+    let time = seconds(number).map(|time| time.checked_mul(unit));
+    match time {
+        Ok(Some(time)) => Ok(time),
+        Ok(None) | Err(_) => Err(format!("'{text}' is no time such as 90s, 10m, 2h or 1d")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -379,6 +377,18 @@ mod tests {
         assert_eq!(index_range("7"), Ok(7..=7));
         for bad in ["", "..", "9..3", "a..b", "1..2..3", "-1..2"] {
             assert!(index_range(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_time_has_a_unit_or_is_in_seconds() {
+        let read = |text| ago(text).map(|time| time.as_secs());
+        assert_eq!(read("90"), Ok(90));
+        assert_eq!(read("1.5m"), Ok(90));
+        assert_eq!(read("2h"), Ok(7200));
+        assert_eq!(read("1d"), Ok(86_400));
+        for bad in ["", "m", "-1s", "1w", "1 h", "1e300d"] {
+            assert!(read(bad).is_err(), "{bad}");
         }
     }
 }

@@ -9,9 +9,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::OutputForm;
 use crate::inside_flags::FsCommand;
-use crate::output::{Column, calendar, print_list, print_text, text_at};
+use crate::output::{Column, OutputForm, calendar, print_list, print_text, text_at};
 use crate::tasks::task_path;
 
 /// Folders in folders that are copied. More: refused, as a task may nest them without end.

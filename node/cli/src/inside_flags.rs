@@ -94,37 +94,3 @@ pub enum SortBy {
     /// Who uses most memory.
     Mem,
 }
-
-/// A time that is over: `90`, `90s`, `10m`, `2h` or `1d`.
-///
-/// # Errors
-/// What is wrong with it.
-pub fn ago(text: &str) -> Result<Duration, String> {
-    const UNITS: [(char, u32); 4] = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
-    let unit = UNITS
-        .iter()
-        .find_map(|(name, unit)| Some((text.strip_suffix(*name)?, *unit)));
-    let (number, unit) = unit.unwrap_or((text, 1));
-    let time = seconds(number).map(|time| time.checked_mul(unit));
-    match time {
-        Ok(Some(time)) => Ok(time),
-        Ok(None) | Err(_) => Err(format!("'{text}' is no time such as 90s, 10m, 2h or 1d")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_has_a_unit_or_is_in_seconds() {
-        let read = |text| ago(text).map(|time| time.as_secs());
-        assert_eq!(read("90"), Ok(90));
-        assert_eq!(read("1.5m"), Ok(90));
-        assert_eq!(read("2h"), Ok(7200));
-        assert_eq!(read("1d"), Ok(86_400));
-        for bad in ["", "m", "-1s", "1w", "1 h", "1e300d"] {
-            assert!(read(bad).is_err(), "{bad}");
-        }
-    }
-}

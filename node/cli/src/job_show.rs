@@ -5,8 +5,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
-use crate::flags::OutputForm;
-use crate::output::{calendar, print_json, print_text, printable, text_at};
+use crate::output::{OutputForm, calendar, print_json, print_text, printable, text_at};
 
 /// `shoal job show`.
 ///

@@ -12,10 +12,11 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::OutputForm;
 use crate::job_show;
 use crate::list::confirm;
-use crate::output::{Column, calendar, print_json, print_list, print_text, say, text_at};
+use crate::output::{
+    Column, OutputForm, calendar, print_json, print_list, print_text, say, text_at,
+};
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]

@@ -8,10 +8,10 @@ use shoal_auth::key_text;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 
-use crate::flags::{KeyringCommand, OutputForm};
+use crate::flags::KeyringCommand;
 use crate::limits::KEY_FILE_BYTES;
 use crate::members::some_of;
-use crate::output::{Column, print_json, print_list, print_text, text_at};
+use crate::output::{Column, OutputForm, print_json, print_list, print_text, text_at};
 
 /// `shoal keyring`.
 ///

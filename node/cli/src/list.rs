@@ -5,8 +5,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
-use crate::flags::{OffersFlags, OutputForm, TasksFlags};
-use crate::output::{Column, print_json, print_list, print_text, sums, text_at};
+use crate::flags::{OffersFlags, TasksFlags};
+use crate::output::{Column, OutputForm, print_json, print_list, print_text, sums, text_at};
 
 /// A column whose cell is the text at a pointer; a list's items are joined by commas.
 macro_rules! column {

@@ -9,9 +9,9 @@ use shoal_host::clock;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
-use crate::flags::{OutputForm, seconds};
+use crate::flags::seconds;
 use crate::list::confirm;
-use crate::output::{Column, calendar, print_list, text_at};
+use crate::output::{Column, OutputForm, calendar, print_list, text_at};
 
 /// `shoal maintenance`.
 #[derive(Clone, Debug, Subcommand)]

@@ -3,11 +3,10 @@
 use std::fmt;
 use std::io::{self, Write};
 
+use clap::ValueEnum;
 use serde_json::Value;
 use shoal_api::Resources;
 use shoal_host::failure::{Exit, Failure};
-
-use crate::flags::OutputForm;
 
 /// One column: its heading, and how to get its text out of a row's JSON.
 #[derive(Debug)]
@@ -206,6 +205,15 @@ pub fn printable(cell: &str) -> String {
     cell.chars()
         .map(|c| if c.is_control() { '?' } else { c })
         .collect()
+}
+
+/// How results are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum OutputForm {
+    /// Columns for people.
+    Table,
+    /// One JSON document, as the API gave it.
+    Json,
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@ use shoal_host::entropy::mint;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 
-use crate::flags::{OutputForm, QuorumCommand};
+use crate::flags::QuorumCommand;
 use crate::list::confirm;
-use crate::output::{Column, print_list, printable, text_at};
+use crate::output::{Column, OutputForm, print_list, printable, text_at};
 use crate::{ask, recover};
 
 /// A column whose cell is the text at a pointer.

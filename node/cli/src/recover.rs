@@ -15,10 +15,9 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 use shoal_master::{Identity, MasterInfo, life};
 
-use crate::flags::OutputForm;
 use crate::list::confirm;
 use crate::offline::{Asked, AtRest, Life, ago, contents, failed, refuse_living, settle};
-use crate::output::say;
+use crate::output::{OutputForm, say};
 
 /// Everything that the operator is to know before it is done.
 struct Plan {

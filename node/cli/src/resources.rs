@@ -9,9 +9,8 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_mesos::resources::to_json;
 
-use crate::flags::OutputForm;
 use crate::list::confirm;
-use crate::output::{Column, print_list, printable, text_at};
+use crate::output::{Column, OutputForm, print_list, printable, text_at};
 use crate::resource_flags::{CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand};
 
 /// `shoal reserve`.

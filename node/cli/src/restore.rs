@@ -15,10 +15,10 @@ use shoal_host::progress::{Progress, Sign};
 use shoal_master::life::{self, Replayed};
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 
-use crate::flags::{OutputForm, RestoreFlags};
+use crate::flags::RestoreFlags;
 use crate::list::confirm;
 use crate::offline::{Life, ago, contents, failed, refuse_living, settle};
-use crate::output::say;
+use crate::output::{OutputForm, say};
 
 /// Restores.
 ///

@@ -6,10 +6,10 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::deployments;
-use crate::flags::{OutputForm, QuotaCommand, QuotaSetFlags, WeightsCommand, WhyFlags};
+use crate::flags::{QuotaCommand, QuotaSetFlags, WeightsCommand, WhyFlags};
 use crate::list::confirm;
-use crate::output::{Column, print_json, print_list, print_text, printable, text_at};
+use crate::output::{Column, OutputForm, print_json, print_list, print_text, printable, text_at};
+use crate::services::deployments;
 
 /// A column whose cell is the text at a pointer.
 macro_rules! column {

@@ -14,9 +14,9 @@ use shoal_http::query::encode;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use crate::flags::{OutputForm, RunFlags};
+use crate::flags::RunFlags;
 use crate::limits;
-use crate::output::{print_json, print_text, say, text_at};
+use crate::output::{OutputForm, print_json, print_text, say, text_at};
 use crate::tasks::{Log, Piece};
 
 /// What a shell gives for a program that is ended by the signal of a pipe without a reader.

@@ -10,9 +10,10 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::{KillFlags, LogsFlags, OutputForm};
+use crate::flags::{KillFlags, LogsFlags};
 use crate::limits;
 use crate::list::confirm;
+use crate::output::OutputForm;
 
 /// Where a task lives in the API: `TASK`, or `FRAMEWORK/TASK` where one id is not enough.
 pub(super) fn task_path(task: &str) -> String {

@@ -6,9 +6,9 @@ use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
 use crate::ask;
-use crate::flags::{OutputForm, TeardownFlags};
+use crate::flags::TeardownFlags;
 use crate::list::confirm;
-use crate::output::{printable, text_at};
+use crate::output::{OutputForm, printable, text_at};
 
 /// `shoal teardown`.
 ///

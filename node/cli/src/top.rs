@@ -6,9 +6,8 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 
-use crate::flags::OutputForm;
 use crate::inside_flags::{SortBy, StatsFlags, TopFlags};
-use crate::output::{Column, print_json, print_text, say, table, text_at};
+use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
 use crate::tasks::task_path;
 
 /// To the top left of an empty screen. Source: ECMA-48.

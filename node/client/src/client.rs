@@ -19,7 +19,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Sign;
 
 use crate::limits;
-use crate::stream::{Chunks, Stream, TcpEvents};
+use crate::stream::{Chunks, Stream, TcpEvents, chunk_size, malformed, read_line};
 
 /// As whom this process calls.
 static SPEAKER: OnceLock<Credential> = OnceLock::new();
@@ -559,30 +559,6 @@ fn connect(address: &HostPort, patience: Duration) -> io::Result<TcpStream> {
     Err(last)
 }
 
-pub(super) fn malformed(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
-}
-
-/// One line of a head, or about a chunk, without its end, bounded.
-///
-/// # Errors
-/// [`io::ErrorKind::UnexpectedEof`] if the other side closed the connection before.
-pub(super) fn read_line(reader: &mut impl BufRead) -> io::Result<String> {
-    let mut line = Vec::new();
-    let mut bounded = reader.take(limits::CLIENT_LINE_BYTES);
-    bounded.read_until(b'\n', &mut line)?;
-    if line.pop() != Some(b'\n') {
-        return Err(match bounded.limit() {
-            0 => malformed("a line of the answer is too long"),
-            _ => io::Error::new(io::ErrorKind::UnexpectedEof, "it closed the connection"),
-        });
-    }
-    if line.last() == Some(&b'\r') {
-        line.pop();
-    }
-    String::from_utf8(line).map_err(|_| malformed("a line of the answer is not text"))
-}
-
 fn read_answer(reader: &mut impl BufRead) -> io::Result<Answer> {
     let mut answer = read_head(reader)?;
     answer.body = read_body(reader, &answer)?;
@@ -652,12 +628,6 @@ fn check_size(bytes: u64) -> io::Result<()> {
         return Err(malformed("the answer is too large"));
     }
     Ok(())
-}
-
-/// The size that the line before a chunk tells.
-pub(super) fn chunk_size(line: &str) -> io::Result<u64> {
-    let size = line.split(';').next().unwrap_or_default().trim();
-    u64::from_str_radix(size, 16).map_err(|_| malformed("a chunk of the answer has no size"))
 }
 
 fn read_chunks(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {

@@ -5,7 +5,6 @@
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::TcpStream;
 
-use crate::client::{chunk_size, malformed, read_line};
 use crate::limits;
 
 /// One event as it was dispatched.
@@ -144,6 +143,36 @@ impl<R: BufRead> Chunks<R> {
         }
         Ok(count)
     }
+}
+
+pub(super) fn malformed(what: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+/// One line of a head, or about a chunk, without its end, bounded.
+///
+/// # Errors
+/// [`io::ErrorKind::UnexpectedEof`] if the other side closed the connection before.
+pub(super) fn read_line(reader: &mut impl BufRead) -> io::Result<String> {
+    let mut line = Vec::new();
+    let mut bounded = reader.take(limits::CLIENT_LINE_BYTES);
+    bounded.read_until(b'\n', &mut line)?;
+    if line.pop() != Some(b'\n') {
+        return Err(match bounded.limit() {
+            0 => malformed("a line of the answer is too long"),
+            _ => io::Error::new(io::ErrorKind::UnexpectedEof, "it closed the connection"),
+        });
+    }
+    if line.last() == Some(&b'\r') {
+        line.pop();
+    }
+    String::from_utf8(line).map_err(|_| malformed("a line of the answer is not text"))
+}
+
+/// The size that the line before a chunk tells.
+pub(super) fn chunk_size(line: &str) -> io::Result<u64> {
+    let size = line.split(';').next().unwrap_or_default().trim();
+    u64::from_str_radix(size, 16).map_err(|_| malformed("a chunk of the answer has no size"))
 }
 
 #[cfg(test)]

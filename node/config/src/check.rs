@@ -6,9 +6,9 @@ use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_host::roles::NodeRoles;
 use shoal_membership::{Policy, Profile};
 
-use crate::layers::Layers;
 use crate::problem::Problem;
 use crate::settings::Settings;
+use crate::settings::layers::Layers;
 
 /// A key, what is wrong with its value, and what to do.
 type Found = (&'static str, String, String);

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use crate::flags::NodeFlags;
-use crate::layers::Layers;
-use crate::settings::{Settings, arguments};
-use crate::{checked, file};
+use crate::checked;
+use crate::settings::flags::NodeFlags;
+use crate::settings::layers::Layers;
+use crate::settings::{Settings, arguments, file};
 
 /// A configuration file's text: settings that it gives are the same when they are given as flags, as
 /// `shoal dev` does.

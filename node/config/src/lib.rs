@@ -10,8 +10,6 @@ pub mod attributes;
 pub mod check;
 pub mod docker;
 pub mod event_handlers;
-pub mod file;
-pub mod flags;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod given_tags;
@@ -20,7 +18,6 @@ pub mod gpus;
 pub mod images;
 pub mod isolation;
 pub mod key;
-pub mod layers;
 pub mod limits;
 pub mod network;
 pub mod node;
@@ -36,8 +33,8 @@ use std::path::Path;
 use shoal_gossip_shell::keyring;
 use shoal_host::failure::Failure;
 
-use flags::NodeFlags;
-use layers::Layers;
+use crate::settings::flags::NodeFlags;
+use crate::settings::layers::Layers;
 use node::{read_acls, read_channels, read_credentials, read_limits};
 use problem::{Problem, Problems};
 use settings::Settings;

@@ -27,7 +27,6 @@ mod registry;
 mod remove;
 mod root;
 mod sources;
-mod spare;
 mod sum;
 #[cfg(test)]
 mod tests;
@@ -49,8 +48,8 @@ use shoal_host::cancel::Cancel;
 
 use self::allowance::Allowance;
 use self::layers::{Layers, digest_in, names_of};
-use self::spare::Spare;
 use self::sum::digest_of;
+use crate::root::spare::Spare;
 
 pub use self::gate::Gate;
 pub use self::remove::remove_tree;

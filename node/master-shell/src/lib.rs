@@ -10,4 +10,3 @@ pub mod metrics;
 pub mod notify;
 pub mod outputs;
 pub mod status_cache;
-pub mod tunnels;

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::drive::mailbox::Bound;
-
 pub(crate) use shoal_host::limits::NODE_END;
 pub(crate) use shoal_http::limits::{HTTP_REQUEST, UNREAD};
 pub(crate) use shoal_peer::limits::{PEER_BATCH, PEER_HANDSHAKE, PEER_QUEUE};
@@ -85,3 +83,12 @@ pub const BOOTSTRAP_MESSAGES: usize = 64;
 
 /// How often the machine's counters are exported.
 pub const EXPORT: Duration = Duration::from_millis(500);
+
+/// How much may wait for the other side of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Bound {
+    /// More than this only while the other side goes on taking: a burst is no fault of who reads.
+    pub patient: usize,
+    /// More than this never.
+    pub most: usize,
+}

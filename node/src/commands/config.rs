@@ -5,14 +5,12 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use shoal_cli::flags::OutputForm;
-use shoal_cli::output::{Column, print_json, print_list, print_text, say, text_at};
-use shoal_config;
-use shoal_config::flags::NodeFlags;
+use shoal_cli::output::{Column, OutputForm, print_json, print_list, print_text, say, text_at};
 use shoal_config::key::{Key, Reload, Standard};
-use shoal_config::layers::DEFAULT_FILE;
 use shoal_config::problem::{Origin, Problem, Problems};
 use shoal_config::settings::KEYS;
+use shoal_config::settings::flags::NodeFlags;
+use shoal_config::settings::layers::{self, DEFAULT_FILE};
 use shoal_config::{Loaded, reference};
 use shoal_host::failure::{Exit, Failure};
 
@@ -27,7 +25,7 @@ pub fn run(form: OutputForm, command: &ConfigCommand) -> Result<ExitCode, Failur
         }
         ConfigCommand::Show(flags) => {
             let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-            for (name, near) in shoal_config::layers::misspelt(variables) {
+            for (name, near) in layers::misspelt(variables) {
                 say(format_args!(
                     "shoal: the variable {name} means nothing; did you mean {near}?"
                 ));
@@ -68,8 +66,7 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
 
 /// The file that a node would read, if nobody names one.
 fn standard_file() -> Result<PathBuf, Failure> {
-    let named =
-        std::env::var_os(shoal_config::layers::FILE_VARIABLE).filter(|name| !name.is_empty());
+    let named = std::env::var_os(layers::FILE_VARIABLE).filter(|name| !name.is_empty());
     let file = named.map_or_else(|| PathBuf::from(DEFAULT_FILE), PathBuf::from);
     match file.exists() {
         true => Ok(file),

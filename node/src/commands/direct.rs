@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Command};
 use shoal_cli::inside_flags::EnterFlags;
-use shoal_config::flags::NodeFlags;
+use shoal_config::settings::flags::NodeFlags;
 use shoal_host::failure::Failure;
 
 use crate::commands::tree::KeeperFlags;

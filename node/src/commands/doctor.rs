@@ -3,10 +3,9 @@
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use shoal_cli::flags::OutputForm;
-use shoal_cli::output::{Column, escaped, print_json, print_list, print_text, text_at};
+use shoal_cli::output::{Column, OutputForm, escaped, print_json, print_list, print_text, text_at};
 use shoal_client::client::Client;
-use shoal_config::flags::NodeFlags;
+use shoal_config::settings::flags::NodeFlags;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 

@@ -5,9 +5,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::process::ExitCode;
 
 use shoal_config;
-use shoal_config::flags::NodeFlags;
+use shoal_config::Loaded;
 use shoal_config::node::NodeConfig;
-use shoal_config::{Loaded, layers};
+use shoal_config::settings::flags::NodeFlags;
+use shoal_config::settings::layers;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::{io_runtime, stop};
 use shoal_telemetry::log::{self, Log, LogFormat};

@@ -7,17 +7,18 @@ use shoal_bench::flags::BenchFlags;
 use shoal_cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
 use shoal_cli::flags::{
     BackupFlags, DashboardsFlags, EventsFlags, ExplainFlags, InspectFlags, KeyringCommand,
-    KillFlags, LogsFlags, OffersFlags, OutputForm, QuorumCommand, QuotaCommand, RestoreFlags,
-    RunFlags, TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
+    KillFlags, LogsFlags, OffersFlags, QuorumCommand, QuotaCommand, RestoreFlags, RunFlags,
+    TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
 };
 use shoal_cli::import::ImportCommand;
 use shoal_cli::inside_flags::{EnterFlags, ExecFlags, FsCommand, StatsFlags, TopFlags};
 use shoal_cli::jobs::JobCommand;
 use shoal_cli::maintenance::MaintenanceCommand;
 use shoal_cli::members_flags::MembersCommand;
+use shoal_cli::output::OutputForm;
 use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
 use shoal_cli::services::ServicesCommand;
-use shoal_config::flags::NodeFlags;
+use shoal_config::settings::flags::NodeFlags;
 
 use super::config::ConfigCommand;
 use super::pages::{CompletionsFlags, ManFlags};

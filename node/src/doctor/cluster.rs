@@ -399,7 +399,7 @@ mod tests {
         ]});
         let members = members(&document);
         assert!(members[0].master && members[0].http.is_some() && !members[1].master);
-        let flags = shoal_config::flags::NodeFlags::of(&["--config=", "--name", "n"]);
+        let flags = shoal_config::settings::flags::NodeFlags::of(&["--config=", "--name", "n"]);
         let config = NodeConfig::of(shoal_config::load(&flags).unwrap().settings).unwrap();
         let told = |id, refused| {
             let mut findings = Vec::new();

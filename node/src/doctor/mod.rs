@@ -15,10 +15,11 @@ mod process;
 
 use shoal_api::agent::HostPort;
 use shoal_config;
-use shoal_config::flags::NodeFlags;
+use shoal_config::check;
 use shoal_config::node::NodeConfig;
 use shoal_config::problem::Problems;
-use shoal_config::{check, layers};
+use shoal_config::settings::flags::NodeFlags;
+use shoal_config::settings::layers;
 
 /// How one thing is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

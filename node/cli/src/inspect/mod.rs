@@ -15,9 +15,9 @@ use shoal_disk::{DataDirectory, recover};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 
-use crate::flags::{InspectFlags, OutputForm};
+use crate::flags::InspectFlags;
 use crate::offline::failed;
-use crate::output::{print_json, print_text};
+use crate::output::{OutputForm, print_json, print_text};
 use entries::Wanted;
 
 /// How often a log that its node writes is read again before what is missing counts as damage.

@@ -7,13 +7,12 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::OutputForm;
 use crate::list::confirm;
 use crate::members_flags::{
     EventFlags, ForceLeaveFlags, JoinFlags, MembersCommand, MembersFlags, QueryFlags, RttFlags,
     TagsFlags, WaitFlags,
 };
-use crate::output::{Column, print_json, print_list, print_text, printable, text_at};
+use crate::output::{Column, OutputForm, print_json, print_list, print_text, printable, text_at};
 use stream::monitor;
 
 /// Silent members that are named in an error.

@@ -5,9 +5,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::OutputForm;
 use crate::members_flags::MonitorFlags;
-use crate::output::{calendar, print_line, printable, text_at};
+use crate::output::{OutputForm, calendar, print_line, printable, text_at};
 
 /// Prints until the node ends, or the reader goes away.
 ///

@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::mailbox::{Inbound, Mail, Mailbox, connection};
+use super::tunnels::Tunnels;
 use crate::limits;
-use crate::tunnels::Tunnels;
 
 /// Takes connections until nobody hands any over. Those of other masters are served by the runtime `masters`.
 pub async fn serve(

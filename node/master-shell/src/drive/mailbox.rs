@@ -21,7 +21,7 @@ use shoal_quorum::Ticket;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::limits;
+use crate::limits::{self, Bound};
 
 /// Something for the machine.
 #[derive(Debug)]
@@ -117,15 +117,6 @@ pub struct Opened {
     pub framework: FrameworkId,
     /// For the header.
     pub stream: StreamId,
-}
-
-/// How much may wait for the other side of a connection.
-#[derive(Clone, Copy, Debug)]
-pub struct Bound {
-    /// More than this only while the other side goes on taking: a burst is no fault of who reads.
-    pub patient: usize,
-    /// More than this never.
-    pub most: usize,
 }
 
 /// The machine's end of a connection: a bounded queue. Dropped, the connection ends after what is

@@ -15,6 +15,7 @@ pub mod mailbox;
 mod outbox;
 pub mod settings;
 mod start;
+pub mod tunnels;
 
 pub use founding::{Found, Search, found};
 pub use start::{MasterParts, Running, start};

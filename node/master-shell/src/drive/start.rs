@@ -20,10 +20,10 @@ use super::founding::{Found, belong};
 use super::machine::{self, End, Parts};
 use super::mailbox::{Mail, Mailbox, mailbox};
 use super::settings::MasterSettings;
+use super::tunnels::Tunnels;
 use super::{feed, inbound};
 use crate::limits;
 use crate::status_cache::Board;
-use crate::tunnels::Tunnels;
 
 /// What a master is made of.
 #[derive(Debug)]

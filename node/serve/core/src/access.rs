@@ -168,8 +168,8 @@ mod tests {
     use shoal_auth::acls::Acls;
     use shoal_auth::authorize::{Caller, Policy, Reach};
     use shoal_auth::credentials::{Credentials, Realm};
+    use shoal_master_shell::drive::tunnels::Tunnels;
     use shoal_master_shell::status_cache::Board;
-    use shoal_master_shell::tunnels::Tunnels;
 
     /// Every route with every method that it takes.
     fn requests() -> Vec<(Door, &'static str, String, Endpoint)> {

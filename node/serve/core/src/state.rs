@@ -10,9 +10,9 @@ use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::keyring::Keys;
 use shoal_host::stop::Stopper;
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
 use shoal_master_shell::status_cache::Board;
-use shoal_master_shell::tunnels::Tunnels;
 use tokio::sync::Semaphore;
 
 use crate::facts::Facts;

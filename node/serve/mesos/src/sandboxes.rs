@@ -33,7 +33,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::agent::files::{attachment, path_of, position, text};
 use crate::limits;
-use crate::operator::message;
+use crate::v1::message;
 
 /// What is relayed of a sandbox.
 const FILES: [&str; 2] = ["stderr", "stdout"];

@@ -8,6 +8,8 @@ use shoal_api::Principal;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::call::Head;
+use shoal_mesos::codec::Codec;
+use shoal_mesos::json::Message;
 use shoal_mesos::refusal::Refusal;
 
 /// The header that names a subscription.
@@ -74,6 +76,11 @@ pub fn refused(refusal: &Refusal) -> Reply {
         reply.headers_mut().insert(ALLOW, post);
     }
     reply
+}
+
+/// A short answer.
+pub fn message<M: Message>(codec: Codec, message: &M) -> Reply {
+    reply::whole(StatusCode::OK, codec.media_type(), codec.encode(message))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("peer", "shoal_peer"),
     ("program", "shoal_host::program"),
     ("scaler", "shoal_serve_native::autoscaler"),
-    ("tunnels", "shoal_master_shell::tunnels"),
+    ("tunnels", "shoal_master_shell::drive::tunnels"),
 ];
 
 /// A filter, with the text that it was read from.

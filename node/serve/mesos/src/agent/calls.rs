@@ -31,8 +31,7 @@ use super::attached::{self, MESSAGE_ACCEPT};
 use super::containers::By;
 use super::{Shown, WORK, files, metrics, stopping, with_state};
 use crate::logging;
-use crate::operator::message;
-use crate::v1::{Heading, refused, text};
+use crate::v1::{Heading, message, refused, text};
 
 /// Answers one call.
 pub async fn answer(

@@ -25,8 +25,7 @@ use shoal_serve_core::identity;
 use shoal_serve_core::state::Api;
 
 use super::{attached, stopping};
-use crate::operator::message;
-use crate::v1::refused;
+use crate::v1::{message, refused};
 
 /// What an agent says of a container that cannot be heard. Clients know it by this text. Source: Mesos.
 const NOT_HEARD: &str = "I/O switchboard server was disabled for this container";

@@ -20,9 +20,9 @@ use shoal_serve_core::moment::{self, Moment};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{authorization, responses};
 
-use super::{message, orders, stream};
+use super::{orders, stream};
 use crate::sandboxes::Reader;
-use crate::v1::refused;
+use crate::v1::{message, refused};
 use crate::{logging, maintenance, roles, snapshot, teardown};
 
 /// What a call does, and to what, as far as its type says.

@@ -12,14 +12,12 @@ pub use calls::operate;
 
 use std::sync::Arc;
 
-use http::{Request, StatusCode};
+use http::Request;
 use hyper::body::Incoming;
 use shoal_auth::authorize::Caller;
 use shoal_http::body;
 use shoal_http::reply::{self, Reply};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_mesos::codec::Codec;
-use shoal_mesos::json::Message;
 use shoal_mesos::operator;
 use shoal_serve_core::state::Api;
 
@@ -47,9 +45,4 @@ pub async fn call(
             }
         }
     }
-}
-
-/// A short answer.
-pub fn message<M: Message>(codec: Codec, message: &M) -> Reply {
-    reply::whole(StatusCode::OK, codec.media_type(), codec.encode(message))
 }

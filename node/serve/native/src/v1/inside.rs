@@ -21,7 +21,7 @@ use shoal_http::query::encode;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_master_shell::tunnels::Unreached;
+use shoal_master_shell::drive::tunnels::Unreached;
 use shoal_serve_core::responses::switching;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;

@@ -1,5 +1,11 @@
 //! `shoal apply`, `plan`, `services`, `scale` and their like: services, through Marathon's API.
 
+pub mod dependencies;
+pub mod deployments;
+pub mod diff;
+pub mod pods;
+pub mod scaling;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,15 +18,14 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{App, Problem, read_group, stored};
 
-use crate::dependencies::Outlook;
-use crate::deployments::{self, DeploymentsFlags, SteerFlags};
-use crate::diff::{self, DiffFlags};
-use crate::flags::{OutputForm, seconds};
+use crate::flags::seconds;
 use crate::jobs::{parents_first, planned as planned_job, tell as tell_job};
 use crate::list::confirm;
-use crate::output::{Column, print_json, print_list, print_text, say, text_at};
-use crate::pods::{self, is_pod, or_pod};
-use crate::scaling;
+use crate::output::{Column, OutputForm, print_json, print_list, print_text, say, text_at};
+use dependencies::Outlook;
+use deployments::{DeploymentsFlags, SteerFlags};
+use diff::DiffFlags;
+use pods::{is_pod, or_pod};
 
 /// What is done with services.
 #[derive(Clone, Debug, Subcommand)]

@@ -9,10 +9,9 @@ use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 
-use crate::flags::OutputForm;
+use super::scaling;
 use crate::list::confirm;
-use crate::output::{Column, calendar, print_list, printable, text_at};
-use crate::scaling;
+use crate::output::{Column, OutputForm, calendar, print_list, printable, text_at};
 
 /// How often a deployment that is waited for is looked at.
 const LOOK: Duration = Duration::from_millis(100);

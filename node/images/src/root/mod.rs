@@ -1,6 +1,8 @@
 //! The files of one task: the layers of its image, and what it changes of them, in a folder that only the agent's user
 //! can look into. The keeper has them seen as one, in the task's own namespace, so that nothing of it stays mounted.
 
+pub mod spare;
+
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read as _};
@@ -18,13 +20,13 @@ use rustix::mount::FsOpenFlags;
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::{Owner, Process, find_user};
 use shoal_api::ContainerId;
+use spare::Spare;
 
 use crate::allowance::Allowance;
 use crate::copy::copy;
 use crate::layers::Layers;
 use crate::limits;
 use crate::remove::remove_tree;
-use crate::spare::Spare;
 use crate::tree::OPAQUE;
 
 /// What is remembered of a task's image, as long as the task's files are there.

@@ -1,14 +1,16 @@
 //! `shoal import`: takes over what another scheduler ran, and says what became of each piece.
 
+pub mod chronos;
+pub mod marathon;
+
 use clap::Subcommand;
 use serde_json::{Value, json};
 use shoal_client::client::{Client, UNREACHABLE};
 use shoal_host::failure::{Exit, Failure};
 
-use crate::flags::OutputForm;
-use crate::import_chronos::{self, ChronosFlags};
-use crate::import_marathon::{self, MarathonFlags};
-use crate::output::{Column, print_list, text_at};
+use crate::output::{Column, OutputForm, print_list, text_at};
+use chronos::ChronosFlags;
+use marathon::MarathonFlags;
 
 /// What is taken over.
 #[derive(Clone, Debug, Subcommand)]
@@ -25,8 +27,8 @@ pub enum ImportCommand {
 /// There is nothing to read, or something was refused: then the report says what.
 pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result<(), Failure> {
     match command {
-        ImportCommand::Chronos(flags) => import_chronos::import(client, form, flags),
-        ImportCommand::Marathon(flags) => import_marathon::import(client, form, flags),
+        ImportCommand::Chronos(flags) => chronos::import(client, form, flags),
+        ImportCommand::Marathon(flags) => marathon::import(client, form, flags),
     }
 }
 

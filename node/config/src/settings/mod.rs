@@ -1,9 +1,14 @@
 //! The one table of all keys. Flag, key, variable, default, unit, range and documentation all come
 //! from here, so that none of them can say something else than the others.
 
+pub mod file;
+pub mod flags;
+pub mod layers;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use layers::Layers;
 use shoal_agent_shell::settings::docker::{DockerClient, DockerSocket};
 use shoal_agent_shell::settings::gpus::Gpu;
 use shoal_agent_shell::settings::isolation::{HostPath, Isolator};
@@ -30,7 +35,6 @@ use crate::key::{
     LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds, ServerUrl,
     Setting, Standard,
 };
-use crate::layers::Layers;
 use crate::problem::Problem;
 use crate::resource_names::ResourceNames;
 

@@ -7,9 +7,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::flags::OutputForm;
 use crate::import::{report, source};
-use crate::output::{Column, text_at};
+use crate::output::{Column, OutputForm, text_at};
 
 /// `shoal import chronos`.
 #[derive(Args, Clone, Debug)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::file::{self, split};
-use crate::flags::NodeFlags;
+use super::file::{self, split};
+use super::flags::NodeFlags;
 use crate::key::{Key, Setting, Shape, Standard};
 use crate::problem::{Origin, Problem, nearest};
 use crate::settings::KEYS;

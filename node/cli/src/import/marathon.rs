@@ -7,11 +7,10 @@ use shoal_client::client::{Client, of_marathon};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, absolute};
 
-use crate::flags::OutputForm;
 use crate::import::{report, source};
-use crate::output::{Column, text_at};
-use crate::pods::{self, is_pod};
+use crate::output::{Column, OutputForm, text_at};
 use crate::services::path_of;
+use crate::services::pods::{self, is_pod};
 
 /// `shoal import marathon`.
 #[derive(Args, Clone, Debug)]

@@ -8,9 +8,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::stored;
 
-use crate::flags::OutputForm;
-use crate::output::{Column, print_list, text_at};
-use crate::pods;
+use super::pods;
+use crate::output::{Column, OutputForm, print_list, text_at};
 use crate::services::{apps_of, older, read, removed_by};
 
 /// `shoal diff`.

@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
+use super::layers::{DEFAULT_FILE, FILE_VARIABLE};
 use crate::key::{Key, Shape, Standard};
-use crate::layers::{DEFAULT_FILE, FILE_VARIABLE};
 use crate::settings::KEYS;
 
 /// What was given on a command line; nothing of it is checked yet.
