@@ -1,0 +1,1 @@
+//! Checks this build against the data and interfaces of every release.
