@@ -423,8 +423,13 @@ impl Cluster {
                     });
                 }
             }
-            Output::Book(_) | Output::Events(_) | Output::EventsSkipped(_) | Output::Stopped => {}
-            Output::Halt { why } => {
+            Output::Book(_)
+            | Output::Events(_)
+            | Output::EventsSkipped(_)
+            | Output::LevelRaised(_)
+            | Output::CommandSkipped { .. }
+            | Output::Stopped => {}
+            Output::Halt { why } | Output::TooOld { why } => {
                 let detail = format!("master {} halts: {why}", host.0);
                 self.tell(&Fact::Unsettled(detail));
             }

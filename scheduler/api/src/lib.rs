@@ -33,6 +33,7 @@
 //! | deployment | how services get from one definition to another, step by step |
 //! | lease, epoch | an agent's right to run its tasks; the number of its session |
 //! | fence | (incarnation, epoch, index): an agent refuses a command with a lower one |
+//! | format level | the commands, tables and apply rules that a cluster uses; one per release |
 
 pub mod agent;
 #[cfg(test)]
@@ -48,6 +49,7 @@ pub mod id;
 pub mod image;
 pub mod isolation;
 pub mod job;
+pub mod level;
 pub mod limits;
 mod list;
 pub mod local;
@@ -86,6 +88,7 @@ pub use id::{
     Role, StreamId, TaskId, TaskKey, Term, UpdateId,
 };
 pub use image::Image;
+pub use level::{FormatLevel, Protocol};
 pub use maintenance::{Machine, Unavailability, Window};
 pub use plant::{Plant, Plants};
 pub use quota::{Amounts, Quota, Weight};

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::{AgentInfo, HostPort, Room};
 use crate::executor::Words;
 use crate::id::{AgentId, ClusterId, Epoch, Fence, Generation, TaskKey};
+use crate::level::Protocol;
 use crate::resource::Resources;
 use crate::task::{Assignment, StatusUpdate, TaskState};
 use crate::terms::Terms;
@@ -82,6 +83,23 @@ pub enum AgentMessage {
     },
     /// An executor says something to its framework.
     Words(Words),
+}
+
+impl AgentMessage {
+    /// The oldest protocol that has this message. An agent sends nothing newer than its session's protocol.
+    pub fn protocol(&self) -> Protocol {
+        match self {
+            AgentMessage::Hello(_)
+            | AgentMessage::Update(_)
+            | AgentMessage::Pong
+            | AgentMessage::Stale { .. }
+            | AgentMessage::Restarting { .. }
+            | AgentMessage::FilePiece { .. }
+            | AgentMessage::Room(_)
+            | AgentMessage::Lends { .. }
+            | AgentMessage::Words(_) => Protocol::FIRST,
+        }
+    }
 }
 
 /// A piece of a sandbox file.
@@ -202,6 +220,27 @@ pub enum MasterMessage {
     Words(Words),
     /// Open a connection by which a master asks this agent what only it knows.
     OpenTunnel(Tunnel),
+}
+
+impl MasterMessage {
+    /// The oldest protocol that has this message. A master sends nothing newer than the session's protocol.
+    pub fn protocol(&self) -> Protocol {
+        match self {
+            MasterMessage::Welcome { .. }
+            | MasterMessage::Refused(_)
+            | MasterMessage::Launch { .. }
+            | MasterMessage::Kill { .. }
+            | MasterMessage::UpdateDurable { .. }
+            | MasterMessage::Forget { .. }
+            | MasterMessage::Ping
+            | MasterMessage::Move { .. }
+            | MasterMessage::ReadFile(_)
+            | MasterMessage::RemoveVolume { .. }
+            | MasterMessage::KillAloud { .. }
+            | MasterMessage::Words(_)
+            | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
+        }
+    }
 }
 
 /// A connection that an agent is to open to a master.

@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use shoal_api::{Instant, Principal, RequestId, Timestamp};
+use shoal_api::{FormatLevel, Instant, Principal, RequestId, Timestamp};
 use thiserror::Error;
 
 use crate::hash::append_postcard;
@@ -14,8 +14,8 @@ use crate::limits;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ModuleNumber(pub u16);
 
-/// The version of the header that this build writes.
-pub const HEADER_VERSION: u16 = 1;
+/// The newest header version that this build reads. A header's version is a format level.
+pub const HEADER_VERSION: u16 = FormatLevel::NEWEST.0;
 
 /// The first byte of every entry: the framing of its commands.
 const ENTRY_FORMAT: u8 = 2;
@@ -26,7 +26,8 @@ const WHOLE_HEADERS: u8 = 1;
 /// What every command carries beside its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// [`HEADER_VERSION`] of the writer.
+    /// In the log, the format level that a master must support to apply the command. During apply,
+    /// the level of the ledger: see [`Header::level`].
     pub version: u16,
     /// Ledger time: advanced only by a leader's monotonic clock; all deadlines live on it.
     pub time: Instant,
@@ -39,6 +40,13 @@ pub struct Header {
     pub request: RequestId,
     /// The lowest counter that the sender still waits for: outcomes below it are forgotten.
     pub lowest: u64,
+}
+
+impl Header {
+    /// The format level whose rules apply to this command.
+    pub fn level(&self) -> FormatLevel {
+        FormatLevel(self.version).max(FormatLevel::FIRST)
+    }
 }
 
 /// One command: for one module, of a type that only that module knows.
@@ -59,7 +67,7 @@ pub struct Entry {
     pub commands: Vec<Command>,
 }
 
-/// Why bytes are not an entry. Nothing changed; the entry must not be applied.
+/// Why an entry cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// Not even the format byte and a count.
@@ -95,6 +103,29 @@ pub enum DecodeError {
     /// There is more than what was counted.
     #[error("the entry has {0} bytes after its last command")]
     Trailing(usize),
+    /// The body of a command cannot be decoded. The commands before it were applied.
+    #[error("command {command}, of module {}, cannot be decoded", module.0)]
+    UnknownCommand {
+        /// Its position in the entry.
+        command: usize,
+        /// The module that it is for.
+        module: ModuleNumber,
+    },
+}
+
+impl DecodeError {
+    /// Whether the entry is intact and needs a newer build.
+    pub fn needs_newer_build(&self) -> bool {
+        match self {
+            DecodeError::UnknownFormat(_)
+            | DecodeError::UnknownHeader { .. }
+            | DecodeError::UnknownCommand { .. } => true,
+            DecodeError::Empty
+            | DecodeError::TooLarge { .. }
+            | DecodeError::Malformed { .. }
+            | DecodeError::Trailing(_) => false,
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -377,12 +408,12 @@ mod tests {
             Err(DecodeError::UnknownFormat(9))
         );
         let mut newer = sample();
-        newer.commands[1].header.version = 2;
+        newer.commands[1].header.version = HEADER_VERSION + 1;
         assert_eq!(
             Entry::decode(&newer.encode().unwrap()),
             Err(DecodeError::UnknownHeader {
                 command: 1,
-                version: 2
+                version: HEADER_VERSION + 1
             })
         );
     }

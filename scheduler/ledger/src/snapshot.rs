@@ -117,6 +117,23 @@ pub enum SnapshotError {
     },
 }
 
+impl SnapshotError {
+    /// Whether the snapshot is intact and needs a newer build.
+    pub fn needs_newer_build(&self) -> bool {
+        match self {
+            SnapshotError::UnknownFormat { .. }
+            | SnapshotError::Newer { .. }
+            | SnapshotError::Unknown { .. } => true,
+            SnapshotError::Damaged { .. }
+            | SnapshotError::Incomplete(_)
+            | SnapshotError::Missing { .. }
+            | SnapshotError::Malformed { .. }
+            | SnapshotError::Disordered { .. }
+            | SnapshotError::WrongHash { .. } => false,
+        }
+    }
+}
+
 /// Writes sections of rows into chunks.
 #[derive(Debug, Default)]
 pub struct Writer {
@@ -332,6 +349,13 @@ impl Snapshot {
     /// How many rows there are in all sections.
     pub fn rows(&self) -> u64 {
         self.rows
+    }
+
+    /// The version that a section was written with, so that its reader can choose the row type.
+    /// `None` if the section is missing or was already taken.
+    pub fn version(&self, id: SectionId) -> Option<u16> {
+        let section = self.sections.iter().find(|section| section.id == id)?;
+        Some(section.version)
     }
 
     /// Takes a section's rows out.

@@ -194,6 +194,31 @@ where
         }
     }
 
+    /// Writes the section only if the table has rows.
+    ///
+    /// Every table added after level 1 is written this way: an older release refuses a snapshot with a
+    /// section that it does not know, even an empty one.
+    pub fn write_unless_empty(&self, version: u16, writer: &mut Writer) {
+        if !self.is_empty() {
+            self.write(version, writer);
+        }
+    }
+
+    /// Reads what [`Table::write_unless_empty`] wrote: a missing section is an empty table.
+    ///
+    /// # Errors
+    /// [`SnapshotError`]: the section is newer, or a row is malformed or out of order.
+    pub fn read_or_empty(
+        id: SectionId,
+        version: u16,
+        snapshot: &mut Snapshot,
+    ) -> Result<Table<K, V>, SnapshotError> {
+        match snapshot.version(id) {
+            Some(_) => Table::read(id, version, snapshot),
+            None => Ok(Table::new(id)),
+        }
+    }
+
     /// Reads a table back from its section, which this version must know.
     ///
     /// # Errors

@@ -121,7 +121,9 @@ impl Cluster {
                                 welcomed.insert(agent);
                             }
                         }
-                        Output::Halt { why } => panic!("master {id} halts: {why}"),
+                        Output::Halt { why } | Output::TooOld { why } => {
+                            panic!("master {id} halts: {why}")
+                        }
                         Output::SaveSnapshot(_)
                         | Output::Compact(_)
                         | Output::TakeSnapshot { .. }
@@ -135,6 +137,8 @@ impl Cluster {
                         | Output::Book(_)
                         | Output::Events(_)
                         | Output::EventsSkipped(_)
+                        | Output::LevelRaised(_)
+                        | Output::CommandSkipped { .. }
                         | Output::Stopped => {}
                     }
                 }

@@ -12,10 +12,11 @@ use shoal_api::operation::Change;
 use shoal_api::service::Deployed;
 use shoal_api::session::{AgentMessage, FileError, FilePiece, MasterMessage, Tunnel};
 use shoal_api::{
-    AgentId, FrameworkId, Index, Instant, NodeId, Principal, RaftId, Role, RunId, RunRefusal,
-    RunSpec, ServiceRefusal, StreamId, TaskId, Term, Timestamp, Weight,
+    AgentId, FormatLevel, FrameworkId, Index, Instant, NodeId, Principal, Protocol, RaftId, Role,
+    RunId, RunRefusal, RunSpec, ServiceRefusal, StreamId, TaskId, Term, Timestamp, Weight,
 };
 use shoal_builtin::{JobsCommand, ServicesCommand};
+use shoal_ledger::ModuleNumber;
 use shoal_offers::allocator::Explanation;
 use shoal_offers::{AgentOrder, MaintenanceOrder, QuotaChange, Refusal};
 use shoal_quorum::{Batch, Membership, PeerProgress, Snapshot, Ticket};
@@ -64,6 +65,13 @@ pub enum Input {
         index: Index,
         /// The snapshot.
         chunks: Arc<[Bytes]>,
+    },
+    /// An agent completed the handshake. Without this input a connection has [`Protocol::FIRST`].
+    SessionConnected {
+        /// Its connection.
+        conn: Conn,
+        /// The negotiated protocol.
+        protocol: Protocol,
     },
     /// An agent opened a session, or says something in one. The first message must be a hello.
     Session {
@@ -169,6 +177,8 @@ pub enum Request {
     RemoveMaster(RaftId),
     /// Give a caught-up spare a vote: one voter more.
     PromoteMaster(RaftId),
+    /// Raise the ledger to the newest format level. Only the leader does this.
+    FinalizeUpgrade,
 }
 
 /// The answer to a [`Request`].
@@ -257,6 +267,12 @@ pub enum Refused {
         crate::limits::ASKED_BYTES
     )]
     TooLarge,
+    /// The request needs a higher format level than the cluster has. Nothing changed. Masters never send
+    /// this to each other.
+    #[error(
+        "this request needs format level {0}; upgrade every master, then run `shoal upgrade finalize`"
+    )]
+    NeedsLevel(FormatLevel),
 }
 
 impl Refused {
@@ -280,6 +296,7 @@ impl Refused {
             | Refused::Job(_)
             | Refused::NoSuchTask(_)
             | Refused::TaskEnded(_)
+            | Refused::NeedsLevel(_)
             | Refused::Quorum(_) => false,
         }
     }
@@ -366,6 +383,20 @@ pub enum Output {
     Halt {
         /// For the operator.
         why: Arc<str>,
+    },
+    /// The ledger needs a newer build. Stop, and leave the data directory usable for that build.
+    TooOld {
+        /// For the operator.
+        why: Arc<str>,
+    },
+    /// The ledger has reached this format level: shut out older builds. Repeated after every start.
+    LevelRaised(FormatLevel),
+    /// A committed command could not be decoded and had no effect. This happens only at level 1.
+    CommandSkipped {
+        /// The entry that holds it.
+        index: Index,
+        /// The module that it is for.
+        module: ModuleNumber,
     },
     /// The answer to [`Input::Shutdown`].
     Stopped,

@@ -12,7 +12,8 @@ use serde::Serialize;
 use shoal_api::job::JobRunId;
 use shoal_api::operation::{Operation, Step};
 use shoal_api::{
-    AgentId, Dice, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, StreamId, Timestamp,
+    AgentId, Dice, FormatLevel, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, StreamId,
+    Timestamp,
 };
 use shoal_builtin::services::place;
 use shoal_builtin::{JobsCommand, Placement, Plan, ServicesCommand};
@@ -61,6 +62,8 @@ pub(crate) struct Lead {
     placing: usize,
     built_in_dirty: bool,
     founding: bool,
+    /// The highest format level that this leader has proposed.
+    pub(crate) proposed_level: FormatLevel,
     /// The ledger is being told that time has passed.
     ticking: bool,
     /// Jobs whose time was named to the ledger, which has not taken it so far.
@@ -92,6 +95,7 @@ impl Lead {
             placing: 0,
             built_in_dirty: true,
             founding: false,
+            proposed_level: FormatLevel::FIRST,
             ticking: false,
             fired: BTreeMap::new(),
             doubted: BTreeSet::new(),
@@ -224,19 +228,13 @@ impl Master {
 
     /// The first act of a leadership; true once it is done.
     fn take_over(&mut self) -> bool {
-        let founded = self.state.charter.identity().is_some();
+        if self.state.charter.identity().is_none() {
+            self.found_cluster();
+            return false;
+        }
         let Some(lead) = &mut self.lead else {
             return false;
         };
-        if !founded {
-            if !lead.founding {
-                lead.founding = true;
-                let cluster = self.config.cluster;
-                let command = LedgerCommand::Charter(CharterCommand::Founded { cluster });
-                self.submit(command, Waiter::Decision(Decision::Other));
-            }
-            return false;
-        }
         if lead.allocator.is_none() {
             lead.base = self.state.charter.time();
             lead.since = self.now;
@@ -249,6 +247,24 @@ impl Master {
             lead.allocator = Some(allocator.with_plants(self.config.plants));
         }
         true
+    }
+
+    /// Proposes the identity and the format level of a new cluster, once per leadership.
+    fn found_cluster(&mut self) {
+        let Some(level) = self.founding_level() else {
+            return;
+        };
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.founding) else {
+            return;
+        };
+        lead.founding = true;
+        let cluster = self.config.cluster;
+        let command = LedgerCommand::Charter(CharterCommand::Founded { cluster });
+        self.submit(command, Waiter::Decision(Decision::Other));
+        if level > FormatLevel::FIRST {
+            let command = LedgerCommand::LevelRaised(level);
+            self.submit_at_any_level(command, Waiter::Decision(Decision::Other));
+        }
     }
 
     /// Agents that were drained to be gone, and are empty.

@@ -6,9 +6,9 @@
 
 use bytes::Bytes;
 use shoal_api::{
-    Generation, Incarnation, Index, Instant, NodeId, Plants, RaftId, RequestId, Timestamp,
+    FormatLevel, Generation, Incarnation, Index, Instant, NodeId, Plants, RaftId, RequestId,
+    Timestamp,
 };
-use shoal_ledger::entry::HEADER_VERSION;
 use shoal_ledger::{Command, DecodeError, Entry, Header, SnapshotError};
 use shoal_quorum::{EntryKind, Recovered, StartError, Survey};
 use thiserror::Error;
@@ -64,7 +64,8 @@ pub fn entry(incarnation: Incarnation, keep: Option<RaftId>, wall: Timestamp) ->
     let command = CharterCommand::LifeBegan { incarnation, keep };
     let (module, body) = LedgerCommand::Charter(command).encode();
     let header = Header {
-        version: HEADER_VERSION,
+        // A restore or a recovery keeps the level, so release 0.1 must be able to read this.
+        version: FormatLevel::FIRST.0,
         time: Instant::ZERO,
         wall,
         principal: None,

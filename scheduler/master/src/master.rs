@@ -22,6 +22,7 @@ use crate::reads::{Reads, Then};
 use crate::sessions::Sessions;
 use crate::state::{LedgerCommand, State};
 use crate::streams::Streams;
+use crate::upgrade::Protocols;
 use crate::words::Via;
 
 /// How long the machine at least leaves alone what is due by the clock. It looks with a tick of the quorum, so that
@@ -43,6 +44,7 @@ pub struct Master {
     pub(crate) state: State,
     pub(crate) proposals: Proposals,
     pub(crate) sessions: Sessions,
+    pub(crate) protocols: Protocols,
     pub(crate) streams: Streams,
     pub(crate) reads: Reads,
     pub(crate) files: Files,
@@ -104,6 +106,12 @@ pub struct Stats {
     pub learners: u64,
     /// Voters replaced by a spare or by their newer selves while this master led.
     pub voters_replaced: u64,
+    /// Commands that this leader refused to propose because it could not decode them.
+    pub undecodable_refused: u64,
+    /// Committed commands that could not be decoded.
+    pub undecodable_committed: u64,
+    /// Messages that were not sent because the receiver is too old to decode them.
+    pub messages_withheld: u64,
 }
 
 impl Master {
@@ -134,6 +142,7 @@ impl Master {
             now,
             wall: Timestamp::default(),
             sessions: Sessions::default(),
+            protocols: Protocols::default(),
             streams: Streams::default(),
             reads: Reads::default(),
             files: Files::default(),
@@ -208,7 +217,11 @@ impl Master {
             }
             Input::SnapshotReady { index, chunks } => self.image_ready(index, chunks),
             Input::Session { conn, message } => self.agent_says(conn, message),
-            Input::SessionClosed(conn) => self.session_closed(conn),
+            Input::SessionConnected { conn, protocol } => self.protocols.opened(conn, protocol),
+            Input::SessionClosed(conn) => {
+                self.protocols.closed(conn);
+                self.session_closed(conn);
+            }
             Input::Subscribe { conn, framework } => self.subscribe(conn, *framework),
             Input::StreamClosed(conn) => self.stream_closed(conn),
             Input::Request { ask, request } => self.request(ask, request),
@@ -225,7 +238,11 @@ impl Master {
     pub fn poll_output(&mut self) -> Option<Output> {
         loop {
             if let Some(output) = self.outputs.pop_front() {
-                return Some(output);
+                if self.is_decodable_by_receiver(&output) {
+                    return Some(output);
+                }
+                self.stats.messages_withheld += 1;
+                continue;
             }
             if self.halted.is_some() {
                 return None;
@@ -319,6 +336,15 @@ impl Master {
     /// Submits a command under a new request id. What came before and waits for company goes ahead of it:
     /// a framework that declines and then revives means it in this order.
     pub(crate) fn submit(&mut self, command: LedgerCommand, waiter: Waiter) {
+        let required = command.required_level();
+        match required <= self.state.level() {
+            true => self.submit_at_any_level(command, waiter),
+            false => self.refuse(waiter, Refused::NeedsLevel(required)),
+        }
+    }
+
+    /// Submits a command without checking its level. Only the command that raises the level needs this.
+    pub(crate) fn submit_at_any_level(&mut self, command: LedgerCommand, waiter: Waiter) {
         self.flush_lazy();
         let expires = match waiter {
             Waiter::Ask(_) | Waiter::Session(_) | Waiter::Stream(_) => {
@@ -543,5 +569,12 @@ impl Master {
         let why: Arc<str> = Arc::from(why);
         self.halted = Some(Arc::clone(&why));
         self.outputs.push_back(Output::Halt { why });
+    }
+
+    /// Stops because this build cannot read the ledger. The data on disk stays valid.
+    pub(crate) fn halt_as_too_old(&mut self, why: String) {
+        let why: Arc<str> = Arc::from(why);
+        self.halted = Some(Arc::clone(&why));
+        self.outputs.push_back(Output::TooOld { why });
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
-use shoal_api::{Incarnation, Instant, Name, NodeId, RaftId};
+use shoal_api::{FormatLevel, Incarnation, Instant, Name, NodeId, RaftId};
 use shoal_quorum::{ChangeRefusal, MembershipChange, PeerProgress};
 
 use crate::charter::CharterCommand;
@@ -16,6 +16,7 @@ use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 use crate::proposals::{Decision, Waiter};
 use crate::state::LedgerCommand;
+use crate::upgrade::Process;
 
 /// Members of the quorum, voters and learners, beyond which no learner is added. Ours.
 const MEMBERS_MOST: usize = 7;
@@ -36,6 +37,7 @@ pub(crate) struct Seen {
     pub(crate) name: Option<Name>,
     pub(crate) raft: Option<RaftId>,
     pub(crate) cluster: Option<String>,
+    pub(crate) process: Process,
 }
 
 /// All nodes as the gossip saw them last.
@@ -62,6 +64,17 @@ impl Members {
             Some(MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving) => true,
             Some(MemberStatus::Left | MemberStatus::Failed) | None => false,
         }
+    }
+
+    /// The process on a node; `None` if gossip does not know the node.
+    pub(crate) fn process(&self, node: NodeId) -> Option<Process> {
+        self.by_node.get(&node).map(|seen| seen.process)
+    }
+
+    /// The newest level that the master with this voter id supported when gossip last saw it.
+    pub(crate) fn level_of(&self, raft: RaftId) -> Option<FormatLevel> {
+        let mut seen = self.by_node.values();
+        Some(seen.find(|seen| seen.raft == Some(raft))?.process.level)
     }
 
     /// Whether a living node carries that voter id.
@@ -114,6 +127,7 @@ impl Master {
             status: member.status,
             raft: tag(RAFT_TAG).and_then(|text| text.parse().ok()).map(RaftId),
             cluster: tag(CLUSTER_TAG).filter(|cluster| !cluster.is_empty()),
+            process: Process::of(&member),
             name: member.name,
         };
         self.members.by_node.insert(member.id, seen);
@@ -211,7 +225,7 @@ impl Master {
         }
     }
 
-    /// A living master that is not in the quorum becomes a learner.
+    /// A living master that is not in the quorum becomes a learner, if it supports the format level.
     fn newcomer(&self) -> Option<MembershipChange> {
         let membership = &self.status.membership;
         if membership.members().len() >= MEMBERS_MOST {
@@ -223,6 +237,7 @@ impl Master {
             .by_node
             .iter()
             .filter(|(node, seen)| self.members.is_alive(**node) && fits(seen))
+            .filter(|(_, seen)| seen.process.level >= self.admission_level())
             .filter_map(|(_, seen)| seen.raft)
             .find(|raft| !membership.contains(*raft) && !membership.removed.contains(raft))
             .map(|id| MembershipChange::AddLearner { id })

@@ -6,12 +6,15 @@
 use bytes::Bytes;
 use shoal_api::{NodeId, RaftId};
 use shoal_ledger::Entry;
+use shoal_offers::Refusal;
 
-use crate::input::Output;
+use crate::input::{Output, Refused};
 use crate::limits::COMMANDS_PER_FORWARD;
 use crate::master::Master;
 use crate::peer::{Forwarded, LedgerMessage, PeerMessage};
 use crate::queue::together;
+use crate::state::Outcome;
+use crate::upgrade::Verdict;
 
 impl Master {
     /// What is to be sent goes to the leader, or into the own queue.
@@ -25,9 +28,8 @@ impl Master {
         let lowest = self.proposals.lowest();
         let mut commands = self.proposals.take_unsent(self.now);
         if leader == self.config.raft {
-            let Some(lead) = &mut self.lead else { return };
             for forwarded in commands {
-                lead.queue.push(forwarded, lowest);
+                self.enqueue(leader, forwarded, lowest);
             }
             return;
         }
@@ -70,7 +72,30 @@ impl Master {
                 lead.guests.applied(request, outcome);
                 continue;
             }
-            lead.queue.push(forwarded, lowest);
+            self.enqueue(from, forwarded, lowest);
+        }
+    }
+
+    /// As leader: queues a command if every master can apply it. This is the only way into the log.
+    fn enqueue(&mut self, from: RaftId, forwarded: Forwarded, lowest: u64) {
+        let request = forwarded.request;
+        match self.vet(&forwarded) {
+            Verdict::Propose(level) => {
+                if let Some(lead) = &mut self.lead {
+                    lead.queue.push(forwarded, lowest, level);
+                }
+            }
+            Verdict::Defer => {}
+            Verdict::Undecodable if from == self.config.raft => {
+                if let Some(outstanding) = self.proposals.settle(request) {
+                    self.settle(request, outstanding, Outcome::Malformed);
+                }
+            }
+            Verdict::Undecodable => {
+                let refused = Refused::Offers(Refusal::Malformed);
+                let message = PeerMessage::Ledger(LedgerMessage::Refused { request, refused });
+                self.outputs.push_back(Output::Send { to: from, message });
+            }
         }
     }
 

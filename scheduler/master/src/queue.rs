@@ -7,8 +7,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use shoal_api::{Instant, RequestId, Timestamp};
-use shoal_ledger::entry::HEADER_VERSION;
+use shoal_api::{FormatLevel, Instant, RequestId, Timestamp};
 use shoal_ledger::{Command, Entry, Header, Sorted};
 
 use crate::limits::{
@@ -31,6 +30,8 @@ pub(crate) fn together(lengths: impl Iterator<Item = usize>, most: usize) -> usi
 struct Queued {
     forwarded: Forwarded,
     lowest: u64,
+    /// Becomes the version of its header.
+    level: FormatLevel,
 }
 
 /// Commands that wait for an entry, and the entries that wait for their commit.
@@ -50,13 +51,17 @@ pub struct Queue {
 
 impl Queue {
     /// Takes a command unless it is here already; drops it when full, as its sender tries again.
-    pub fn push(&mut self, forwarded: Forwarded, lowest: u64) {
+    pub fn push(&mut self, forwarded: Forwarded, lowest: u64, level: FormatLevel) {
         if self.waiting.len() >= QUEUED_AT_LEADER || forwarded.body.len() > COMMAND_BYTES {
             self.dropped += 1;
             return;
         }
         if self.seen.insert(forwarded.request, ()).is_none() {
-            self.waiting.push_back(Queued { forwarded, lowest });
+            self.waiting.push_back(Queued {
+                forwarded,
+                lowest,
+                level,
+            });
         }
     }
 
@@ -110,7 +115,7 @@ impl Queue {
         let count = together(lengths, COMMANDS_PER_ENTRY);
         let commands = self.waiting.drain(..count).map(|queued| Command {
             header: Header {
-                version: HEADER_VERSION,
+                version: queued.level.0,
                 time,
                 wall,
                 principal: queued.forwarded.principal,
@@ -165,7 +170,7 @@ mod tests {
         let mut queue = Queue::default();
         let lengths = [1, COMMAND_BYTES, 1, ENTRY_BYTES - 1, 1, COMMAND_BYTES + 1];
         for (counter, bytes) in (1..).zip(lengths) {
-            queue.push(long(counter, bytes), 1);
+            queue.push(long(counter, bytes), 1, FormatLevel::FIRST);
         }
         assert_eq!(queue.dropped(), 1);
         let mut now = Instant::from_nanos(1);
@@ -179,21 +184,21 @@ mod tests {
     fn an_entry_waits_for_company_only_beside_another() {
         let mut queue = Queue::default();
         let start = Instant::from_nanos(1);
-        queue.push(forwarded(1), 1);
+        queue.push(forwarded(1), 1, FormatLevel::FIRST);
         assert_eq!(commands(&mut queue, start), 1);
-        queue.push(forwarded(2), 1);
-        queue.push(forwarded(3), 1);
+        queue.push(forwarded(2), 1, FormatLevel::FIRST);
+        queue.push(forwarded(3), 1, FormatLevel::FIRST);
         assert_eq!(commands(&mut queue, start), 0);
         assert_eq!(queue.next_deadline(), Some(start + ENTRY_PAUSE));
         assert_eq!(commands(&mut queue, start + ENTRY_PAUSE), 2);
         assert_eq!(queue.next_deadline(), None);
         // With the others applied, or with enough of them, nothing waits.
-        queue.push(forwarded(4), 1);
+        queue.push(forwarded(4), 1, FormatLevel::FIRST);
         queue.entry_applied();
         queue.entry_applied();
         assert_eq!(commands(&mut queue, start + ENTRY_PAUSE), 1);
         for counter in 5..5 + COMMANDS_WORTH_ENTRY as u64 {
-            queue.push(forwarded(counter), 1);
+            queue.push(forwarded(counter), 1, FormatLevel::FIRST);
         }
         assert_eq!(
             commands(&mut queue, start + ENTRY_PAUSE),

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use shoal_api::{Index, Plant, Term};
-use shoal_ledger::Entry;
+use shoal_ledger::{DecodeError, Entry, ModuleNumber};
 use shoal_offers::{DisconnectCause, Effect, OffersCommand};
 use shoal_quorum::{Applied, Output as Raft, RaftRole, Status};
 
@@ -12,6 +12,7 @@ use crate::charter::CharterChange;
 use crate::event::{EntryEvents, Event, What};
 use crate::input::{Answer, Leadership, Output, Refused};
 use crate::lead::Lead;
+use crate::level1;
 use crate::master::Master;
 use crate::peer::PeerMessage;
 use crate::proposals::{Outstanding, Waiter};
@@ -96,9 +97,7 @@ impl Master {
         let entry = match Entry::decode(data) {
             Ok(entry) => entry,
             Err(error) => {
-                self.halt(format!(
-                    "entry {index} cannot be applied by this version: {error}"
-                ));
+                self.reject_entry(index, &error);
                 return;
             }
         };
@@ -110,7 +109,15 @@ impl Master {
         let mut events = Vec::with_capacity(2 * entry.commands.len());
         for (position, command) in (0..).zip(entry.commands) {
             // What follows from a command is done while what it touched is still at hand.
+            let (level, module) = (self.state.level(), command.module);
             let applied = self.state.apply_next(index, position, command, &mut events);
+            if applied.undecodable {
+                self.undecodable_committed(index, position, module);
+                if self.halted.is_some() {
+                    return;
+                }
+            }
+            self.report_level(level);
             self.command_applied(applied);
             self.applied_at = self.now;
         }
@@ -129,6 +136,26 @@ impl Master {
         }
     }
 
+    /// Stops at an entry that cannot be applied.
+    fn reject_entry(&mut self, index: Index, error: &DecodeError) {
+        let why = format!("entry {index} cannot be applied by this version: {error}");
+        match error.needs_newer_build() {
+            true => self.halt_as_too_old(why),
+            false => self.halt(why),
+        }
+    }
+
+    fn undecodable_committed(&mut self, index: Index, position: u32, module: ModuleNumber) {
+        self.stats.undecodable_committed += 1;
+        if level1::skips_undecodable_commands(self.state.level()) {
+            self.outputs
+                .push_back(Output::CommandSkipped { index, module });
+        } else {
+            let command = position as usize;
+            self.reject_entry(index, &DecodeError::UnknownCommand { command, module });
+        }
+    }
+
     /// The one event of an entry that carries no commands.
     fn tell_entry(&mut self, index: Index, what: What) {
         let events = vec![Event { wall: None, what }];
@@ -143,6 +170,7 @@ impl Master {
             encoded,
             effects,
             charter,
+            undecodable: _,
         } = command;
         // The waiter first: SUBSCRIBED and the welcome precede what follows from them.
         if let Some(outcome) = &outcome {
@@ -171,7 +199,7 @@ impl Master {
         }
     }
 
-    fn settle(
+    pub(crate) fn settle(
         &mut self,
         request: shoal_api::RequestId,
         outstanding: Outstanding,
@@ -272,13 +300,16 @@ impl Master {
     fn restore(&mut self, index: Index, chunks: &[Bytes]) {
         match State::read(chunks, self.config.plants) {
             Ok(state) => {
-                self.state = state;
+                let before = std::mem::replace(&mut self.state, state).level();
+                self.report_level(before);
                 self.applied_at = self.now;
             }
             Err(error) => {
-                self.halt(format!(
-                    "the snapshot of index {index} cannot be read: {error}"
-                ));
+                let why = format!("the snapshot of index {index} cannot be read: {error}");
+                match error.needs_newer_build() {
+                    true => self.halt_as_too_old(why),
+                    false => self.halt(why),
+                }
                 return;
             }
         }

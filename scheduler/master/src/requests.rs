@@ -89,6 +89,7 @@ impl Master {
             Request::TransferLeadership(to) => self.transfer(ask, to),
             Request::RemoveMaster(id) => self.change_quorum(ask, MembershipChange::Remove { id }),
             Request::PromoteMaster(id) => self.change_quorum(ask, MembershipChange::Promote { id }),
+            Request::FinalizeUpgrade => self.finalize_upgrade(ask),
         }
     }
 
@@ -425,7 +426,7 @@ impl Master {
             .step(self.now, shoal_quorum::Input::Change(change));
     }
 
-    fn refuse_follower(&mut self, ask: Ask) {
+    pub(crate) fn refuse_follower(&mut self, ask: Ask) {
         let leader = self
             .status
             .leader

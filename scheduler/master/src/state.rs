@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shoal_api::call::Filters;
 use shoal_api::job::JobRefusal;
 use shoal_api::service::Deployed;
 use shoal_api::{
-    AgentId, Epoch, FrameworkId, Incarnation, Index, NodeId, Origin, Plant, Plants, RequestId,
-    RunId, RunRefusal, ServiceRefusal, StreamId,
+    AgentId, Epoch, FormatLevel, FrameworkId, Incarnation, Index, NodeId, Origin, Plant, Plants,
+    RequestId, RunId, RunRefusal, ServiceRefusal, StreamId,
 };
 use shoal_builtin::{Jobs, JobsCommand, Runs, RunsCommand, Services, ServicesCommand};
 use shoal_ledger::hash::append_postcard;
@@ -27,8 +28,9 @@ use shoal_offers::{Context, DisconnectCause, Effect, Offers, OffersCommand, Refu
 use crate::built_in::{Claims, RUNS_STREAM, of_built_in, runs_framework};
 use crate::charter::{Charter, CharterChange, CharterCommand};
 use crate::event::{Event, What};
-use crate::life;
+use crate::format::Format;
 use crate::narrate::{Cue, Story};
+use crate::{level1, life};
 
 /// A command with its type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,20 +52,30 @@ pub enum LedgerCommand {
     Jobs(JobsCommand),
     /// The cluster itself.
     Charter(CharterCommand),
+    /// Raises the format level.
+    LevelRaised(FormatLevel),
 }
 
 impl LedgerCommand {
     /// Reads a command back; an accept that claims slots comes back as the accept. `None` if the bytes
     /// are no command of this version.
     pub fn decode(module: ModuleNumber, body: &Bytes) -> Option<LedgerCommand> {
-        match module {
+        LedgerCommand::decode_at(FormatLevel::NEWEST, module, body)
+    }
+
+    /// Decodes a command by the rules of a level.
+    fn decode_at(level: FormatLevel, module: ModuleNumber, body: &Bytes) -> Option<LedgerCommand> {
+        let command = match module {
             Offers::NUMBER => OffersCommand::decode(body).ok().map(LedgerCommand::Offers),
-            Runs::NUMBER => postcard::from_bytes(body).ok().map(LedgerCommand::Runs),
-            Services::NUMBER => postcard::from_bytes(body).ok().map(LedgerCommand::Services),
-            Jobs::NUMBER => postcard::from_bytes(body).ok().map(LedgerCommand::Jobs),
-            Charter::NUMBER => postcard::from_bytes(body).ok().map(LedgerCommand::Charter),
+            Runs::NUMBER => decoded(level, body).map(LedgerCommand::Runs),
+            Services::NUMBER => decoded(level, body).map(LedgerCommand::Services),
+            Jobs::NUMBER => decoded(level, body).map(LedgerCommand::Jobs),
+            Charter::NUMBER => decoded(level, body).map(LedgerCommand::Charter),
+            Format::NUMBER => Format::decode(body).map(LedgerCommand::LevelRaised),
             ModuleNumber(_) => None,
-        }
+        };
+        // The release of that level cannot decode a newer command, and all replicas must agree.
+        command.filter(|command| command.required_level() <= level)
     }
 
     /// The module's number and the command's bytes.
@@ -97,6 +109,7 @@ impl LedgerCommand {
             LedgerCommand::Services(command) => (Services::NUMBER, encoded(&command)),
             LedgerCommand::Jobs(command) => (Jobs::NUMBER, encoded(&command)),
             LedgerCommand::Charter(command) => (Charter::NUMBER, encoded(&command)),
+            LedgerCommand::LevelRaised(level) => (Format::NUMBER, Format::encode(level)),
         }
     }
 }
@@ -104,6 +117,11 @@ impl LedgerCommand {
 /// What an accept claims: slots of runs, or instances of services.
 pub fn claim_of<T: Serialize>(rows: &[T]) -> Bytes {
     encoded(&rows)
+}
+
+fn decoded<T: DeserializeOwned>(level: FormatLevel, body: &[u8]) -> Option<T> {
+    let (command, rest) = postcard::take_from_bytes(body).ok()?;
+    (rest.is_empty() || level1::ignores_trailing_bytes(level)).then_some(command)
 }
 
 fn encoded<T: Serialize>(value: &T) -> Bytes {
@@ -146,6 +164,8 @@ pub struct AppliedCommand {
     pub effects: Vec<Effect>,
     /// What it changed in the charter.
     pub charter: CharterChange,
+    /// Whether its body could not be decoded. From level 2 the replica must stop.
+    pub undecodable: bool,
 }
 
 /// The state that all replicas share. A clone is an image and costs a few pointers.
@@ -161,6 +181,7 @@ pub struct State {
     pub services: Services,
     /// Jobs.
     pub jobs: Jobs,
+    format: Format,
     outcomes: Outcomes,
     plants: Plants,
     /// Where outcomes are encoded.
@@ -193,6 +214,11 @@ impl State {
         }
     }
 
+    /// The format level of the ledger.
+    pub fn level(&self) -> FormatLevel {
+        self.format.level()
+    }
+
     /// How much waits for offers.
     fn queued(&self) -> Queued {
         Queued {
@@ -210,6 +236,7 @@ impl State {
             .with(self.runs.hash())
             .with(self.services.hash())
             .with(self.jobs.hash())
+            .with(self.format.hash())
             .with(self.outcomes.hash())
     }
 
@@ -230,6 +257,7 @@ impl State {
         self.runs.check()?;
         self.services.check()?;
         self.jobs.check()?;
+        self.format.check()?;
         self.outcomes.check()
     }
 
@@ -301,6 +329,7 @@ impl State {
         self.services.write(&mut writer);
         self.jobs.write(&mut writer);
         self.charter.write(&mut writer);
+        self.format.write(&mut writer);
         writer.finish(self.hash())
     }
 
@@ -311,6 +340,8 @@ impl State {
     pub fn read(chunks: &[Bytes], plants: Plants) -> Result<State, SnapshotError> {
         let mut snapshot = Snapshot::open(chunks)?;
         let state = State {
+            // First, so that a snapshot of a newer level is not reported as damaged.
+            format: Format::read(&mut snapshot)?,
             outcomes: Outcomes::read(&mut snapshot)?,
             offers: Offers::read(&mut snapshot)?,
             runs: Runs::read(&mut snapshot)?,
@@ -328,7 +359,8 @@ impl State {
     /// Applies one entry.
     ///
     /// # Errors
-    /// The entry cannot be read by this version: nothing changed, and this replica must stop.
+    /// The entry cannot be read by this version, and this replica must stop. Nothing changed, unless the
+    /// error is [`DecodeError::UnknownCommand`].
     pub fn apply(
         &mut self,
         index: Index,
@@ -339,7 +371,13 @@ impl State {
         let mut applied = Vec::with_capacity(entry.commands.len());
         for (position, command) in (0..).zip(entry.commands) {
             events.clear();
-            applied.push(self.apply_next(index, position, command, &mut events));
+            let module = command.module;
+            let next = self.apply_next(index, position, command, &mut events);
+            if next.undecodable && !level1::skips_undecodable_commands(self.level()) {
+                let command = position as usize;
+                return Err(DecodeError::UnknownCommand { command, module });
+            }
+            applied.push(next);
         }
         self.hash_changed();
         Ok(applied)
@@ -355,15 +393,19 @@ impl State {
     ) -> AppliedCommand {
         let mut header = command.header;
         header.time = self.charter.advance(header.time);
-        let at = (index, position);
-        self.apply_command(at, &header, (command.module, &command.body), events)
+        let level = self.level();
+        // Only the command that raises the level has a header above the ledger's level.
+        let decoded =
+            LedgerCommand::decode_at(level.max(header.level()), command.module, &command.body);
+        header.version = level.0;
+        self.apply_command((index, position), &header, decoded, events)
     }
 
     fn apply_command(
         &mut self,
         (index, position): (Index, u32),
         header: &Header,
-        (module, body): (ModuleNumber, &Bytes),
+        command: Option<LedgerCommand>,
         events: &mut Vec<Event>,
     ) -> AppliedCommand {
         let mut applied = AppliedCommand {
@@ -372,6 +414,7 @@ impl State {
             encoded: Bytes::new(),
             effects: Vec::new(),
             charter: CharterChange::Nothing,
+            undecodable: false,
         };
         let is_new = match self.outcomes.admit(header) {
             Admission::Apply => true,
@@ -383,6 +426,7 @@ impl State {
             Admission::Repeat(_) => false,
             Admission::Stale | Admission::Full => return applied,
         };
+        applied.undecodable = command.is_none();
         let mut join = Join {
             state: self,
             index,
@@ -391,7 +435,7 @@ impl State {
             applied: &mut applied,
             events,
         };
-        let outcome = join.apply(module, body);
+        let outcome = join.apply(command);
         applied.encoded = self.encode(&outcome);
         if is_new {
             self.outcomes
@@ -425,39 +469,29 @@ pub(crate) struct Join<'a> {
 }
 
 impl Join<'_> {
-    fn apply(&mut self, module: ModuleNumber, body: &Bytes) -> Outcome {
+    fn apply(&mut self, command: Option<LedgerCommand>) -> Outcome {
         let before = self.state.queued();
         let mut ticks = false;
-        let outcome = match module {
-            Offers::NUMBER => match OffersCommand::decode(body) {
-                Ok(command) => self.apply_offers_command(command),
-                Err(_) => Outcome::Malformed,
-            },
-            Runs::NUMBER => match postcard::from_bytes(body) {
-                Ok(command) => self.apply_runs(command),
-                Err(_) => Outcome::Malformed,
-            },
-            Services::NUMBER => match postcard::from_bytes(body) {
-                Ok(command) => {
-                    ticks = matches!(
-                        command,
-                        ServicesCommand::Tick
-                            | ServicesCommand::EndDelay(_)
-                            | ServicesCommand::Steer { .. }
-                    );
-                    self.apply_services(command)
-                }
-                Err(_) => Outcome::Malformed,
-            },
-            Jobs::NUMBER => match postcard::from_bytes(body) {
-                Ok(command) => self.apply_jobs(command),
-                Err(_) => Outcome::Malformed,
-            },
-            Charter::NUMBER => match postcard::from_bytes(body) {
-                Ok(command) => self.apply_charter(command),
-                Err(_) => Outcome::Malformed,
-            },
-            ModuleNumber(_) => Outcome::Malformed,
+        let outcome = match command {
+            Some(LedgerCommand::Offers(command)) => self.apply_offers_command(command),
+            Some(LedgerCommand::Claim { .. }) => unreachable!("a claim is decoded as its accept"),
+            Some(LedgerCommand::Runs(command)) => self.apply_runs(command),
+            Some(LedgerCommand::Services(command)) => {
+                ticks = matches!(
+                    command,
+                    ServicesCommand::Tick
+                        | ServicesCommand::EndDelay(_)
+                        | ServicesCommand::Steer { .. }
+                );
+                self.apply_services(command)
+            }
+            Some(LedgerCommand::Jobs(command)) => self.apply_jobs(command),
+            Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
+            Some(LedgerCommand::LevelRaised(level)) => {
+                self.state.format.raise(level);
+                Outcome::Charter
+            }
+            None => Outcome::Malformed,
         };
         self.answer_for_built_in();
         self.follow_runs(before.runs);

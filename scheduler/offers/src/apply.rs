@@ -18,7 +18,7 @@ pub struct Context<'a> {
     pub index: Index,
     /// Its position in the entry.
     pub position: u32,
-    /// Its header.
+    /// Its header. [`Header::level`] is the format level of the ledger.
     pub header: &'a Header,
     /// The life of the cluster.
     pub incarnation: Incarnation,

@@ -375,6 +375,11 @@ impl Quorum {
         self.is_leader() && self.handed_out.1 == self.term()
     }
 
+    /// Whether a membership change is proposed and not yet fully applied. Only the leader knows.
+    pub fn is_changing_membership(&self) -> bool {
+        self.raw.raft.has_pending_conf() || self.status.membership.is_joint()
+    }
+
     /// Who it is.
     pub fn id(&self) -> RaftId {
         self.config.id

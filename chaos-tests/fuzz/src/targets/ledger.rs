@@ -365,9 +365,11 @@ fn entry(input: &[u8]) -> Verdict {
 /// Applies an entry and holds the state to all its promises.
 fn applied(state: &mut State, entry: &Bytes) {
     let mut other = state.clone();
-    let done = state
-        .apply(Index(9), entry)
-        .expect("an entry that can be read is applied");
+    let done = match state.apply(Index(9), entry) {
+        // From format level 2 the replica stops here.
+        Err(shoal_ledger::DecodeError::UnknownCommand { .. }) => return,
+        done => done.expect("an entry that can be read is applied"),
+    };
     let again = other.apply(Index(9), entry).expect("here, too");
     assert_eq!(done.len(), again.len(), "replicas agree");
     assert_eq!(state.hash(), other.hash(), "replicas agree");

@@ -27,6 +27,7 @@ mod hoarding;
 mod long;
 mod silence;
 mod subscriptions;
+mod upgrade;
 
 struct Cluster {
     now: Instant,
@@ -58,12 +59,22 @@ fn config(id: u64) -> Config {
     }
 }
 
+fn tags(id: u64, version: &str) -> member::Tags {
+    let tag = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
+    BTreeMap::from([tag("raft_id", &id.to_string()), tag("version", version)])
+}
+
 impl Cluster {
     fn new(count: u64) -> Cluster {
         Cluster::tuned(count, &Tuning::default())
     }
 
     fn tuned(count: u64, tuning: &Tuning) -> Cluster {
+        Cluster::founded_by(count, tuning, env!("CARGO_PKG_VERSION"))
+    }
+
+    /// A cluster whose masters see each other in gossip with this version.
+    fn founded_by(count: u64, tuning: &Tuning, version: &str) -> Cluster {
         let ids: Vec<RaftId> = (1..=count).map(RaftId).collect();
         let now = Instant::from_nanos(1_000_000);
         let masters = ids
@@ -95,7 +106,7 @@ impl Cluster {
                     name: Some(Name::new(&format!("m{id}")).unwrap()),
                     gossip: "127.0.0.1:7946".parse().unwrap(),
                     status: MemberStatus::Alive,
-                    tags: BTreeMap::from([(Arc::from("raft_id"), Arc::from(id.to_string()))]),
+                    tags: tags(id, version),
                 };
                 cluster.step(*on, Input::Member(MemberEvent::Joined(member)));
             }
@@ -150,7 +161,9 @@ impl Cluster {
                         Output::Answer { ask, answer } => {
                             self.answers.insert(ask, answer);
                         }
-                        Output::Halt { why } => panic!("master {id} halts: {why}"),
+                        Output::Halt { why } | Output::TooOld { why } => {
+                            panic!("master {id} halts: {why}")
+                        }
                         Output::StreamRefused { refused, .. } => panic!("refused: {refused}"),
                         Output::Compact(_)
                         | Output::CloseSession(_)
@@ -158,6 +171,8 @@ impl Cluster {
                         | Output::Status(_)
                         | Output::Book(_)
                         | Output::EventsSkipped(_)
+                        | Output::LevelRaised(_)
+                        | Output::CommandSkipped { .. }
                         | Output::Stopped => {}
                         Output::Events(entry) => {
                             self.events.entry(*id).or_default().push(entry);
@@ -661,7 +676,7 @@ fn without_the_third(newcomer: &str) -> Cluster {
         name: Some(Name::new(name).unwrap()),
         gossip: "127.0.0.1:7946".parse().unwrap(),
         status,
-        tags: BTreeMap::from([(Arc::from("raft_id"), Arc::from(id.to_string()))]),
+        tags: tags(id, env!("CARGO_PKG_VERSION")),
     };
     for on in cluster.masters.keys().copied().collect::<Vec<_>>() {
         let dead = seen(3, "m3", MemberStatus::Failed);

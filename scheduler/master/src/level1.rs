@@ -1,0 +1,16 @@
+//! Apply rules of format level 1 that later levels replace.
+//!
+//! Release 0.1 defines these rules. They must not change: old logs replay through them, and in a mixed
+//! quorum both releases must reach the same state.
+
+use shoal_api::FormatLevel;
+
+/// Whether bytes after the end of a command are ignored. The offers module refuses them at every level.
+pub(crate) fn ignores_trailing_bytes(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
+/// Whether a committed command that cannot be decoded is skipped. At later levels the master stops.
+pub(crate) fn skips_undecodable_commands(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}

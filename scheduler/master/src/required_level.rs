@@ -1,0 +1,132 @@
+//! The format level that each command and each message between masters requires.
+//!
+//! Every variant is listed, so a new one does not compile until it has a level. A released variant
+//! that carries a new nested variant needs an arm with a guard.
+
+use shoal_api::FormatLevel;
+use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
+use shoal_offers::OffersCommand;
+
+use crate::charter::CharterCommand;
+use crate::peer::LedgerMessage;
+use crate::state::LedgerCommand;
+
+impl LedgerCommand {
+    /// The lowest level at which every master can decode and apply this command.
+    pub fn required_level(&self) -> FormatLevel {
+        match self {
+            LedgerCommand::Offers(command)
+            | LedgerCommand::Claim {
+                accept: command, ..
+            } => of_offers(command),
+            LedgerCommand::Runs(command) => of_runs(command),
+            LedgerCommand::Services(command) => of_services(command),
+            LedgerCommand::Jobs(command) => of_jobs(command),
+            LedgerCommand::Charter(command) => of_charter(command),
+            LedgerCommand::LevelRaised(level) => *level,
+        }
+    }
+}
+
+impl LedgerMessage {
+    /// The lowest level at which every master can decode this message.
+    pub fn required_level(&self) -> FormatLevel {
+        match self {
+            LedgerMessage::Forward { .. }
+            | LedgerMessage::Refused { .. }
+            | LedgerMessage::Applied { .. }
+            | LedgerMessage::Reconcile { .. }
+            | LedgerMessage::ReadFile { .. }
+            | LedgerMessage::FilePiece { .. }
+            | LedgerMessage::Hash { .. }
+            | LedgerMessage::Removed { .. }
+            | LedgerMessage::Explain { .. }
+            | LedgerMessage::Explained { .. }
+            | LedgerMessage::ToExecutor { .. }
+            | LedgerMessage::ToFramework { .. }
+            | LedgerMessage::OpenTunnel { .. } => FormatLevel::FIRST,
+        }
+    }
+}
+
+fn of_offers(command: &OffersCommand) -> FormatLevel {
+    match command {
+        OffersCommand::SessionOpened { .. }
+        | OffersCommand::SessionClosed { .. }
+        | OffersCommand::LeaseEnded { .. }
+        | OffersCommand::Subscribed { .. }
+        | OffersCommand::Disconnected { .. }
+        | OffersCommand::FrameworkRemoved { .. }
+        | OffersCommand::OffersMade { .. }
+        | OffersCommand::Accepted { .. }
+        | OffersCommand::Declined { .. }
+        | OffersCommand::Rescinded { .. }
+        | OffersCommand::Suppressed { .. }
+        | OffersCommand::Revived { .. }
+        | OffersCommand::Kill { .. }
+        | OffersCommand::TaskStatus { .. }
+        | OffersCommand::Acknowledged { .. }
+        | OffersCommand::Operated { .. }
+        | OffersCommand::OperationAcknowledged { .. }
+        | OffersCommand::OperationsReconciled { .. }
+        | OffersCommand::AgentOperated { .. }
+        | OffersCommand::WeightsUpdated { .. }
+        | OffersCommand::FrameworkUpdated { .. }
+        | OffersCommand::SubscribedWith { .. }
+        | OffersCommand::AgentOrdered(..)
+        | OffersCommand::QuotasChanged(..)
+        | OffersCommand::Room { .. }
+        | OffersCommand::Maintenance(..)
+        | OffersCommand::Lends(..)
+        | OffersCommand::Dismissed(..) => FormatLevel::FIRST,
+    }
+}
+
+fn of_runs(command: &RunsCommand) -> FormatLevel {
+    match command {
+        RunsCommand::Create(..) | RunsCommand::Kill(..) => FormatLevel::FIRST,
+    }
+}
+
+fn of_services(command: &ServicesCommand) -> FormatLevel {
+    match command {
+        ServicesCommand::Change { .. }
+        | ServicesCommand::Cancel { .. }
+        | ServicesCommand::Steer { .. }
+        | ServicesCommand::Resize(..)
+        | ServicesCommand::Kill { .. }
+        | ServicesCommand::EndDelay(..)
+        | ServicesCommand::Tick
+        | ServicesCommand::Measured(..)
+        | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
+    }
+}
+
+fn of_jobs(command: &JobsCommand) -> FormatLevel {
+    match command {
+        JobsCommand::Set { .. }
+        | JobsCommand::Remove(..)
+        | JobsCommand::Fire { .. }
+        | JobsCommand::Start { .. }
+        | JobsCommand::Backfill { .. }
+        | JobsCommand::Turn { .. }
+        | JobsCommand::Pause(..)
+        | JobsCommand::Doubt(..)
+        | JobsCommand::Delivered(..)
+        | JobsCommand::Stop(..)
+        | JobsCommand::Succeed(..)
+        | JobsCommand::Tick
+        | JobsCommand::Runs(..)
+        | JobsCommand::Pin(..) => FormatLevel::FIRST,
+    }
+}
+
+fn of_charter(command: &CharterCommand) -> FormatLevel {
+    match command {
+        CharterCommand::Founded { .. }
+        | CharterCommand::MasterSeen(..)
+        | CharterCommand::MasterRemoved(..)
+        | CharterCommand::RingSet(..)
+        | CharterCommand::LifeBegan { .. } => FormatLevel::FIRST,
+    }
+}
