@@ -17,7 +17,7 @@ const HEADER: usize = 12;
 /// Why bytes are not a checkpoint log that can be continued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FramesError {
-    /// They do not begin as one.
+    /// They do not begin as one, or an intact frame holds a record that this build cannot decode.
     #[error("not a checkpoint log of this version")]
     Unknown,
     /// Something that was on disk is not what was written.
@@ -118,7 +118,7 @@ pub fn read(bytes: &[u8], synced: u64) -> Result<(Vec<Record>, usize), FramesErr
             }
             break;
         };
-        read_records(body, &mut records).ok_or(FramesError::Damaged { offset: at })?;
+        read_records(body, &mut records).ok_or(FramesError::Unknown)?;
         at += HEADER + body.len();
     }
     if (at as u64) < synced {
@@ -157,4 +157,16 @@ fn read_records(mut body: &[u8], records: &mut Vec<Record>) -> Option<()> {
         body = rest;
     }
     body.is_empty().then_some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_a_newer_agent_is_neither_cut_nor_called_damage() {
+        let body = [1, 0, 0, 0, 99];
+        let log = [&MAGIC[..], &header(5, crc32fast::hash(&body)), &body].concat();
+        assert_eq!(read(&log, 0).err(), Some(FramesError::Unknown));
+    }
 }

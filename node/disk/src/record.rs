@@ -90,22 +90,31 @@ impl Record {
         bytes.starts_with(&MAGIC.to_le_bytes())
     }
 
-    /// Reads the record at the start of the bytes, and says how long it is; `None` if none is there,
-    /// whole and unharmed.
-    pub(crate) fn decode(bytes: &Bytes) -> Option<(Record, usize)> {
+    /// The length of the record at the start of the bytes, if it is complete and its checksum matches.
+    fn intact_length(bytes: &[u8]) -> Option<usize> {
         let mut head = bytes.get(..HEAD)?;
         if head.get_u32_le() != MAGIC {
             return None;
         }
         let length = head.get_u32_le() as usize;
         let check = head.get_u32_le();
-        let (sequence, synced) = (head.get_u64_le(), head.get_u64_le());
         let end = HEAD
             .checked_add(length)
             .filter(|_| length <= RECORD_BYTES)?;
-        if crc32fast::hash(bytes.get(12..end)?) != check {
-            return None;
-        }
+        (crc32fast::hash(bytes.get(12..end)?) == check).then_some(end)
+    }
+
+    /// Whether the bytes start with an intact record that this build cannot decode.
+    pub(crate) fn is_unknown(bytes: &Bytes) -> bool {
+        Record::intact_length(bytes).is_some() && Record::decode(bytes).is_none()
+    }
+
+    /// Reads the record at the start of the bytes, and says how long it is; `None` if none is there,
+    /// whole and unharmed.
+    pub(crate) fn decode(bytes: &Bytes) -> Option<(Record, usize)> {
+        let end = Record::intact_length(bytes)?;
+        let mut numbers = &bytes[12..HEAD];
+        let (sequence, synced) = (numbers.get_u64_le(), numbers.get_u64_le());
         let body = bytes.slice(HEAD..end);
         let (meta, mut rest) = postcard::take_from_bytes::<Meta>(&body).ok()?;
         // Memory follows what is there, not what is said to be there.

@@ -38,6 +38,14 @@ pub enum DamageError {
         /// Where.
         offset: u64,
     },
+    /// A record is intact, and this build cannot decode it.
+    #[error("{} has a record at byte {offset} that only a newer version can read", path.display())]
+    Newer {
+        /// The file.
+        path: PathBuf,
+        /// Where the record starts.
+        offset: u64,
+    },
     /// A whole segment is missing.
     #[error("{} is missing", .0.display())]
     Missing(PathBuf),
@@ -163,12 +171,15 @@ fn segment(
     File::open(path)
         .and_then(|mut file| file.read_to_end(&mut bytes))
         .map_err(|error| DamageError::io("read", path, error))?;
-    scan(&Bytes::from(bytes), is_last, durable, sequence, replay).map_err(|offset| {
-        DamageError::Damaged {
-            path: path.to_owned(),
-            offset,
-        }
-    })
+    let bytes = Bytes::from(bytes);
+    let scanned = scan(&bytes, is_last, durable, sequence, replay);
+    let (Ok(offset) | Err(offset)) = scanned;
+    let path = path.to_owned();
+    // A crash cannot leave a valid checksum, so such a record is not a torn tail.
+    if Record::is_unknown(&bytes.slice(offset as usize..)) {
+        return Err(DamageError::Newer { path, offset });
+    }
+    scanned.map_err(|offset| DamageError::Damaged { path, offset })
 }
 
 /// Reads the bytes of one segment and says where its last whole record ends, or where it is damaged.
@@ -272,4 +283,40 @@ pub(crate) fn cut(folder: &Path, position: &Position) -> io::Result<()> {
         at += length as u64;
     }
     file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_intact_record_that_cannot_be_decoded_is_not_cut() {
+        let folder = tempfile::tempdir().unwrap();
+        let record = |sequence| {
+            let mut bytes = Vec::new();
+            Record {
+                sequence,
+                synced: 0,
+                hard_state: None,
+                snapshot: None,
+                entries: Vec::new(),
+            }
+            .encode(&mut bytes);
+            bytes
+        };
+        let (first, mut unknown) = (record(0), record(1));
+        unknown[HEAD] = 9;
+        let path = segment_path(folder.path(), 1);
+        std::fs::write(&path, [&first[..], &unknown].concat()).unwrap();
+        assert!(
+            recover(folder.path()).is_ok(),
+            "a wrong checksum is a torn tail"
+        );
+
+        let check = crc32fast::hash(&unknown[12..]);
+        unknown[8..12].copy_from_slice(&check.to_le_bytes());
+        std::fs::write(&path, [&first[..], &unknown].concat()).unwrap();
+        let error = recover(folder.path()).unwrap_err();
+        assert!(matches!(error, DamageError::Newer { .. }), "{error}");
+    }
 }

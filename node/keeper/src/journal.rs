@@ -3,7 +3,8 @@
 //! It protects against the death of the keeper, not of the machine: records are handed to the kernel
 //! and never synced, since no process outlives the machine. After a power cut the tail may be missing
 //! or damaged; it is cut at the first record that is not whole, and all that ran is known to be gone
-//! by the boot id.
+//! by the boot id. A record with a valid checksum is never cut: if it cannot be decoded, a newer keeper
+//! wrote it, and this one refuses to start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -74,6 +75,13 @@ impl Journal {
         } else {
             (Vec::new(), 0)
         };
+        if whole_header && intact_body(&bytes[length..]).is_some() {
+            let why = format!(
+                "{} has a record at byte {length} that only a newer version can read; start that version",
+                path.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
         file.set_len(length as u64)?;
         file.seek(io::SeekFrom::End(0))?;
         if length == 0 {
@@ -162,15 +170,18 @@ pub(crate) fn read_records(bytes: &[u8]) -> (Vec<Record>, usize) {
 }
 
 fn read_record(bytes: &[u8]) -> Option<(Record, usize)> {
+    let body = intact_body(bytes)?;
+    let record = postcard::from_bytes(body).ok()?;
+    Some((record, 8 + body.len()))
+}
+
+/// The body of the record at the start of the bytes, if it is complete and its checksum matches.
+fn intact_body(bytes: &[u8]) -> Option<&[u8]> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;
     let (sum, rest) = rest.split_first_chunk::<4>()?;
-    let length = u32::from_le_bytes(*length) as usize;
-    let body = rest.get(..length)?;
-    if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
-        return None;
-    }
-    let record = postcard::from_bytes(body).ok()?;
-    Some((record, 8 + length))
+    let body = rest.get(..u32::from_le_bytes(*length) as usize)?;
+    // A power cut can leave zeros, which look like an empty body with its checksum.
+    (!body.is_empty() && crc32fast::hash(body) == u32::from_le_bytes(*sum)).then_some(body)
 }
 
 #[cfg(test)]
@@ -237,5 +248,23 @@ mod tests {
         }
         std::fs::write(&path, b"something else").unwrap();
         assert!(Journal::open(&path).is_err());
+    }
+
+    #[test]
+    fn a_record_of_a_newer_keeper_is_refused_and_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("journal");
+        let known = [&MAGIC[..], &encode(&records()[0])].concat();
+        let variant = [99_u8];
+        let sum = crc32fast::hash(&variant).to_le_bytes();
+        let newer = [&known[..], &1_u32.to_le_bytes(), &sum, &variant].concat();
+        std::fs::write(&path, &newer).unwrap();
+        let error = Journal::open(&path).unwrap_err();
+        assert!(error.to_string().contains("newer version"), "{error}");
+        assert_eq!(std::fs::read(&path).unwrap(), newer);
+
+        std::fs::write(&path, [&known[..], &[0; 64]].concat()).unwrap();
+        assert_eq!(Journal::open(&path).unwrap().1, records()[..1]);
+        assert_eq!(std::fs::read(&path).unwrap(), known);
     }
 }
