@@ -1,10 +1,14 @@
-//! Has the linker put together what an idle node runs (`layout/README.md`).
+//! Has the linker put together what an idle node runs (`layout/README.md`), and records the
+//! git commit for `shoal version`.
 
 use std::env;
+use std::path::Path;
+use std::process::Command;
 
 const SCRIPT: &str = "layout/idle.ld";
 
 fn main() {
+    record_commit();
     println!("cargo::rerun-if-changed={SCRIPT}");
     let said = |name: &str| env::var(name).unwrap_or_default();
     let flags = said("CARGO_ENCODED_RUSTFLAGS");
@@ -15,5 +19,31 @@ fn main() {
     if (has_lld || is_told) && flags.contains("mangling-version=v0") {
         let folder = said("CARGO_MANIFEST_DIR");
         println!("cargo::rustc-link-arg-bins=-T{folder}/{SCRIPT}");
+    }
+}
+
+/// Sets `SHOAL_BUILD_COMMIT` if the source is a git checkout and git is installed.
+fn record_commit() {
+    // Naming the directory keeps git from finding an unrelated repository above a source archive.
+    let rev_parse = |arguments: &[&str]| {
+        let mut git = Command::new("git");
+        let output = git
+            .args(["--git-dir=../.git", "rev-parse"])
+            .args(arguments)
+            .output()
+            .ok()?;
+        let text = String::from_utf8(output.stdout).ok()?;
+        output.status.success().then(|| text.trim().to_owned())
+    };
+    let Some(commit) = rev_parse(&["--short=12", "HEAD"]) else {
+        return;
+    };
+    println!("cargo::rustc-env=SHOAL_BUILD_COMMIT={commit}");
+    for name in ["HEAD", "logs/HEAD"] {
+        // Cargo reruns the script on every build if a watched file is missing.
+        if let Some(path) = rev_parse(&["--git-path", name]).filter(|path| Path::new(path).exists())
+        {
+            println!("cargo::rerun-if-changed={path}");
+        }
     }
 }

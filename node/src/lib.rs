@@ -50,4 +50,5 @@ pub mod stop;
 pub mod tags;
 mod tls;
 pub mod tunnels;
+pub mod upgrade;
 mod web;

@@ -554,6 +554,7 @@ fn introduce(config: &NodeConfig, data: &DataDirectory) -> Identity {
         roles: config.roles,
         name: config.name.clone(),
         cluster: Arc::new(cluster),
+        level: peer::SharedLevel::new(identity.level),
     }
 }
 

@@ -108,6 +108,10 @@ catalogue! {
         "Ledger entries proposed by this master as leader.";
     LEDGER_DROPPED = Kind::Counter, "shoal_ledger_dropped_commands_total", [],
         "Commands dropped by this master as leader because too many waited.";
+    LEDGER_UNDECODABLE = Kind::Counter, "shoal_ledger_undecodable_commands_total", ["stage"],
+        "Commands that could not be decoded: refused by this master as leader, or found committed.";
+    LEDGER_LEVEL = Kind::Gauge, "shoal_ledger_format_level", [],
+        "The format level of the ledger on this master.";
     SNAPSHOTS = Kind::Counter, "shoal_ledger_snapshots_total", ["kind"],
         "Snapshots of the ledger, taken here or installed from the leader.";
     MASTER_UNAVAILABLE = Kind::Counter, "shoal_requests_unavailable_total", [],

@@ -13,15 +13,15 @@ use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use shoal_api::{ClusterId, Incarnation, Index, Term, Timestamp};
+use shoal_api::{ClusterId, FormatLevel, Incarnation, Index, Term, Timestamp};
 use shoal_quorum::Membership;
 use thiserror::Error;
 
 use crate::frames::{self, FrameError, Frames};
 
 pub(crate) const MAGIC: &[u8; 8] = b"shoalbk1";
-/// The newest form that this version reads, and the one that it writes.
-const FORMAT: u32 = 1;
+/// The newest format that this version reads. A backup's format is the format level of its ledger.
+const FORMAT: FormatLevel = FormatLevel::NEWEST;
 /// Bytes before the first frame.
 const HEAD: u64 = 12;
 
@@ -87,15 +87,21 @@ pub enum BackupError {
 #[derive(Debug, Default)]
 pub struct BackupBytes {
     chunks: u32,
+    level: FormatLevel,
 }
 
 impl BackupBytes {
+    /// Starts a backup of a ledger at this level. Builds that do not support the level refuse it.
+    pub fn new(level: FormatLevel) -> BackupBytes {
+        BackupBytes { chunks: 0, level }
+    }
+
     /// The bytes before the first chunk.
     pub fn head(&self, header: &BackupHeader) -> Bytes {
         let header = postcard::to_allocvec(header).expect("a header can be encoded");
         let mut out = BytesMut::with_capacity(32 + header.len());
         out.put_slice(MAGIC);
-        out.put_u32_le(FORMAT);
+        out.put_u32_le(self.level.0.into());
         out.put_slice(&frames::before(&header));
         out.put_slice(&header);
         out.freeze()
@@ -158,7 +164,7 @@ impl<R: Read> Backup<R> {
         let cut = |_| damaged(path, 8, "it is cut off");
         let format = u32::from_le_bytes(format.try_into().map_err(cut)?);
         match format {
-            FORMAT => {}
+            known if FormatLevel::supported(known).is_some() => {}
             0 => return Err(damaged(path, 8, "it has no format")),
             format => {
                 return Err(BackupError::Newer {
@@ -279,11 +285,21 @@ mod tests {
         assert!(matches!(read(b"#!/bin/sh\n"), Err(BackupError::Foreign(_))));
         assert!(matches!(read(b""), Err(BackupError::Foreign(_))));
         let mut newer = bytes();
-        newer[8] = 2;
+        newer[8] = 99;
         let error = read(&newer).unwrap_err();
         assert!(
-            matches!(error, BackupError::Newer { format: 2, .. }),
+            matches!(error, BackupError::Newer { format: 99, .. }),
             "{error}"
         );
+    }
+
+    #[test]
+    fn the_format_of_a_backup_is_its_level() {
+        for level in [FormatLevel::FIRST, FormatLevel(2)] {
+            let encoder = BackupBytes::new(level);
+            let bytes = [encoder.head(&header()), encoder.end()].concat();
+            assert_eq!(bytes[8..12], u32::from(level.0).to_le_bytes());
+            assert!(read(&bytes).unwrap().is_empty());
+        }
     }
 }

@@ -4,15 +4,20 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use shoal_api::{ClusterId, Generation, NodeId, RaftId};
+use shoal_api::{ClusterId, FormatLevel, Generation, NodeId, RaftId};
 use thiserror::Error;
 
 use crate::file::atomic_write;
 use crate::log::mark_path;
 use crate::recovery::segments;
 
-/// The newest form of the directory that this version reads, and the one that it writes.
-const FORMAT: u32 = 1;
+/// The newest directory format that this version reads. A directory's format is a format level.
+const FORMAT: FormatLevel = FormatLevel::NEWEST;
+/// What release 0.1 writes into [`HALTED`] when it meets an entry or a snapshot of level 2.
+const TOO_OLD: [&str; 2] = [
+    "has header version 2, this version reads 1",
+    "section 6/1 is not known to this version",
+];
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const HALTED: &str = "halted";
 pub(crate) const LOCK: &str = "lock";
@@ -30,6 +35,8 @@ pub struct Identity {
     pub generation: Generation,
     /// The cluster that it belongs to, once it does.
     pub cluster: Option<ClusterId>,
+    /// The format level that a build must support to open the directory.
+    pub level: FormatLevel,
 }
 
 impl Identity {
@@ -40,6 +47,7 @@ impl Identity {
             raft: minted.raft,
             generation: Generation(0),
             cluster,
+            level: FormatLevel::FIRST,
         }
     }
 }
@@ -313,6 +321,21 @@ impl DataDirectory {
         self.write()
     }
 
+    /// Shuts builds below this format level out of a directory; durable when this returns.
+    ///
+    /// The caller must hold the directory, and must not change its identity through that handle afterwards.
+    ///
+    /// # Errors
+    /// The identity cannot be read, or the disk refuses.
+    pub fn raise_level(folder: &Path, level: FormatLevel) -> Result<(), DirectoryError> {
+        let identity =
+            read_identity(folder)?.ok_or_else(|| DirectoryError::NotOfANode(folder.to_owned()))?;
+        if identity.level >= level {
+            return Ok(());
+        }
+        write_identity(folder, &Identity { level, ..identity })
+    }
+
     /// This node's state is not to be used again; the next [`DataDirectory::open`] refuses.
     ///
     /// # Errors
@@ -351,6 +374,8 @@ impl DataDirectory {
             std::fs::rename(&master, aside).map_err(io_error("put the ledger aside"))?;
         }
         identity.raft = mint().map_err(io_error("mint ids"))?.raft;
+        // The level belongs to the ledger that was put aside.
+        identity.level = FormatLevel::FIRST;
         let directory = DataDirectory {
             folder: folder.to_owned(),
             identity,
@@ -366,15 +391,13 @@ impl DataDirectory {
     }
 
     fn write(&self) -> Result<(), DirectoryError> {
-        let text = text(&self.identity);
-        atomic_write(&self.folder.join(IDENTITY), text.as_bytes()).map_err(|error| {
-            DirectoryError::Io {
-                what: "write the identity",
-                folder: self.folder.clone(),
-                error,
-            }
-        })
+        write_identity(&self.folder, &self.identity)
     }
+}
+
+fn write_identity(folder: &Path, identity: &Identity) -> Result<(), DirectoryError> {
+    atomic_write(&folder.join(IDENTITY), text(identity).as_bytes())
+        .map_err(io_error(folder, "write the identity"))
 }
 
 fn io_error(folder: &Path, what: &'static str) -> impl FnOnce(io::Error) -> DirectoryError {
@@ -410,6 +433,7 @@ fn lock(folder: &Path) -> Result<File, DirectoryError> {
 
 fn refuse_halted(folder: &Path) -> Result<(), DirectoryError> {
     match std::fs::read_to_string(folder.join(HALTED)) {
+        Ok(why) if is_too_old(&why) => Ok(()),
         Ok(why) => Err(DirectoryError::Halted {
             folder: folder.to_owned(),
             why: why.trim().to_owned(),
@@ -417,6 +441,13 @@ fn refuse_halted(folder: &Path) -> Result<(), DirectoryError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(io_error(folder, "read whether the node halted")(error)),
     }
+}
+
+/// Whether a master halted only because release 0.1 could not read its ledger. This build can.
+pub(crate) fn is_too_old(why: &str) -> bool {
+    TOO_OLD
+        .iter()
+        .any(|ending| why.trim_end().ends_with(ending))
 }
 
 pub(crate) fn read_identity(folder: &Path) -> Result<Option<Identity>, DirectoryError> {
@@ -434,10 +465,11 @@ pub(crate) fn text(identity: &Identity) -> String {
         raft,
         generation,
         cluster,
+        level,
     } = identity;
     let cluster = cluster.map_or_else(|| "none".to_owned(), |cluster| cluster.to_string());
     sealed(&format!(
-        "format {FORMAT}\nnode {node}\nraft {raft}\ngeneration {generation}\ncluster {cluster}\n"
+        "format {level}\nnode {node}\nraft {raft}\ngeneration {generation}\ncluster {cluster}\n"
     ))
 }
 
@@ -456,16 +488,11 @@ pub(crate) fn parse(folder: &Path, text: &str) -> Result<Identity, DirectoryErro
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
     };
     let format = field("format").and_then(|text| text.parse().ok());
-    match format {
-        None => return Err(damaged("it has no format")),
-        Some(FORMAT) => {}
-        Some(format) => {
-            return Err(DirectoryError::Newer {
-                folder: folder.to_owned(),
-                format,
-            });
-        }
-    }
+    let format = format.ok_or_else(|| damaged("it has no format"))?;
+    let level = FormatLevel::supported(format).ok_or_else(|| DirectoryError::Newer {
+        folder: folder.to_owned(),
+        format,
+    })?;
     let (body, check) = text
         .rsplit_once("check ")
         .ok_or_else(|| damaged("it is cut off"))?;
@@ -491,6 +518,7 @@ pub(crate) fn parse(folder: &Path, text: &str) -> Result<Identity, DirectoryErro
             .map(Generation)
             .ok_or_else(|| damaged("it has no generation"))?,
         cluster,
+        level,
     })
 }
 
@@ -530,6 +558,7 @@ mod tests {
             raft: RaftId(9),
             generation: Generation(2),
             cluster: Some(ClusterId(5)),
+            level: FormatLevel::FIRST,
         };
         assert_eq!(second.identity(), expected);
     }
@@ -573,11 +602,11 @@ mod tests {
         }
         let newer = String::from_utf8(good)
             .unwrap()
-            .replace("format 1", "format 2");
+            .replace("format 1", "format 99");
         std::fs::write(&path, newer).unwrap();
         let error = DataDirectory::open(folder.path(), never).unwrap_err();
         assert!(
-            matches!(error, DirectoryError::Newer { format: 2, .. }),
+            matches!(error, DirectoryError::Newer { format: 99, .. }),
             "{error}"
         );
     }
@@ -640,8 +669,39 @@ mod tests {
             raft: RaftId(90),
             generation: Generation(2),
             cluster: Some(ClusterId(5)),
+            level: FormatLevel::FIRST,
         };
         assert_eq!(second.identity(), expected);
         assert!(!second.master().exists());
+    }
+
+    #[test]
+    fn the_format_follows_the_level_until_a_reset() {
+        let folder = tempfile::tempdir().unwrap();
+        let format = || {
+            let text = std::fs::read_to_string(folder.path().join(IDENTITY)).unwrap();
+            text.lines().next().unwrap().to_owned()
+        };
+        let data = DataDirectory::open(folder.path(), mint).unwrap();
+        assert_eq!(format(), "format 1");
+        DataDirectory::raise_level(folder.path(), FormatLevel(2)).unwrap();
+        DataDirectory::raise_level(folder.path(), FormatLevel::FIRST).unwrap();
+        drop(data);
+        drop(DataDirectory::open(folder.path(), never).unwrap());
+        assert_eq!(format(), "format 2");
+        DataDirectory::reset_master(folder.path(), mint).unwrap();
+        assert_eq!(format(), "format 1");
+    }
+
+    #[test]
+    fn a_halt_of_the_first_release_at_level_2_does_not_block_this_build() {
+        let folder = tempfile::tempdir().unwrap();
+        for why in [
+            "entry 9 cannot be applied by this version: command 0 has header version 2, this version reads 1",
+            "the snapshot of index 9 cannot be read: section 6/1 is not known to this version",
+        ] {
+            DataDirectory::halt(folder.path(), why).unwrap();
+            drop(DataDirectory::open(folder.path(), mint).unwrap());
+        }
     }
 }

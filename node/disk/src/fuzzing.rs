@@ -247,6 +247,7 @@ pub fn identities() -> Vec<String> {
         raft: RaftId(u64::MAX),
         generation: shoal_api::Generation(3),
         cluster,
+        level: shoal_api::FormatLevel::FIRST,
     };
     [None, Some(ClusterId(5))]
         .map(|id| directory::text(&cluster(id)))

@@ -264,7 +264,9 @@ pub fn identity(folder: &Path) -> Result<Identity, DirectoryError> {
 
 /// Why a node halted, if it did.
 pub fn halted(folder: &Path) -> Option<String> {
-    let why = std::fs::read_to_string(folder.join(directory::HALTED)).ok()?;
+    let why = std::fs::read_to_string(folder.join(directory::HALTED))
+        .ok()
+        .filter(|why| !directory::is_too_old(why))?;
     Some(why.trim().to_owned())
 }
 

@@ -100,6 +100,7 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Targets
         | Ours::Deployments(Deployments::List | Deployments::One(_) | Deployments::Scaling)
         | Ours::Why(_)
+        | Ours::Upgrade
         | Ours::Quorum => read(),
         Ours::TaskLogs(_) | Ours::TaskFiles(_) | Ours::TaskFile(_) => some(List::AccessSandboxes),
         Ours::TaskExec(_) => some(List::EnterTasks),
@@ -125,6 +126,7 @@ fn of_master(ours: &Ours) -> Wanted {
             MachineVerb::Up => List::StopMaintenances,
         }),
         Ours::Backup => part("backup"),
+        Ours::UpgradeFinalize => part("quorum"),
         Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => part("quorum"),
     }
 }

@@ -243,6 +243,10 @@ pub enum Ours {
     QuorumTransfer,
     /// Give a spare a vote.
     QuorumPromote,
+    /// The format level, and the version of each node.
+    Upgrade,
+    /// Raise the format level.
+    UpgradeFinalize,
     /// The whole ledger as a file.
     Backup,
 }
@@ -292,6 +296,7 @@ impl Endpoint {
         "why",
         "quorum",
         "backup",
+        "upgrade",
         "none",
     ];
 
@@ -410,6 +415,7 @@ impl Ours {
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
             Ours::Backup => "backup",
+            Ours::Upgrade | Ours::UpgradeFinalize => "upgrade",
             Ours::Quorum | Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => {
                 "quorum"
             }
@@ -434,6 +440,7 @@ impl Ours {
             | Ours::RoleQuota(_)
             | Ours::QuorumRemove
             | Ours::QuorumTransfer
+            | Ours::UpgradeFinalize
             | Ours::QuorumPromote => true,
             Ours::Events
             | Ours::Agents
@@ -455,6 +462,7 @@ impl Ours {
             | Ours::Targets
             | Ours::Why(_)
             | Ours::Quorum
+            | Ours::Upgrade
             | Ours::Backup => false,
         }
     }

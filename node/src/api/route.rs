@@ -268,6 +268,10 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("quorum/remove", |_| Endpoint::Ours(Ours::QuorumRemove)),
     ("quorum/transfer", |_| Endpoint::Ours(Ours::QuorumTransfer)),
     ("quorum/promote", |_| Endpoint::Ours(Ours::QuorumPromote)),
+    ("upgrade", |_| Endpoint::Ours(Ours::Upgrade)),
+    ("upgrade/finalize", |_| {
+        Endpoint::Ours(Ours::UpgradeFinalize)
+    }),
 ];
 
 fn order(verb: AgentVerb, agent: String) -> Endpoint {

@@ -230,6 +230,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
         },
         name: Name::new("bench").expect("the name is well formed"),
         cluster,
+        level: Default::default(),
     }
 }
 

@@ -44,6 +44,7 @@ impl Guest {
             },
             name: Name::new("bench").expect("the name is well formed"),
             cluster: no_cluster(),
+            level: Default::default(),
         };
         Ok(Guest {
             identity,
@@ -156,6 +157,7 @@ impl Played {
             },
             name: Name::new(&format!("bench-{number}")).expect("the name is well formed"),
             cluster: no_cluster(),
+            level: Default::default(),
         };
         Ok(Played {
             identity,

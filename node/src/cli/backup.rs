@@ -21,30 +21,7 @@ use super::progress::Progress;
 /// What the API says, or the file system; then there is no file of that name.
 pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(), Failure> {
     let file = &flags.file;
-    if file.exists() {
-        return Err(Failure::new(
-            Exit::Failed,
-            format!("{} is there already", file.display()),
-            "choose another name, or move that file away",
-        ));
-    }
-    let mut partial = file.clone().into_os_string();
-    partial.push(".partial");
-    let partial = PathBuf::from(partial);
-    let stored = fetch(client, &partial).and_then(|()| check(&partial));
-    let backup = match stored {
-        Ok(backup) => backup,
-        Err(failure) => {
-            // What is left of it is of no use; if it cannot be removed, its name says what it is.
-            let _ = std::fs::remove_file(&partial);
-            return Err(failure);
-        }
-    };
-    // A link does not replace what somebody else put there meanwhile.
-    let named = std::fs::hard_link(&partial, file).and_then(|()| std::fs::remove_file(&partial));
-    named
-        .and_then(|()| File::open(folder_of(file))?.sync_all())
-        .map_err(|error| failed(&format!("cannot name {}: {error}", file.display())))?;
+    let backup = store(client, file)?;
     let header = backup.header();
     let document = json!({
         "file": file.display().to_string(),
@@ -62,6 +39,38 @@ pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(),
         backup.offset() + 8
     );
     confirm(form, &document, &line)
+}
+
+/// Downloads a backup into a new file, and verifies it.
+///
+/// # Errors
+/// The API or the file system refuses; then there is no such file.
+pub fn store(client: &Client, file: &Path) -> Result<Backup, Failure> {
+    if file.exists() {
+        return Err(Failure::new(
+            Exit::Failed,
+            format!("{} is there already", file.display()),
+            "choose another name, or move that file away",
+        ));
+    }
+    let mut partial = file.as_os_str().to_owned();
+    partial.push(".partial");
+    let partial = PathBuf::from(partial);
+    let stored = fetch(client, &partial).and_then(|()| check(&partial));
+    let backup = match stored {
+        Ok(backup) => backup,
+        Err(failure) => {
+            // What is left of it is of no use; if it cannot be removed, its name says what it is.
+            let _ = std::fs::remove_file(&partial);
+            return Err(failure);
+        }
+    };
+    // A link does not replace what somebody else put there meanwhile.
+    let named = std::fs::hard_link(&partial, file).and_then(|()| std::fs::remove_file(&partial));
+    named
+        .and_then(|()| File::open(folder_of(file))?.sync_all())
+        .map_err(|error| failed(&format!("cannot name {}: {error}", file.display())))?;
+    Ok(backup)
 }
 
 fn folder_of(file: &Path) -> &Path {

@@ -283,6 +283,15 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal quorum recover /var/lib/shoal"],
     ),
     (&["backup"], &["shoal backup /backups/shoal-1"]),
+    (&["upgrade", "status"], &["shoal upgrade status"]),
+    (
+        &["upgrade", "finalize"],
+        &[
+            "shoal upgrade finalize",
+            "shoal upgrade finalize --backup /backups/shoal-1",
+        ],
+    ),
+    (&["version"], &["shoal version", "shoal version -o json"]),
     (
         &["restore"],
         &["shoal restore /backups/shoal-1 --data /var/lib/shoal"],

@@ -16,6 +16,7 @@ pub use super::maintenance::MaintenanceCommand;
 pub use super::members_flags::MembersCommand;
 pub use super::resource_flags::{ReserveFlags, VolumesCommand};
 pub use super::services::ServicesCommand;
+pub use super::upgrade::UpgradeCommand;
 use crate::bench::flags::BenchFlags;
 use crate::config::flags::NodeFlags;
 use crate::config::isolation::Isolator;
@@ -194,6 +195,14 @@ pub enum Command {
     Backup(BackupFlags),
     /// Make a data directory, which must be empty or not there, out of a backup, when the cluster is lost.
     Restore(RestoreFlags),
+    /// Check or finalize an upgrade of the cluster.
+    Upgrade {
+        /// What to do.
+        #[command(subcommand)]
+        command: UpgradeCommand,
+    },
+    /// Print this binary's version, commit and supported format levels.
+    Version,
     /// Look into a data directory, a log segment, a snapshot or a backup; changes nothing.
     Inspect(InspectFlags),
     /// Look at the configuration of a node.

@@ -51,6 +51,8 @@ mod stream;
 mod tasks;
 mod teardown;
 mod top;
+pub(crate) mod upgrade;
+mod version;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -153,6 +155,8 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Logs(flags) => tasks::logs(&client()?, flags),
         Command::Kill(flags) => tasks::kill(&client()?, form, flags),
         Command::Backup(flags) => backup::run(&client()?, form, flags),
+        Command::Upgrade { command } => upgrade::run(&client()?, form, command),
+        Command::Version => version::run(form),
         Command::Restore(flags) => restore::run(form, flags),
         Command::Inspect(flags) => inspect::run(form, flags),
         Command::Quorum { command } => quorum::run(&flags.addr, form, command),

@@ -57,6 +57,7 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
         Ok::<(), Failure>(())
     })?;
     let replayed = replayed.expect("a folder that was filled has a ledger");
+    DataDirectory::raise_level(flags.data.path(), replayed.state.level())?;
     tell(form, flags, &header, &replayed)
 }
 

@@ -7,6 +7,7 @@ mod child;
 mod folder;
 mod layout;
 mod orphans;
+mod upgrade;
 
 use std::fs;
 use std::path::Path;
@@ -28,6 +29,7 @@ use crate::stop::{self, Stop};
 use crate::{limits, node};
 use child::{Lifeline, Node};
 use folder::Clean;
+use upgrade::Finalizer;
 
 /// Runs until Ctrl-C or TERM.
 ///
@@ -51,8 +53,8 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     let outcome = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let outcome = match <[Settings; 1]>::try_from(nodes) {
-            Ok([single]) => run_here(single, &mut signals).await,
-            Err(nodes) => run_children(nodes, usize::from(flags.agents), &mut signals).await,
+            Ok([single]) => run_here(single, &data, &mut signals).await,
+            Err(nodes) => run_children(nodes, usize::from(flags.agents), &data, &mut signals).await,
         };
         let left = orphans::end().await;
         outcome.and(left.map_err(|error| system("end what is left over", &error)))
@@ -144,7 +146,7 @@ fn announce(node: &Settings, pid: u32) -> Result<(), Failure> {
 }
 
 /// One node in this process.
-async fn run_here(settings: Settings, signals: &mut Signals) -> Result<(), Failure> {
+async fn run_here(settings: Settings, data: &Path, signals: &mut Signals) -> Result<(), Failure> {
     announce(&settings, std::process::id())?;
     let agents = usize::from(NodeRoles::of(&settings.roles).agent);
     let api = settings.http.to_string();
@@ -156,7 +158,7 @@ async fn run_here(settings: Settings, signals: &mut Signals) -> Result<(), Failu
     let (stop_node, stopped) = stop::pair();
     let life = node::run(config, Some(keeper), stopped, |_, _, _| ());
     tokio::pin!(life);
-    let usable = announce_usable(api, agents);
+    let usable = announce_usable(api, agents, Finalizer::new(data));
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -184,6 +186,7 @@ async fn run_here(settings: Settings, signals: &mut Signals) -> Result<(), Failu
 async fn run_children(
     nodes: Vec<Settings>,
     agents: usize,
+    data: &Path,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
     let api: Vec<String> = nodes
@@ -198,7 +201,7 @@ async fn run_children(
         start(&mut node)?;
         lives.spawn(keep_alive(node, ended.clone()));
     }
-    let usable = announce_usable(api.join(","), agents);
+    let usable = announce_usable(api.join(","), agents, Finalizer::new(data));
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -280,8 +283,12 @@ async fn rest(data: &Path) {
     }
 }
 
-/// Waits until there is a leader and all agents can be offered, then prints where the API is.
-async fn announce_usable(api: String, agents: usize) -> Result<(), Failure> {
+/// Waits until there is a leader and all agents can be offered, finalizes an upgrade, then prints where the API is.
+async fn announce_usable(
+    api: String,
+    agents: usize,
+    mut finalizer: Finalizer,
+) -> Result<(), Failure> {
     let first = api.split(',').next().unwrap_or_default().to_owned();
     let masters = api.split(',').count();
     let client = Client::new(&api)?;
@@ -289,8 +296,16 @@ async fn announce_usable(api: String, agents: usize) -> Result<(), Failure> {
     let mut next_word = limits::DEV_WORD;
     loop {
         let ask = client.clone();
-        let state = tokio::task::spawn_blocking(move || usable(&ask, agents));
-        match state.await.expect("asking does not panic") {
+        let state = tokio::task::spawn_blocking(move || {
+            let state = usable(&ask, agents).and_then(|voters| {
+                finalizer.attempt(&ask).map_err(|failure| failure.error)?;
+                Ok(voters)
+            });
+            (state, finalizer)
+        });
+        let answer;
+        (answer, finalizer) = state.await.expect("asking does not panic");
+        match answer {
             Ok(voters) => {
                 if voters < masters {
                     say(format_args!(

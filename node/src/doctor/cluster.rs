@@ -248,6 +248,7 @@ fn quorum(own: Option<ClusterId>, members: &[Member], findings: &mut Vec<Finding
         return;
     };
     findings.extend(stranger(own, &quorum));
+    findings.push(super::upgrade::look(&masters));
     let rows = quorum["masters"].as_array().map_or(&[][..], Vec::as_slice);
     let voters = rows.iter().filter(|row| row["voter"] == true);
     let (mut count, mut away) = (0, Vec::new());

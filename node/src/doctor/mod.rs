@@ -12,6 +12,7 @@ mod keys;
 mod networks;
 mod ports;
 mod process;
+mod upgrade;
 
 use shoal_api::agent::HostPort;
 

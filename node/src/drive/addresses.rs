@@ -177,6 +177,7 @@ mod tests {
             roles: NodeRoles::from_bits(1),
             name: Name::new("me").unwrap(),
             cluster: Arc::new(OnceLock::new()),
+            level: Default::default(),
         };
         Addresses::new(me, Handle::current(), mpsc::channel(1).0)
     }

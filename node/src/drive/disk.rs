@@ -145,6 +145,13 @@ fn begin(folder: &Path, founding: Recovered) -> Result<(), Failure> {
 }
 
 fn damaged(error: &shoal_disk::DamageError) -> Failure {
+    if matches!(error, shoal_disk::DamageError::Newer { .. }) {
+        return Failure::new(
+            Exit::Failed,
+            error.to_string(),
+            "start that version; the log is intact",
+        );
+    }
     Failure::new(
         Exit::Failed,
         error.to_string(),

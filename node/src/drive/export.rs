@@ -29,6 +29,9 @@ pub struct Export {
     applied: Gauge,
     learners: Gauge,
     voters_replaced: Counter,
+    undecodable_refused: Counter,
+    undecodable_committed: Counter,
+    withheld: Counter,
 }
 
 impl Export {
@@ -57,6 +60,9 @@ impl Export {
             applied: gauge(&catalogue::LEDGER_APPLIED, &[]),
             learners: gauge(&catalogue::RAFT_LEARNERS, &[]),
             voters_replaced: counter(&catalogue::RAFT_REPLACED, &[]),
+            undecodable_refused: counter(&catalogue::LEDGER_UNDECODABLE, &["refused"]),
+            undecodable_committed: counter(&catalogue::LEDGER_UNDECODABLE, &["committed"]),
+            withheld: counter(&catalogue::PEER_DROPPED, &["peer_too_old"]),
         }
     }
 
@@ -77,6 +83,12 @@ impl Export {
             .increment(stats.unavailable - last.unavailable);
         self.bad_messages
             .increment(stats.bad_messages - last.bad_messages);
+        self.undecodable_refused
+            .increment(stats.undecodable_refused - last.undecodable_refused);
+        self.undecodable_committed
+            .increment(stats.undecodable_committed - last.undecodable_committed);
+        self.withheld
+            .increment(stats.messages_withheld - last.messages_withheld);
         self.offers.increment(stats.offers - last.offers);
         self.leases_ended
             .increment(stats.leases_ended - last.leases_ended);

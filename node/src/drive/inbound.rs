@@ -135,10 +135,18 @@ async fn write_all(mut writer: FrameWriter, mut waiting: mpsc::Receiver<Bytes>) 
 }
 
 async fn session(open: Connection, mailbox: Mailbox) {
+    let protocol = open.peer.protocol;
     let Connection { reader, writer, .. } = open;
     let conn = mailbox.conn();
     let (out, inbound) = connection(limits::AGENT_MESSAGES);
-    if !mailbox.send(Mail::SessionOpened { conn, out }).await {
+    if !mailbox
+        .send(Mail::SessionOpened {
+            conn,
+            protocol,
+            out,
+        })
+        .await
+    {
         return;
     }
     tokio::select! {

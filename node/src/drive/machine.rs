@@ -23,6 +23,7 @@ use super::addresses::Addresses;
 use super::disk::Disk;
 use super::export::Export;
 use super::letters::Letters;
+use super::level::LevelGuard;
 use super::mailbox::{Mail, Opened, Outbound, Reply, Waiting};
 use crate::api::board::Board;
 use crate::metrics::{catalogue, counter, gauge, histogram};
@@ -35,6 +36,8 @@ pub enum End {
     Stopped,
     /// This replica is wrong, or its disk is: it must not go on.
     Halted(Arc<str>),
+    /// This build cannot read the ledger. The data stays valid.
+    TooOld(Arc<str>),
 }
 
 /// Everything that the thread owns.
@@ -42,6 +45,7 @@ pub struct Machine {
     master: Master,
     waiting: Waiting,
     disk: Disk,
+    level: LevelGuard,
     replies: mpsc::UnboundedSender<Reply>,
     addresses: Addresses,
     board: Arc<Board>,
@@ -94,6 +98,8 @@ pub struct Parts {
     pub waiting: Waiting,
     /// Where it persists.
     pub disk: Disk,
+    /// Where the format level takes effect.
+    pub level: LevelGuard,
     /// The way in for what is done aside.
     pub replies: mpsc::UnboundedSender<Reply>,
     /// The other masters.
@@ -134,6 +140,7 @@ impl Machine {
             master: parts.master,
             waiting: parts.waiting,
             disk: parts.disk,
+            level: parts.level,
             replies: parts.replies,
             addresses: parts.addresses,
             board: parts.board,
@@ -264,9 +271,13 @@ impl Machine {
                 self.addresses.guest(from, out);
                 return;
             }
-            Mail::SessionOpened { conn, out } => {
+            Mail::SessionOpened {
+                conn,
+                protocol,
+                out,
+            } => {
                 self.sessions.insert(conn, out);
-                return;
+                Input::SessionConnected { conn, protocol }
             }
             Mail::Session { conn, message } => Input::Session { conn, message },
             Mail::SessionClosed(conn) => {
@@ -378,6 +389,11 @@ impl Machine {
             Output::Events(entry) => self.forgotten = self.board.events().put(entry),
             Output::EventsSkipped(through) => self.board.events().skip(through),
             Output::Halt { why } => self.halt(why),
+            Output::TooOld { why } => self.end = Some(End::TooOld(why)),
+            Output::LevelRaised(level) => self.level.raise(level),
+            Output::CommandSkipped { index, module } => {
+                tracing::error!(%index, module = module.0, "skipped an undecodable command");
+            }
             Output::Stopped => self.end = self.end.take().or(Some(End::Stopped)),
         }
     }

@@ -14,7 +14,7 @@ use shoal_api::executor::Words;
 use shoal_api::member::MemberEvent;
 use shoal_api::notice::Notice;
 use shoal_api::session::{AgentMessage, MasterMessage};
-use shoal_api::{FrameworkId, Index, NodeId, RaftId, Role, StreamId};
+use shoal_api::{FrameworkId, Index, NodeId, Protocol, RaftId, Role, StreamId};
 use shoal_master::{Answer, Conn, PeerMessage, Refused, Request};
 use shoal_quorum::Ticket;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -48,6 +48,8 @@ pub enum Mail {
     SessionOpened {
         /// Its number.
         conn: Conn,
+        /// The negotiated protocol.
+        protocol: Protocol,
         /// Where it is told things.
         out: Outbound<MasterMessage>,
     },

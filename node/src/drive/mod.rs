@@ -11,6 +11,7 @@ mod feed;
 mod founding;
 mod inbound;
 mod letters;
+mod level;
 mod machine;
 pub mod mailbox;
 mod start;

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::addresses::Addresses;
 use super::disk::Disk;
 use super::founding::{Found, belong};
+use super::level::LevelGuard;
 use super::machine::{self, End, Parts};
 use super::mailbox::{Mail, Mailbox, mailbox};
 use super::{feed, inbound};
@@ -108,6 +109,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         master,
         waiting,
         disk,
+        level: LevelGuard::new(parts.data, me.level.clone()),
         replies,
         addresses: Addresses::new(me.clone(), masters.clone(), broken),
         board: Arc::clone(&parts.board),
@@ -155,6 +157,11 @@ impl Running {
                     ),
                 ))
             }
+            Ok(End::TooOld(why)) => Err(Failure::new(
+                Exit::Failed,
+                format!("this build cannot read the ledger: {why}"),
+                "start the version that the other masters run, or a newer one; the data directory is intact",
+            )),
             Err(_) => Err(Failure::new(
                 Exit::Failed,
                 "the master's thread ended by a bug",

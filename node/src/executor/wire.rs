@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use shoal_agent::{ConnectionId, Input};
 use shoal_api::session::{AgentMessage, MasterMessage, Tunnel};
-use shoal_api::{ClusterId, HostPort, limits as words};
+use shoal_api::{ClusterId, HostPort, Protocol, limits as words};
 use shoal_failpoint::{Point, pass};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -30,7 +30,7 @@ pub struct Wires {
 
 #[derive(Debug)]
 struct Writer {
-    queue: mpsc::Sender<Bytes>,
+    queue: mpsc::Sender<(Protocol, Bytes)>,
     words: Backlog,
 }
 
@@ -108,7 +108,7 @@ impl Wires {
                 words::SESSION_MESSAGE_BYTES
             )
         } else {
-            match writer.queue.try_send(bytes) {
+            match writer.queue.try_send((message.protocol(), bytes)) {
                 Ok(()) => return None,
                 Err(_) => "the master does not read what it is told".to_owned(),
             }
@@ -169,7 +169,7 @@ async fn live(
     me: &Identity,
     connection: ConnectionId,
     to: &HostPort,
-    mut messages: mpsc::Receiver<Bytes>,
+    mut messages: mpsc::Receiver<(Protocol, Bytes)>,
     events: &mpsc::Sender<Input>,
     refusals: &Refusals,
 ) -> Option<Arc<str>> {
@@ -177,7 +177,12 @@ async fn live(
         opened = peer::dial(me, to, Purpose::Session) => opened,
         () = closed(&mut messages) => return None,
     };
-    let Connection { reader, writer, .. } = match opened {
+    let Connection {
+        peer,
+        reader,
+        writer,
+        ..
+    } = match opened {
         Ok(opened) => opened,
         Err(error) => {
             complain(to, &error, refusals);
@@ -188,12 +193,12 @@ async fn live(
     tell(events, Input::Connected { connection }).await;
     tokio::select! {
         why = read(connection, reader, events) => Some(why),
-        why = write(writer, messages) => why,
+        why = write(writer, peer.protocol, messages) => why,
     }
 }
 
 /// Returns once this side has closed; nothing is said before there is a connection.
-async fn closed(messages: &mut mpsc::Receiver<Bytes>) {
+async fn closed(messages: &mut mpsc::Receiver<(Protocol, Bytes)>) {
     while messages.recv().await.is_some() {}
 }
 
@@ -222,13 +227,20 @@ async fn read(
 }
 
 /// Writes until this side closes (`None`) or the connection breaks.
-async fn write(mut writer: FrameWriter, mut messages: mpsc::Receiver<Bytes>) -> Option<Arc<str>> {
-    let mut batch = Vec::new();
+async fn write(
+    mut writer: FrameWriter,
+    protocol: Protocol,
+    mut messages: mpsc::Receiver<(Protocol, Bytes)>,
+) -> Option<Arc<str>> {
+    let (mut queued, mut batch) = (Vec::new(), Vec::new());
     while messages
-        .recv_many(&mut batch, limits::MESSAGES_AT_ONCE)
+        .recv_many(&mut queued, limits::MESSAGES_AT_ONCE)
         .await
         > 0
     {
+        // An older master closes the session on a message that it cannot decode.
+        let decodable = queued.drain(..).filter(|(needed, _)| *needed <= protocol);
+        batch.extend(decodable.map(|(_, bytes)| bytes));
         pass(Point::ReportSend);
         if let Err(error) = writer.write(&mut batch).await {
             return Some(Arc::from(error.to_string()));

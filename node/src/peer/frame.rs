@@ -4,13 +4,12 @@
 //! its own, read by whoever gets the payload.
 
 use bytes::Bytes;
+use shoal_api::Protocol;
 
 /// Tells our handshake from garbage that happens to be valid protobuf.
 pub const MAGIC: u32 = 0x5348_4f41;
-/// The oldest protocol that this version speaks.
-pub const PROTOCOL_MIN: u32 = 1;
 /// The newest protocol that this version speaks.
-pub const PROTOCOL_MAX: u32 = 1;
+pub const PROTOCOL_MAX: u32 = Protocol::NEWEST.0;
 
 /// The first frame of both sides.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -24,6 +24,7 @@ fn me(node: u128) -> Identity {
         roles: NodeRoles::from_bits(3),
         name: Name::new("n1").expect("a name"),
         cluster,
+        level: Default::default(),
     }
 }
 

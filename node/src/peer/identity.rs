@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use shoal_api::{ClusterId, Generation, Name, NodeId, RaftId};
+use shoal_api::{ClusterId, Generation, Name, NodeId, Protocol, RaftId};
 
-use super::frame::{Handshake, MAGIC, PROTOCOL_MAX, PROTOCOL_MIN};
+use super::frame::{Handshake, MAGIC, PROTOCOL_MAX};
+use super::level::SharedLevel;
 use crate::roles::NodeRoles;
 
 /// What a connection carries.
@@ -85,6 +86,8 @@ pub struct Identity {
     pub name: Name,
     /// Its cluster, once it has one.
     pub cluster: Arc<OnceLock<ClusterId>>,
+    /// The format level of its ledger.
+    pub level: SharedLevel,
 }
 
 impl Identity {
@@ -93,7 +96,7 @@ impl Identity {
         let cluster = self.cluster.get();
         Handshake {
             magic: MAGIC,
-            protocol_min: PROTOCOL_MIN,
+            protocol_min: self.level.oldest_protocol(purpose).0,
             protocol_max: PROTOCOL_MAX,
             cluster: cluster.map_or_else(Bytes::new, |id| bytes_of(id.0)),
             node: bytes_of(self.node.0),
@@ -130,6 +133,8 @@ pub struct PeerIdentity {
     pub name: Option<Name>,
     /// Its cluster, if it has one.
     pub cluster: Option<ClusterId>,
+    /// The newest protocol that both ends speak.
+    pub protocol: Protocol,
 }
 
 /// Why a handshake is refused. The connection is closed.
@@ -139,12 +144,16 @@ pub enum HandshakeError {
     #[error("the handshake is malformed")]
     Malformed,
     /// No common version.
-    #[error("the peer speaks protocols {min} to {max}, this node {PROTOCOL_MIN} to {PROTOCOL_MAX}")]
+    #[error(
+        "the peer speaks protocols {min} to {max}, this node {oldest} to {PROTOCOL_MAX}; upgrade the older node"
+    )]
     Protocol {
         /// The oldest of the peer.
         min: u32,
         /// The newest of the peer.
         max: u32,
+        /// The oldest that this node accepts.
+        oldest: u32,
     },
     /// Two clusters that must not mix.
     #[error("the peer belongs to cluster {theirs}, this node to {ours}")]
@@ -199,8 +208,12 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
         return Err(HandshakeError::Malformed);
     }
     let (min, max) = (handshake.protocol_min, handshake.protocol_max);
-    if max < PROTOCOL_MIN || min > PROTOCOL_MAX {
-        return Err(HandshakeError::Protocol { min, max });
+    let purpose = Purpose::from_number(handshake.purpose);
+    let oldest = purpose
+        .map_or(Protocol::FIRST, |purpose| me.level.oldest_protocol(purpose))
+        .0;
+    if max < oldest || min > PROTOCOL_MAX {
+        return Err(HandshakeError::Protocol { min, max, oldest });
     }
     let node = NodeId(bits_of(&handshake.node).ok_or(HandshakeError::Malformed)?);
     let cluster = match handshake.cluster.is_empty() {
@@ -221,6 +234,7 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
         roles: NodeRoles::from_bits(handshake.roles),
         name: Name::new(&handshake.name).ok(),
         cluster,
+        protocol: Protocol(max.min(PROTOCOL_MAX)),
     })
 }
 
@@ -241,6 +255,7 @@ pub mod tests {
             roles,
             name: Name::new(&format!("n{node}")).unwrap(),
             cluster: id,
+            level: SharedLevel::default(),
         }
     }
 
@@ -289,6 +304,33 @@ pub mod tests {
             },
         ] {
             assert_eq!(read(&me, &bad), Err(HandshakeError::Malformed));
+        }
+    }
+
+    #[test]
+    fn level_2_shuts_out_old_masters_and_keeps_old_agents() {
+        let roles = NodeRoles::from_bits(3);
+        let (me, peer) = (identity(1, roles, Some(7)), identity(2, roles, Some(7)));
+        let negotiate = |purpose, protocol_max| {
+            let handshake = Handshake {
+                protocol_max,
+                ..peer.handshake(purpose)
+            };
+            read(&me, &handshake).ok().map(|peer| peer.protocol.0)
+        };
+        assert_eq!(negotiate(Purpose::Raft, 1), Some(1));
+        assert_eq!(me.handshake(Purpose::Raft).protocol_min, 1);
+
+        me.level.raise(shoal_api::FormatLevel(2));
+        for purpose in Purpose::ALL {
+            let of_agents = matches!(purpose, Purpose::Session | Purpose::Tunnel);
+            assert_eq!(negotiate(purpose, 1), of_agents.then_some(1), "{purpose}");
+            assert_eq!(
+                me.handshake(purpose).protocol_min == 1,
+                of_agents,
+                "{purpose}"
+            );
+            assert_eq!(negotiate(purpose, 99), Some(PROTOCOL_MAX), "{purpose}");
         }
     }
 }

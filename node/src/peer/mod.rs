@@ -9,6 +9,7 @@ mod frame;
 pub mod fuzzing;
 mod handshake;
 mod identity;
+mod level;
 mod link;
 mod listener;
 mod methods;
@@ -21,6 +22,7 @@ use tokio::net::TcpStream;
 pub use connection::{Connection, FrameReader, FrameWriter, ReadError, Stream};
 pub use handshake::{DialError, dial};
 pub use identity::{HandshakeError, Identity, PeerIdentity, Purpose};
+pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};
 pub use listener::serve;
 

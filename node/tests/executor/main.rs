@@ -114,6 +114,7 @@ fn identity(node: u128, roles: u32) -> Identity {
         roles: NodeRoles::from_bits(roles),
         name: Name::new(&format!("n{node}")).unwrap(),
         cluster,
+        level: Default::default(),
     }
 }
 

@@ -71,7 +71,8 @@ fn header(view: &View) -> Option<BackupHeader> {
 
 /// Sends as fast as the client reads; one that is gone is noticed by the next piece.
 fn send(header: &BackupHeader, view: &View, pieces: &mpsc::Sender<Bytes>) {
-    let encoder = Arc::new(std::sync::Mutex::new(BackupBytes::default()));
+    let encoder = BackupBytes::new(view.state.level());
+    let encoder = Arc::new(std::sync::Mutex::new(encoder));
     let locked = || encoder.lock().expect("nobody panics with it");
     // A failed send means that the client is gone: what is left has no reader.
     drop(pieces.blocking_send(locked().head(header)));

@@ -16,6 +16,7 @@ mod scaling;
 mod targets;
 mod tasks;
 mod timeline;
+mod upgrade;
 mod volumes;
 mod why;
 
@@ -141,6 +142,8 @@ impl Call<'_> {
             Ours::QuorumRemove => self.quorum_remove().await,
             Ours::QuorumTransfer => self.quorum_transfer().await,
             Ours::QuorumPromote => self.quorum_promote().await,
+            Ours::Upgrade => self.upgrade_status().await,
+            Ours::UpgradeFinalize => self.finalize_upgrade().await,
         }
     }
 
@@ -274,6 +277,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         Refused::Run(RunRefusal::TooMany(_)) => "wait until some of them have ended",
         Refused::NoSuchTask(_) => "`shoal tasks --all` lists tasks",
         Refused::TaskEnded(_) => "`shoal explain` tells how",
+        Refused::NeedsLevel(_) => "`shoal upgrade status` shows which masters need an upgrade",
         Refused::Offers(_)
         | Refused::Run(_)
         | Refused::Service(_)
@@ -306,6 +310,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         Refused::Job(JobRefusal::NotFound(_)) => StatusCode::NOT_FOUND,
         Refused::Job(_) => StatusCode::BAD_REQUEST,
         Refused::Offers(_) | Refused::Quorum(_) | Refused::TaskEnded(_) => StatusCode::CONFLICT,
+        Refused::NeedsLevel(_) => StatusCode::CONFLICT,
     };
     reply::problem(status, refused.to_string(), "", hint)
 }

@@ -193,7 +193,7 @@ impl Call<'_> {
     }
 
     /// Asks the machine if it leads, else the leader's API.
-    async fn as_leader(&self, path: &'static str, request: Request) -> Outcome {
+    pub(super) async fn as_leader(&self, path: &'static str, request: Request) -> Outcome {
         let leadership = self.api.board.leadership();
         let leading = leadership
             .as_ref()

@@ -245,6 +245,8 @@ fn module(section: SectionId) -> &'static str {
         "jobs"
     } else if number == shoal_master::Charter::NUMBER {
         "charter"
+    } else if number == shoal_master::format::Format::NUMBER {
+        "format"
     } else if number == Outcomes::NUMBER {
         "outcomes"
     } else {

@@ -1,0 +1,119 @@
+//! Reports the format level and each node's version, and finalizes an upgrade.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use shoal_api::member::{Member, MemberStatus};
+use shoal_api::{FormatLevel, NodeId};
+use shoal_master::upgrade::{Blocker, Process, VERSION_TAG};
+use shoal_master::{Request, View};
+
+use super::{Call, Outcome, listing};
+use crate::api::reply::{self, Reply};
+use crate::tags;
+use crate::upgrade::{FINALIZE_PATH, NodeVersion, UpgradeStatus};
+
+impl Call<'_> {
+    pub(super) async fn upgrade_status(&self) -> Outcome {
+        Ok(self.status_reply(&self.view().await?))
+    }
+
+    pub(super) async fn finalize_upgrade(&self) -> Outcome {
+        // Checked here too, because a leader of release 0.1 does not have this route.
+        let view = self.ask_for_view(Request::Read).await?;
+        let before = status(&view, &self.api.board.members());
+        if let Some(why) = before.refusal() {
+            let hint = before.next_step().unwrap_or_default();
+            return Err(Box::new(reply::problem(
+                StatusCode::CONFLICT,
+                why,
+                "",
+                hint,
+            )));
+        }
+        if before.is_finalized() {
+            return Ok(self.status_reply(&view));
+        }
+        let reply = self
+            .as_leader(FINALIZE_PATH, Request::FinalizeUpgrade)
+            .await?;
+        if !reply.status().is_success() {
+            return Ok(reply);
+        }
+        Ok(self.status_reply(&self.ask_for_view(Request::Read).await?))
+    }
+
+    fn status_reply(&self, view: &View) -> Reply {
+        let document = serde_json::to_value(status(view, &self.api.board.members()));
+        listing(view, &document.expect("a status is plain data"))
+    }
+}
+
+fn status(view: &View, members: &[Member]) -> UpgradeStatus {
+    let by_node: BTreeMap<NodeId, &Member> =
+        members.iter().map(|member| (member.id, member)).collect();
+    let level = view.state.level();
+    let (mut masters, mut blockers) = (Vec::new(), Vec::new());
+    for raft in view.membership.members() {
+        let row = view.state.charter.master(raft);
+        let member = match row {
+            Some(row) => by_node.get(&row.node).copied(),
+            None => members
+                .iter()
+                .find(|member| tags::raft_id(member) == Some(raft)),
+        };
+        let name = row.map(|row| &row.name).or_else(|| member?.name.as_ref());
+        let name = name.map_or_else(|| raft.to_string(), ToString::to_string);
+        if level < FormatLevel::NEWEST
+            && let Some(blocker) = Blocker::of(row, member.map(Process::of))
+        {
+            blockers.push(format!("master {name} {blocker}"));
+        }
+        let role = if view.membership.votes(raft) {
+            "voter"
+        } else {
+            "learner"
+        };
+        masters.push(node_version(name, role, member));
+    }
+    for member in members {
+        if let Some(raft) = tags::raft_id(member)
+            && member.status == MemberStatus::Alive
+            && !view.membership.contains(raft)
+        {
+            let name = member
+                .name
+                .as_ref()
+                .map_or_else(|| raft.to_string(), ToString::to_string);
+            masters.push(node_version(name, "outside", Some(member)));
+        }
+    }
+    let agents = view.state.offers.agents().map(|(_, row)| {
+        let member = by_node.get(&row.info.node).copied();
+        node_version(row.info.name.to_string(), "agent", member)
+    });
+    let mut agents: Vec<NodeVersion> = agents.collect();
+    masters.sort();
+    agents.sort();
+    blockers.sort();
+    UpgradeStatus {
+        level,
+        target_level: FormatLevel::NEWEST,
+        masters,
+        agents,
+        blockers,
+    }
+}
+
+fn node_version(name: String, role: &str, member: Option<&Member>) -> NodeVersion {
+    let version = member.and_then(|member| member.tags.get(VERSION_TAG));
+    NodeVersion {
+        name,
+        role: role.to_owned(),
+        status: member
+            .map_or("unknown", |member| member.status.as_str())
+            .to_owned(),
+        version: version.map(ToString::to_string),
+        supported_level: version.map(|version| FormatLevel::of_version(version)),
+    }
+}

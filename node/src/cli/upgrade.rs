@@ -1,0 +1,200 @@
+//! `shoal upgrade`: shows the progress of an upgrade, and finalizes it.
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::backup;
+use super::client::Client;
+use super::exit::{Exit, Failure};
+use super::flags::OutputForm;
+use super::list::confirm;
+use super::output::{Column, print_text, printable, say, table, text_at};
+use crate::clock;
+use crate::upgrade::{FINALIZE_PATH, STATUS_PATH, UpgradeStatus};
+
+/// `shoal upgrade`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum UpgradeCommand {
+    /// Show the cluster's format level, each node's version, and the next step.
+    Status,
+    /// Take a backup, then raise the format level. Masters cannot return to the old version afterwards.
+    Finalize {
+        /// Where to write the backup; `shoal-level-LEVEL-TIME.backup` in the current directory by default.
+        #[arg(long, value_name = "FILE")]
+        backup: Option<PathBuf>,
+    },
+}
+
+/// What `shoal upgrade finalize -o json` prints.
+#[derive(Serialize)]
+struct Finalized {
+    #[serde(flatten)]
+    status: UpgradeStatus,
+    /// Absent if the upgrade was already finalized.
+    backup: Option<String>,
+}
+
+const COLUMNS: [Column; 5] = [
+    Column {
+        heading: "NAME",
+        cell: |row| text_at(row, "/name"),
+    },
+    Column {
+        heading: "ROLE",
+        cell: |row| text_at(row, "/role"),
+    },
+    Column {
+        heading: "STATUS",
+        cell: |row| text_at(row, "/status"),
+    },
+    Column {
+        heading: "VERSION",
+        cell: |row| text_at(row, "/version"),
+    },
+    Column {
+        heading: "SUPPORTS LEVEL",
+        cell: |row| text_at(row, "/supported_level"),
+    },
+];
+
+/// Runs `shoal upgrade`.
+///
+/// # Errors
+/// The API refuses, a master blocks finalizing, or the backup cannot be written.
+pub fn run(client: &Client, form: OutputForm, command: &UpgradeCommand) -> Result<(), Failure> {
+    let status = status(client)?;
+    match command {
+        UpgradeCommand::Status => confirm(form, &to_json(&status), &describe(&status)),
+        UpgradeCommand::Finalize { .. } if status.is_finalized() => {
+            let line = format!("the cluster is already at format level {}\n", status.level);
+            confirm(
+                form,
+                &to_json(&Finalized {
+                    status,
+                    backup: None,
+                }),
+                &line,
+            )
+        }
+        UpgradeCommand::Finalize { backup } => {
+            let file = backup.clone().unwrap_or_else(|| backup_name(&status));
+            back_up(client, &status, &file)?;
+            let file = std::path::absolute(&file)
+                .unwrap_or(file)
+                .display()
+                .to_string();
+            match form {
+                OutputForm::Table => print_text(&format!("backup written to {file}\n"))?,
+                OutputForm::Json => say(format_args!("backup written to {file}")),
+            }
+            let status = finalize(client)?;
+            let line = format!("the cluster is now at format level {}\n", status.level);
+            confirm(
+                form,
+                &to_json(&Finalized {
+                    status,
+                    backup: Some(file),
+                }),
+                &line,
+            )
+        }
+    }
+}
+
+/// Fetches the status.
+///
+/// # Errors
+/// The API refuses, or the master is of release 0.1.
+pub fn status(client: &Client) -> Result<UpgradeStatus, Failure> {
+    parse(client.get(STATUS_PATH))
+}
+
+/// A file name for the backup that precedes finalizing.
+pub fn backup_name(status: &UpgradeStatus) -> PathBuf {
+    let milliseconds = clock::calendar().as_nanos() / 1_000_000;
+    format!("shoal-level-{}-{milliseconds}.backup", status.level).into()
+}
+
+/// Writes the backup that precedes finalizing.
+///
+/// # Errors
+/// A master blocks finalizing, or the backup cannot be written.
+pub fn back_up(client: &Client, status: &UpgradeStatus, file: &Path) -> Result<(), Failure> {
+    if let Some(why) = status.refusal() {
+        return Err(Failure::new(
+            Exit::Failed,
+            why,
+            status.next_step().unwrap_or_default(),
+        ));
+    }
+    backup::store(client, file)
+        .map(drop)
+        .map_err(|mut failure| {
+            failure.error = format!(
+                "the upgrade was not finalized, because the backup failed: {}",
+                failure.error
+            );
+            if failure.hint.is_empty() {
+                "choose another file with --backup FILE".clone_into(&mut failure.hint);
+            }
+            failure
+        })
+}
+
+/// Raises the format level.
+///
+/// # Errors
+/// The API refuses.
+pub fn finalize(client: &Client) -> Result<UpgradeStatus, Failure> {
+    parse(client.send("POST", FINALIZE_PATH, None))
+}
+
+fn parse(answer: Result<Value, Failure>) -> Result<UpgradeStatus, Failure> {
+    let document = answer.map_err(|failure| match failure.exit == Exit::NotFound {
+        true => Failure::new(
+            Exit::Failed,
+            "this master has no upgrade API: it runs Shoal 0.1, which supports only format level 1",
+            "upgrade it, or point --addr at an upgraded master; `shoal members --detailed` shows versions",
+        ),
+        false => failure,
+    })?;
+    serde_json::from_value(document).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot parse the upgrade status: {error}"),
+            "",
+        )
+    })
+}
+
+fn to_json(document: &impl Serialize) -> Value {
+    serde_json::to_value(document).expect("a status is plain data")
+}
+
+fn describe(status: &UpgradeStatus) -> String {
+    let mut text = match status.is_finalized() {
+        true => format!("format level {} (finalized)\n\n", status.level),
+        false => format!(
+            "format level {} (upgrade to level {} not finalized)\n\n",
+            status.level, status.target_level
+        ),
+    };
+    let rows: Vec<Value> = status
+        .masters
+        .iter()
+        .chain(&status.agents)
+        .map(to_json)
+        .collect();
+    text += &table(&rows, &COLUMNS);
+    text.push('\n');
+    for blocker in &status.blockers {
+        text += &format!("blocked: {}\n", printable(blocker));
+    }
+    let next = status
+        .next_step()
+        .unwrap_or("nothing; the upgrade is complete");
+    text + &format!("next step: {next}\n")
+}

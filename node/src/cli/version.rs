@@ -1,0 +1,39 @@
+//! `shoal version`: the package version, the commit and the supported format levels of this binary.
+
+use serde::Serialize;
+use shoal_api::FormatLevel;
+
+use super::exit::Failure;
+use super::flags::OutputForm;
+use super::list::confirm;
+
+#[derive(Serialize)]
+struct Version {
+    version: &'static str,
+    /// Absent if the binary was not built from a git checkout.
+    commit: Option<&'static str>,
+    min_level: FormatLevel,
+    max_level: FormatLevel,
+}
+
+/// Prints the version.
+///
+/// # Errors
+/// Standard output cannot be written.
+pub fn run(form: OutputForm) -> Result<(), Failure> {
+    let build = Version {
+        version: env!("CARGO_PKG_VERSION"),
+        commit: option_env!("SHOAL_BUILD_COMMIT"),
+        min_level: FormatLevel::FIRST,
+        max_level: FormatLevel::NEWEST,
+    };
+    let text = format!(
+        "shoal {}\ncommit {}\nformat levels {} to {}\n",
+        build.version,
+        build.commit.unwrap_or("unknown"),
+        build.min_level,
+        build.max_level
+    );
+    let document = serde_json::to_value(build).expect("a version is plain data");
+    confirm(form, &document, &text)
+}

@@ -1,0 +1,43 @@
+//! Reports the versions of the nodes and the cluster's format level.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shoal_api::HostPort;
+
+use super::{Finding, note, ok, some};
+use crate::cli::{Client, upgrade};
+use crate::limits::DOCTOR_ANSWER;
+use crate::upgrade::UpgradeStatus;
+
+/// Asks the first master that has the upgrade API.
+pub fn look(masters: &[&HostPort]) -> Finding {
+    let mut errors = BTreeSet::new();
+    for master in masters {
+        match upgrade::status(&Client::impatient((*master).clone(), DOCTOR_ANSWER)) {
+            Ok(status) => return finding(&status),
+            Err(failure) => drop(errors.insert(failure.error)),
+        }
+    }
+    let errors = some(&Vec::from_iter(errors));
+    note(
+        "upgrade",
+        format!("no master reported the format level: {errors}"),
+        "see `shoal upgrade status`",
+    )
+}
+
+fn finding(status: &UpgradeStatus) -> Finding {
+    let mut by_version: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for node in status.masters.iter().chain(&status.agents) {
+        let version = node.version.as_deref().unwrap_or("unknown");
+        by_version.entry(version).or_default().insert(&node.name);
+    }
+    let mut what = format!("format level {}", status.level);
+    for (version, names) in by_version {
+        what += &format!("; version {version} on {}", some(&Vec::from_iter(names)));
+    }
+    match status.next_step() {
+        Some(step) => note("upgrade", what, step),
+        None => ok("upgrade", what),
+    }
+}
