@@ -34,7 +34,6 @@ use shoal_master_shell::notify::dispatcher;
 use shoal_master_shell::outputs;
 use shoal_master_shell::status_cache::Board;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
-use shoal_peer;
 use shoal_peer::Identity;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
@@ -548,6 +547,7 @@ fn introduce(config: &NodeConfig, data: &DataDirectory) -> Identity {
         roles: config.roles,
         name: config.name.clone(),
         cluster: Arc::new(cluster),
+        level: shoal_peer::SharedLevel::new(identity.level),
     }
 }
 

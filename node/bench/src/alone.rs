@@ -26,7 +26,6 @@ use shoal_host::roles::NodeRoles;
 use shoal_host::stop::{self, Stopper};
 use shoal_keeper::Blocking;
 use shoal_keeper::protocol::Request;
-use shoal_peer;
 use shoal_peer::{Connection, Identity};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -233,6 +232,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
         },
         name: Name::new("bench").expect("the name is well formed"),
         cluster,
+        level: Default::default(),
     }
 }
 

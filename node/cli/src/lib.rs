@@ -37,5 +37,6 @@ pub mod services;
 pub mod tasks;
 pub mod teardown;
 pub mod top;
+pub mod upgrade;
 
 pub use output::{print_json, print_text, say};

@@ -7,3 +7,4 @@ pub mod client;
 pub mod exec;
 pub mod limits;
 pub mod stream;
+pub mod upgrade;

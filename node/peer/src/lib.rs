@@ -12,6 +12,7 @@ mod frame;
 pub mod fuzzing;
 mod handshake;
 mod identity;
+mod level;
 pub mod limits;
 mod link;
 mod listener;
@@ -21,6 +22,7 @@ pub mod tunnel;
 pub use connection::{Connection, FrameReader, FrameWriter, ReadError, Stream};
 pub use handshake::{DialError, dial};
 pub use identity::{HandshakeError, Identity, PeerIdentity};
+pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};
 pub use listener::serve;
 

@@ -8,6 +8,7 @@ pub mod examples;
 pub mod node;
 pub mod pages;
 pub mod tree;
+pub mod version;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -19,6 +20,7 @@ use shoal_cli::output::{self, say};
 use shoal_cli::{
     agents, backup, dashboards, events, exec, explain, fs, import, inspect, jobs, keyring, list,
     maintenance, members, quorum, resources, restore, roles, run, services, tasks, teardown, top,
+    upgrade,
 };
 use shoal_client::client::{self, Client};
 use shoal_host::failure::{Exit, Failure};
@@ -116,6 +118,8 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Logs(flags) => tasks::logs(&client()?, flags),
         Command::Kill(flags) => tasks::kill(&client()?, form, flags),
         Command::Backup(flags) => backup::run(&client()?, form, flags),
+        Command::Upgrade { command } => upgrade::run(&client()?, form, command),
+        Command::Version => version::run(form),
         Command::Restore(flags) => restore::run(form, flags),
         Command::Inspect(flags) => inspect::run(form, flags),
         Command::Quorum { command } => quorum::run(&flags.addr, form, command),

@@ -4,7 +4,6 @@ use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
 use std::process::ExitCode;
 
-use shoal_config;
 use shoal_config::Loaded;
 use shoal_config::node::NodeConfig;
 use shoal_config::settings::flags::NodeFlags;

@@ -18,6 +18,7 @@ use shoal_cli::members_flags::MembersCommand;
 use shoal_cli::output::OutputForm;
 use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
 use shoal_cli::services::ServicesCommand;
+use shoal_cli::upgrade::UpgradeCommand;
 use shoal_config::settings::flags::NodeFlags;
 
 use super::config::ConfigCommand;
@@ -188,6 +189,14 @@ pub enum Command {
     Backup(BackupFlags),
     /// Make a data directory, which must be empty or not there, out of a backup, when the cluster is lost.
     Restore(RestoreFlags),
+    /// Check or finalize an upgrade of the cluster.
+    Upgrade {
+        /// What to do.
+        #[command(subcommand)]
+        command: UpgradeCommand,
+    },
+    /// Print this binary's version, commit and supported format levels.
+    Version,
     /// Look into a data directory, a log segment, a snapshot or a backup; changes nothing.
     Inspect(InspectFlags),
     /// Look at the configuration of a node.

@@ -12,9 +12,9 @@ mod keys;
 mod networks;
 mod ports;
 mod process;
+mod upgrade;
 
 use shoal_api::agent::HostPort;
-use shoal_config;
 use shoal_config::check;
 use shoal_config::node::NodeConfig;
 use shoal_config::problem::Problems;

@@ -35,7 +35,6 @@ use shoal_api::{
 use shoal_auth::authorize::Reach;
 use shoal_host::roles::NodeRoles;
 use shoal_host::stop::{self, Stopper};
-use shoal_peer;
 use shoal_peer::{Connection, Identity};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -115,6 +114,7 @@ fn identity(node: u128, roles: u32) -> Identity {
         roles: NodeRoles::from_bits(roles),
         name: Name::new(&format!("n{node}")).unwrap(),
         cluster,
+        level: Default::default(),
     }
 }
 

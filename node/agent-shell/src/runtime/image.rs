@@ -13,7 +13,6 @@ use shoal_api::Image;
 use shoal_api::image::DaemonOptions;
 use shoal_api::task::{Assignment, Command};
 use shoal_host::cancel::Cancel;
-use shoal_images;
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
 
 use super::isolators::Means;

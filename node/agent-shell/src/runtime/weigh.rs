@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags};
 use shoal_api::{Amount, Resources, Value};
-use shoal_images;
 
 use super::sandbox::Sandboxes;
 use super::storage::Running;

@@ -241,6 +241,10 @@ pub enum Ours {
     QuorumTransfer,
     /// Give a spare a vote.
     QuorumPromote,
+    /// The format level, and the version of each node.
+    Upgrade,
+    /// Raise the format level.
+    UpgradeFinalize,
     /// The whole ledger as a file.
     Backup,
 }
@@ -290,6 +294,7 @@ impl Endpoint {
         "why",
         "quorum",
         "backup",
+        "upgrade",
         "none",
     ];
 
@@ -408,6 +413,7 @@ impl Ours {
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
             Ours::Backup => "backup",
+            Ours::Upgrade | Ours::UpgradeFinalize => "upgrade",
             Ours::Quorum | Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => {
                 "quorum"
             }
@@ -432,6 +438,7 @@ impl Ours {
             | Ours::RoleQuota(_)
             | Ours::QuorumRemove
             | Ours::QuorumTransfer
+            | Ours::UpgradeFinalize
             | Ours::QuorumPromote => true,
             Ours::Events
             | Ours::Agents
@@ -453,6 +460,7 @@ impl Ours {
             | Ours::Targets
             | Ours::Why(_)
             | Ours::Quorum
+            | Ours::Upgrade
             | Ours::Backup => false,
         }
     }
