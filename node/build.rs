@@ -16,7 +16,12 @@ fn main() {
     let is_usual = said("RUSTC_LINKER").is_empty() && !flags.contains("link");
     let has_lld = said("TARGET") == "x86_64-unknown-linux-gnu" && is_usual;
     let is_told = said("CARGO_CFG_TARGET_OS") == "linux" && flags.contains("-fuse-ld=lld");
-    if (has_lld || is_told) && flags.contains("mangling-version=v0") {
+    // The script slows linking down, so only `dist` uses it. Cargo names a custom profile only in OUT_DIR.
+    let is_dist = Path::new(&said("OUT_DIR"))
+        .ancestors()
+        .nth(3)
+        .is_some_and(|profile| profile.ends_with("dist"));
+    if is_dist && (has_lld || is_told) && flags.contains("mangling-version=v0") {
         let folder = said("CARGO_MANIFEST_DIR");
         println!("cargo::rustc-link-arg-bins=-T{folder}/{SCRIPT}");
     }
