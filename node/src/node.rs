@@ -356,23 +356,7 @@ impl Node {
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }
-        tokio::spawn(dispatcher::run(
-            self.config.notify.clone(),
-            Arc::clone(&self.api.board),
-            running.mailbox.clone(),
-            stop.clone(),
-        ));
-        tokio::spawn(outputs::run(
-            Arc::clone(&self.api.board),
-            running.mailbox.clone(),
-            stop.clone(),
-        ));
-        tokio::spawn(autoscaler::run(
-            Arc::clone(&self.api),
-            running.mailbox.clone(),
-            self.config.prometheus.clone(),
-            stop.clone(),
-        ));
+        self.start_leader_tasks(&running.mailbox, &stop);
         let started = self.api.board.started();
         let tags = tags::of(
             &self.config.advertised(),
@@ -386,6 +370,27 @@ impl Node {
             .await
             .map_err(|error| refused(&error))?;
         running.until_stopped(&self.config.data, stop).await
+    }
+
+    /// Starts the background tasks that act while this master leads.
+    fn start_leader_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
+        tokio::spawn(dispatcher::run(
+            self.config.notify.clone(),
+            Arc::clone(&self.api.board),
+            master.clone(),
+            stop.clone(),
+        ));
+        tokio::spawn(outputs::run(
+            Arc::clone(&self.api.board),
+            master.clone(),
+            stop.clone(),
+        ));
+        tokio::spawn(autoscaler::run(
+            Arc::clone(&self.api),
+            master.clone(),
+            self.config.prometheus.clone(),
+            stop.clone(),
+        ));
     }
 
     /// Refuses to run on data of one cluster among members of another. A node that joins others looks
