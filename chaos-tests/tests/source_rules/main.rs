@@ -4,6 +4,8 @@
 //! names, words, layering, purity of dependency trees, links in the documents. What deliberately does
 //! not: anything about behaviour.
 
+mod layout;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -125,7 +127,7 @@ const fn banned(word: &'static str, place: Place, why: &'static str) -> Banned {
 /// Places where a banned word is right, each with its reason.
 const EXEMPT: [(&str, &str, &str); 2] = [
     (
-        "chaos-tests/tests/source_rules.rs",
+        "chaos-tests/tests/source_rules/main.rs",
         "",
         "it spells the words",
     ),
@@ -134,38 +136,6 @@ const EXEMPT: [(&str, &str, &str); 2] = [
         "thread::sleep",
         "the pause between two looks at a condition, for all tests",
     ),
-];
-
-/// Which of our crates each crate may depend on; a crate that is not listed may use all.
-const ARROWS: [(&str, &[&str]); 16] = [
-    ("shoal-api", &[]),
-    ("shoal-ledger", &["shoal-api"]),
-    ("shoal-offers", &["shoal-api", "shoal-ledger"]),
-    ("shoal-builtin", &["shoal-api", "shoal-ledger"]),
-    ("shoal-quorum", &["shoal-api"]),
-    (
-        "shoal-master",
-        &[
-            "shoal-api",
-            "shoal-ledger",
-            "shoal-quorum",
-            "shoal-offers",
-            "shoal-builtin",
-        ],
-    ),
-    ("shoal-membership", &["shoal-api"]),
-    ("shoal-agent", &["shoal-api"]),
-    ("shoal-failpoint", &[]),
-    (
-        "shoal-disk",
-        &["shoal-api", "shoal-failpoint", "shoal-quorum"],
-    ),
-    ("shoal-keeper", &["shoal-failpoint"]),
-    ("shoal-chronos", &["shoal-api", "shoal-builtin"]),
-    ("shoal-marathon", &["shoal-api", "shoal-builtin"]),
-    ("shoal-mesos", &["shoal-api"]),
-    ("shoal-catalogue", &[]),
-    ("shoal-dashboards", &["shoal-catalogue"]),
 ];
 
 /// Crates that do IO, run threads or draw entropy: not in the tree of a pure crate.
@@ -239,7 +209,7 @@ fn texts(wanted: &[&str]) -> Vec<(PathBuf, String)> {
 
 /// This file, which must spell what it looks for.
 fn spells_the_words(path: &Path) -> bool {
-    path == Path::new("chaos-tests/tests/source_rules.rs")
+    path == Path::new("chaos-tests/tests/source_rules/main.rs")
 }
 
 fn is_test_file(path: &Path) -> bool {
@@ -519,7 +489,7 @@ fn only_the_simulator_plants_bugs() {
     let mut planted = Vec::new();
     let (mut takes, mut makes) = (0, 0);
     for (path, text) in texts(&["toml", "rs"]) {
-        if path.starts_with("scheduler/api") || path.ends_with("source_rules.rs") {
+        if path.starts_with("scheduler/api") || spells_the_words(&path) {
             continue;
         }
         let feature = text.contains("\"plants\"");
@@ -535,32 +505,6 @@ fn only_the_simulator_plants_bugs() {
         "the simulator plants bugs in one place"
     );
     none("only the simulator plants bugs", planted);
-}
-
-#[test]
-fn arrows_point_one_way() {
-    let mut wrong = Vec::new();
-    let names: BTreeSet<String> = crates().into_iter().map(|(_, name, _)| name).collect();
-    for (_, name, manifest) in crates() {
-        let used = table(&manifest, "dependencies");
-        let used = used.iter().filter_map(|line| line.split(['.', ' ']).next());
-        let allowed = ARROWS
-            .iter()
-            .find(|(from, _)| *from == name)
-            .map(|(_, to)| *to);
-        for dependency in used {
-            let ours = names.contains(dependency);
-            if ours && allowed.is_some_and(|allowed| !allowed.contains(&dependency)) {
-                wrong.push(format!("{name} depends on {dependency}"));
-            }
-            if dependency == "raft" && name != "shoal-quorum" {
-                wrong.push(format!(
-                    "{name} depends on raft, which only shoal-quorum may see"
-                ));
-            }
-        }
-    }
-    none("crates depend in one direction", wrong);
 }
 
 /// The names of all crates in the tree of a crate, as it is built by itself.

@@ -1,0 +1,237 @@
+//! The structure of the workspace: dependency arrows, crate sizes and import cycles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::{crates, none, table, test_lines, texts};
+
+/// Lines in a crate's `src`, tests included.
+const CRATE_LINES: usize = 22_000;
+
+/// Crates below the shell, each with the workspace crates that it may depend on. The prefix
+/// `shoal-` is omitted.
+const ARROWS: &[(&str, &str)] = &[
+    ("api", ""),
+    ("ledger", "api"),
+    ("offers", "api ledger"),
+    ("builtin", "api ledger"),
+    ("quorum", "api"),
+    ("master", "api ledger quorum offers builtin"),
+    ("membership", "api"),
+    ("agent", "api"),
+    ("failpoint", ""),
+    ("disk", "api failpoint quorum"),
+    ("keeper", "failpoint"),
+    ("chronos", "api builtin"),
+    ("marathon", "api builtin"),
+    ("mesos", "api"),
+    ("catalogue", ""),
+    ("dashboards", "catalogue"),
+];
+
+/// Shell crates, each with the shell crates that it may depend on. It may also use their
+/// dependencies, and every crate in [`ARROWS`].
+const SHELL_ARROWS: &[(&str, &str)] = &[
+    ("host", ""),
+    ("telemetry", "host"),
+    ("auth", "telemetry"),
+    ("http", "auth"),
+    ("client", "http"),
+    ("peer", "auth"),
+    ("images", "http"),
+    ("gossip-shell", "peer"),
+    ("agent-shell", "client images peer"),
+    ("master-shell", "gossip-shell http"),
+    ("serve-core", "agent-shell master-shell"),
+    ("serve-mesos", "serve-core"),
+    ("serve-marathon", "serve-core"),
+    ("serve-native", "serve-core"),
+    ("config", "serve-native"),
+    ("cli", "client"),
+    ("bench", "cli serve-core"),
+    ("node", "bench config serve-marathon serve-mesos"),
+];
+
+/// Test crates. They may depend on anything, and no product crate may depend on them.
+const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fuzz", "testkit"];
+
+fn short(name: &str) -> &str {
+    name.strip_prefix("shoal-").unwrap_or(name)
+}
+
+fn row(arrows: &[(&str, &'static str)], name: &str) -> Option<Vec<&'static str>> {
+    let (_, to) = arrows.iter().find(|(from, _)| *from == name)?;
+    Some(to.split_whitespace().collect())
+}
+
+/// The workspace crates that a product crate may depend on; `None` if no table names it.
+fn allowed(name: &str) -> Option<Vec<&'static str>> {
+    let Some(direct) = row(SHELL_ARROWS, name) else {
+        return row(ARROWS, name);
+    };
+    let indirect = direct.iter().flat_map(|lower| allowed(lower)).flatten();
+    let below = ARROWS.iter().map(|(name, _)| *name);
+    Some(indirect.chain(below).chain(direct.clone()).collect())
+}
+
+fn dependencies<'a>(manifest: &'a str, section: &str) -> impl Iterator<Item = &'a str> {
+    let lines = table(manifest, section).into_iter();
+    lines.filter_map(|line| line.split(['.', ' ']).next())
+}
+
+#[test]
+fn arrows_point_one_way() {
+    let crates = crates();
+    let mut wrong = Vec::new();
+    for (_, name, manifest) in &crates {
+        let allowed = allowed(short(name));
+        if allowed.is_none() && !TEST_CRATES.contains(&short(name)) {
+            wrong.push(format!("{name} is in no table of arrows"));
+        }
+        for dependency in dependencies(manifest, "dependencies") {
+            let is_ours = crates.iter().any(|(_, name, _)| name == dependency);
+            let forbids = |allowed: &Vec<&str>| !allowed.contains(&short(dependency));
+            if is_ours && allowed.as_ref().is_some_and(forbids) {
+                wrong.push(format!("{name} depends on {dependency}"));
+            }
+            if dependency == "raft" && name != "shoal-quorum" {
+                wrong.push(format!("{name} depends on raft; only shoal-quorum may"));
+            }
+        }
+    }
+    none("crates depend in one direction", wrong);
+}
+
+#[test]
+fn every_workspace_dependency_is_used() {
+    let crates = crates();
+    let sections = ["dependencies", "dev-dependencies", "build-dependencies"];
+    let used: BTreeSet<&str> = crates
+        .iter()
+        .flat_map(|(_, _, manifest)| sections.map(|section| dependencies(manifest, section)))
+        .flatten()
+        .collect();
+    let root = std::fs::read_to_string(super::root().join("Cargo.toml")).unwrap();
+    let unused = dependencies(&root, "workspace.dependencies").filter(|name| !used.contains(name));
+    none(
+        "the root manifest lists no unused dependency",
+        unused.map(str::to_owned).collect(),
+    );
+}
+
+#[test]
+fn crates_are_small() {
+    let sources = texts(&["rs"]);
+    let mut large = Vec::new();
+    for (directory, name, _) in crates() {
+        let src = directory.join("src");
+        let own = sources.iter().filter(|(path, _)| path.starts_with(&src));
+        let lines: usize = own.map(|(_, text)| text.lines().count()).sum();
+        if lines > CRATE_LINES {
+            large.push(format!("{name} has {lines} lines"));
+        }
+    }
+    none("a crate has at most 22,000 lines", large);
+}
+
+/// The first segment of each path that follows `prefix`, looking into one `{…}` group.
+fn names_after(code: &str, prefix: &str) -> Vec<String> {
+    let word = |text: &str| -> String {
+        let is_word = |c: &char| c.is_alphanumeric() || *c == '_';
+        text.trim_start().chars().take_while(is_word).collect()
+    };
+    let mut names = Vec::new();
+    for (at, _) in code.match_indices(prefix) {
+        let rest = &code[at + prefix.len()..];
+        if code[..at].ends_with(|c: char| c.is_alphanumeric() || "_:".contains(c)) {
+            continue;
+        }
+        names.push(word(rest));
+        let mut depth = 0;
+        for (at, c) in rest.char_indices() {
+            depth += i32::from(c == '{') - i32::from(c == '}');
+            match (depth, c) {
+                (..=0, _) => break,
+                (1, '{' | ',') => names.push(word(&rest[at + 1..])),
+                _ => {}
+            }
+        }
+    }
+    names
+}
+
+/// For each top-level module of a crate, the other top-level modules that it imports outside
+/// tests. Paths are relative to `src`. Items that `lib.rs` defines or re-exports are not followed.
+fn imports(files: &[(PathBuf, &str)]) -> BTreeMap<String, BTreeSet<String>> {
+    let top = |path: &Path| {
+        let first = path.iter().next().unwrap_or_default();
+        first.to_string_lossy().trim_end_matches(".rs").to_owned()
+    };
+    let modules: BTreeSet<String> = files.iter().map(|(path, _)| top(path)).collect();
+    let mut graph: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (path, text) in files {
+        let lines = text.lines().zip(test_lines(path, text));
+        let code: String = lines
+            .filter(|(line, is_test)| !is_test && !line.trim_start().starts_with("//"))
+            .map(|(line, _)| format!("{line}\n"))
+            .collect();
+        let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
+        let mut names = names_after(&code, "crate::");
+        names.extend(names_after(&code, &"super::".repeat(depth)));
+        names.retain(|name| modules.contains(name) && *name != top(path));
+        graph.entry(top(path)).or_default().extend(names);
+    }
+    graph
+}
+
+/// The modules that can reach themselves through imports.
+fn in_cycles(graph: &BTreeMap<String, BTreeSet<String>>) -> Vec<&str> {
+    let reaches_itself = |start: &&String| {
+        let (mut seen, mut open) = (BTreeSet::new(), vec![*start]);
+        while let Some(module) = open.pop() {
+            open.extend(graph[module].iter().filter(|next| seen.insert(*next)));
+        }
+        seen.contains(start)
+    };
+    let modules = graph.keys().filter(reaches_itself);
+    modules.map(String::as_str).collect()
+}
+
+#[test]
+fn shell_crates_have_no_import_cycle() {
+    let sources = texts(&["rs"]);
+    let mut cycles = Vec::new();
+    for (directory, name, _) in crates() {
+        if row(SHELL_ARROWS, short(&name)).is_none() {
+            continue;
+        }
+        let src = directory.join("src");
+        let files: Vec<(PathBuf, &str)> = sources
+            .iter()
+            .filter_map(|(path, text)| Some((path.strip_prefix(&src).ok()?.to_owned(), &**text)))
+            .collect();
+        let graph = imports(&files);
+        let modules = in_cycles(&graph);
+        if !modules.is_empty() {
+            cycles.push(format!("{name}: {}", modules.join(", ")));
+        }
+    }
+    none("top-level modules import in one direction", cycles);
+}
+
+#[test]
+fn the_layout_rules_find_violations() {
+    let files = [
+        ("a.rs", "use crate::{b::{X, d}, limits};"),
+        ("b/mod.rs", "fn f() { super::c::g() }"),
+        ("c/inner.rs", "use super::super::a;\nuse super::d;"),
+        ("d.rs", "use crate::a;"),
+        ("limits.rs", "#[cfg(test)]\nuse crate::a;"),
+    ];
+    let graph = imports(&files.map(|(path, text)| (PathBuf::from(path), text)));
+    assert_eq!(in_cycles(&graph), ["a", "b", "c"]);
+    let may_use = |from, to| allowed(from).unwrap().contains(&to);
+    assert!(may_use("serve-mesos", "host") && may_use("cli", "ledger"));
+    assert!(!may_use("agent-shell", "master-shell") && !may_use("master-shell", "agent-shell"));
+    assert!(!may_use("serve-native", "serve-mesos") && !may_use("config", "cli"));
+}
