@@ -29,6 +29,8 @@ pub const DOCTOR_CLOCK_SECONDS: f64 = 1.0;
 pub const DEV_END: Duration = Duration::from_secs(8);
 /// How often `shoal dev` says what it waits for.
 pub const DEV_WORD: Duration = Duration::from_secs(15);
+/// How often `shoal dev --demo` checks whether its service is healthy.
+pub const DEMO_POLL: Duration = Duration::from_millis(100);
 
 /// How long another living node may have this node's name before this one gives up: longer than
 /// the gossip needs to see that the holder has failed.

@@ -22,7 +22,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["keyring", "install"], &["shoal keyring install"]),
     (&["keyring", "use"], &["shoal keyring use ID"]),
     (&["keyring", "remove"], &["shoal keyring remove ID"]),
-    (&["dev"], &["shoal dev", "shoal dev --masters 3 --agents 3"]),
+    (
+        &["dev"],
+        &[
+            "shoal dev",
+            "shoal dev --demo",
+            "shoal dev --masters 3 --agents 3",
+        ],
+    ),
     (
         &["members"],
         &[

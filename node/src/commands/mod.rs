@@ -7,6 +7,8 @@ pub mod doctor;
 pub mod examples;
 pub mod node;
 pub mod pages;
+#[cfg(test)]
+mod reference;
 pub mod tree;
 pub mod version;
 
@@ -91,6 +93,7 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
             log_of_environment()?;
             return shoal_bench::run(flags, form);
         }
+        Command::DemoServer => return crate::dev::demo::serve(),
         Command::Keeper(flags) => return keeper(flags),
         Command::Enter(flags) => return Ok(enter(flags)),
         Command::Exec(flags) => return exec::exec(&client()?, flags).map(ExitCode::from),

@@ -74,6 +74,9 @@ pub enum Command {
     Node(Box<NodeFlags>),
     /// Run a whole cluster on this machine, for development.
     Dev(DevFlags),
+    /// Serve the web service of `shoal dev --demo`.
+    #[command(hide = true)]
+    DemoServer,
     /// Be the parent of an agent's tasks; started by the agent.
     #[command(hide = true)]
     Keeper(KeeperFlags),

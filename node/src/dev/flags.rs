@@ -12,11 +12,14 @@ use shoal_config::key::ServerUrl;
 /// `shoal dev`.
 #[derive(Args, Clone, Debug)]
 pub struct DevFlags {
+    /// Also deploy a web service and a cron job; starts 3 masters and 3 agents by default.
+    #[arg(long)]
+    pub demo: bool,
     /// How many masters: 1, 3 or 5.
-    #[arg(long, value_name = "N", default_value = "1", value_parser = quorum_size)]
+    #[arg(long, value_name = "N", default_value = "1", default_value_if("demo", "true", "3"), value_parser = quorum_size)]
     pub masters: u8,
     /// How many agents.
-    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(0..=100))]
+    #[arg(long, value_name = "N", default_value = "1", default_value_if("demo", "true", "3"), value_parser = clap::value_parser!(u8).range(0..=100))]
     pub agents: u8,
     /// Where the first master serves the API; the other ports and addresses follow it.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5050")]

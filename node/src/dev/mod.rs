@@ -4,6 +4,7 @@
 //! does not live here: anything that only development clusters can do. The nodes are ordinary ones.
 
 mod child;
+pub mod demo;
 pub mod flags;
 mod folder;
 mod layout;
@@ -40,6 +41,10 @@ use upgrade::Finalizer;
 /// # Errors
 /// What keeps the cluster from starting, or from ending cleanly.
 pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
+    if flags.demo && flags.agents == 0 {
+        let why = "--demo needs an agent to run its service and job";
+        return Err(Failure::new(Exit::Usage, why, "set --agents to 1 or more"));
+    }
     let data = layout::data_folder(flags)?;
     let nodes = layout::nodes(flags, &data, shoal_config::node::detect(&data)?)?;
     for node in &nodes {
@@ -57,8 +62,8 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     let outcome = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let outcome = match <[Settings; 1]>::try_from(nodes) {
-            Ok([single]) => run_here(single, &data, &mut signals).await,
-            Err(nodes) => run_children(nodes, usize::from(flags.agents), &data, &mut signals).await,
+            Ok([single]) => run_here(single, flags, &data, &mut signals).await,
+            Err(nodes) => run_children(nodes, flags, &data, &mut signals).await,
         };
         let left = orphans::end().await;
         outcome.and(left.map_err(|error| system("end what is left over", &error)))
@@ -150,9 +155,13 @@ fn announce(node: &Settings, pid: u32) -> Result<(), Failure> {
 }
 
 /// One node in this process.
-async fn run_here(settings: Settings, data: &Path, signals: &mut Signals) -> Result<(), Failure> {
+async fn run_here(
+    settings: Settings,
+    flags: &DevFlags,
+    data: &Path,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
     announce(&settings, std::process::id())?;
-    let agents = usize::from(NodeRoles::of(&settings.roles).agent);
     let api = settings.http.to_string();
     let lifeline = Lifeline::new().map_err(|error| system("make a socket pair", &error))?;
     let keeper = lifeline
@@ -162,7 +171,7 @@ async fn run_here(settings: Settings, data: &Path, signals: &mut Signals) -> Res
     let (stop_node, stopped) = stop::pair();
     let life = node::run(config, Some(keeper), stopped, |_, _, _| ());
     tokio::pin!(life);
-    let usable = announce_usable(api, agents, Finalizer::new(data));
+    let usable = announce_usable(api, flags, Finalizer::new(data));
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -189,7 +198,7 @@ async fn run_here(settings: Settings, data: &Path, signals: &mut Signals) -> Res
 /// Nodes as children, each started again when it dies.
 async fn run_children(
     nodes: Vec<Settings>,
-    agents: usize,
+    flags: &DevFlags,
     data: &Path,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
@@ -205,7 +214,7 @@ async fn run_children(
         start(&mut node)?;
         lives.spawn(keep_alive(node, ended.clone()));
     }
-    let usable = announce_usable(api.join(","), agents, Finalizer::new(data));
+    let usable = announce_usable(api.join(","), flags, Finalizer::new(data));
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -290,11 +299,11 @@ async fn rest(data: &Path) {
 /// Waits until there is a leader and all agents can be offered, finalizes an upgrade, then prints where the API is.
 async fn announce_usable(
     api: String,
-    agents: usize,
+    flags: &DevFlags,
     mut finalizer: Finalizer,
 ) -> Result<(), Failure> {
     let first = api.split(',').next().unwrap_or_default().to_owned();
-    let masters = api.split(',').count();
+    let (masters, agents) = (usize::from(flags.masters), usize::from(flags.agents));
     let client = Client::new(&api)?;
     let started = Instant::now();
     let mut next_word = limits::DEV_WORD;
@@ -317,7 +326,11 @@ async fn announce_usable(
                          this, `shoal quorum reset` its data, start again, and `shoal quorum promote` it"
                     ));
                 }
-                return print_text(&format!("api http://{first}\n"));
+                print_text(&format!("api http://{first}\n"))?;
+                return match flags.demo {
+                    true => demo::run(&client).await,
+                    false => Ok(()),
+                };
             }
             Err(missing) if started.elapsed() >= next_word => {
                 say(format_args!(

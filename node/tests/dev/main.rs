@@ -1,5 +1,6 @@
 //! Real clusters of real processes, each on loopback addresses of its own.
 
+mod demo;
 mod events;
 mod maintenance;
 mod operators;

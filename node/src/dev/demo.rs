@@ -1,0 +1,169 @@
+//! `shoal dev --demo`: deploys a web service and a cron job, and prints what to try next.
+//!
+//! The service runs this binary (`shoal demo-server`), so the demo needs no other program or image.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::process::ExitCode;
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use shoal_cli::{print_text, say};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::{io_runtime, stop};
+use shoal_http::{reply, server};
+use tokio::net::TcpListener;
+use tokio::time::Instant;
+
+use crate::limits;
+
+const INSTANCES: usize = 2;
+/// The address that client commands use without `--addr`.
+const DEFAULT_API: &str = "127.0.0.1:5050";
+
+/// Deploys the demo, waits until its service is healthy, and prints the URLs and commands.
+///
+/// # Errors
+/// The API refuses a definition, or standard output is closed.
+pub async fn run(client: &Client) -> Result<(), Failure> {
+    blocking(client, deploy).await?;
+    let mut next_report = Instant::now() + limits::DEV_WORD;
+    loop {
+        // An error here is transient, for example a leader election.
+        let urls = blocking(client, healthy_urls).await.unwrap_or_default();
+        if urls.len() >= INSTANCES {
+            let program = std::env::args()
+                .next()
+                .unwrap_or_else(|| "shoal".to_owned());
+            let api = client.addresses()[0].to_string();
+            return print_text(&instructions(&program, &api, &urls));
+        }
+        if Instant::now() >= next_report {
+            say(format_args!(
+                "shoal: {} of {INSTANCES} instances of the demo service are healthy; see `shoal why web`",
+                urls.len()
+            ));
+            next_report += limits::DEV_WORD;
+        }
+        tokio::time::sleep(limits::DEMO_POLL).await;
+    }
+}
+
+async fn blocking<T: Send + 'static>(client: &Client, call: fn(&Client) -> T) -> T {
+    let client = client.clone();
+    let result = tokio::task::spawn_blocking(move || call(&client)).await;
+    result.expect("API calls do not panic")
+}
+
+fn deploy(client: &Client) -> Result<(), Failure> {
+    let program = std::env::current_exe().map_err(|error| {
+        let why = format!("cannot find this binary for the demo service: {error}");
+        Failure::new(Exit::Failed, why, "")
+    })?;
+    let service = json!({
+        "id": "/web",
+        "args": [program.to_string_lossy(), "demo-server"],
+        "instances": INSTANCES,
+        "cpus": 0.1,
+        "mem": 64,
+        "healthChecks": [{ "protocol": "HTTP", "path": "/", "intervalSeconds": 1 }],
+    });
+    let path = "/v2/apps/web?partialUpdate=false&force=true";
+    client.deploy("PUT", path, Some(&service))?;
+    let job = json!({
+        "name": "tick",
+        "command": "echo \"tick at $(date)\"",
+        "schedule": "*/10 * * * * *",
+        "cpus": 0.1,
+        "mem": 32,
+    });
+    client.post("/v1/scheduler/iso8601", &job).map(drop)
+}
+
+fn healthy_urls(client: &Client) -> Result<Vec<String>, Failure> {
+    let document = client.get("/v2/apps/web/tasks")?;
+    let tasks = document["tasks"].as_array().into_iter().flatten();
+    let url = |task: &Value| {
+        let port = task["ports"][0].as_u64()?;
+        Some(format!("http://{}:{port}/", task["host"].as_str()?))
+    };
+    let healthy = tasks.filter(|task| task["healthCheckResults"][0]["alive"] == true);
+    Ok(healthy.filter_map(url).collect())
+}
+
+fn instructions(program: &str, api: &str, urls: &[String]) -> String {
+    let mut shoal = quoted(program);
+    if api != DEFAULT_API {
+        shoal += &format!(" --addr {}", quoted(api));
+    }
+    format!(
+        "\nThe demo is running. Ctrl-C stops it.\n\n  \
+         status page  http://{api}/\n  \
+         service web  {}\n  \
+         job tick     runs every 10 seconds\n\n\
+         Try these in another terminal, in this directory:\n\n  \
+         curl {}\n  \
+         {shoal} services\n  \
+         {shoal} job history tick\n",
+        urls.join("  "),
+        urls[0]
+    )
+}
+
+/// Quotes a word for a POSIX shell if it needs quotes.
+fn quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:".contains(c);
+    match word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// `shoal demo-server`: answers every request on `$PORT0` with the ID of its task, until killed.
+///
+/// # Errors
+/// `PORT0` is not set, or the port is in use.
+pub fn serve() -> Result<ExitCode, Failure> {
+    let variable = |name| std::env::var(name).unwrap_or_default();
+    let port: u16 = variable("PORT0").parse().map_err(|_| {
+        let hint = "`shoal dev --demo` runs this command as a service";
+        Failure::new(Exit::Usage, "PORT0 is not set to a port number", hint)
+    })?;
+    // Health checks connect to 127.0.0.1, and clients to the agent's own loopback address.
+    let mut addresses = vec![IpAddr::from(Ipv4Addr::LOCALHOST)];
+    addresses.extend(variable("HOST").parse::<IpAddr>());
+    addresses.dedup();
+    let greeting = format!("Hello from Shoal task {}\n", variable("MESOS_TASK_ID"));
+    io_runtime::runtime()?.block_on(async {
+        let (_running, stopped) = stop::pair();
+        for address in addresses.iter().map(|ip| SocketAddr::new(*ip, port)) {
+            let listener = TcpListener::bind(address).await.map_err(|error| {
+                let why = format!("cannot listen on {address}: {error}");
+                Failure::new(Exit::Failed, why, "")
+            })?;
+            let greeting = greeting.clone();
+            let handler = move |_, _| std::future::ready(reply::text(StatusCode::OK, &greeting));
+            tokio::spawn(server::serve(listener, handler, stopped.clone()));
+            print_text(&format!("listening on http://{address}/\n"))?;
+        }
+        std::future::pending().await
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_commands_can_be_pasted_into_a_shell() {
+        let urls = ["http://127.0.0.4:31000/".to_owned()];
+        let usual = instructions("target/release/shoal", DEFAULT_API, &urls);
+        assert!(
+            usual.contains("\n  target/release/shoal services\n"),
+            "{usual}"
+        );
+        let other = instructions("/it's here/shoal", "127.0.0.1:6060", &urls);
+        let line = r"'/it'\''s here/shoal' --addr 127.0.0.1:6060 services";
+        assert!(other.contains(line), "{other}");
+    }
+}

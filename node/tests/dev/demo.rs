@@ -1,0 +1,44 @@
+//! `shoal dev --demo`, used as its own output suggests.
+
+use super::*;
+
+#[test]
+fn the_demo_serves_http_and_runs_its_job() {
+    let mut dev = Dev::start(&["--demo"]);
+    assert_eq!(dev.nodes.len(), 6, "3 masters and 3 agents");
+    let url = loop {
+        if let Some(url) = dev.read_line().trim().strip_prefix("curl http://") {
+            break url.trim_end_matches('/').to_owned();
+        }
+    };
+    let mut stream = TcpStream::connect(&url).unwrap();
+    let request = b"GET / HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n";
+    stream.write_all(request).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(
+        response.contains("Hello from Shoal task web."),
+        "{response}"
+    );
+
+    for expected in ["/web ", "tick"] {
+        // The other two printed commands; the program is this test's binary.
+        let line = dev.read_line();
+        let arguments: Vec<&str> = line.split_whitespace().skip(3).collect();
+        let output = dev.shoal(&arguments);
+        assert!(output.status.success(), "{line}: {}", text(&output.stderr));
+        assert!(line.contains(expected) || text(&output.stdout).contains(expected));
+    }
+    let deadline = Instant::now() + PATIENCE;
+    while !text(&dev.shoal(&["job", "history", "tick"]).stdout).contains("succeeded") {
+        assert!(Instant::now() < deadline, "the job did not succeed");
+    }
+}
+
+#[test]
+fn the_demo_needs_an_agent() {
+    let output = shoal("127.0.0.1:1", &["dev", "--demo", "--agents", "0"]);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(text(&output.stderr).contains("--demo needs an agent"));
+}
