@@ -10,7 +10,6 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -37,16 +36,7 @@ struct Node {
 
 impl Dev {
     fn start(arguments: &[&str]) -> Dev {
-        // All of 127/8 is loopback: every cluster gets a network of its own, 256 of them a test process.
-        static NETWORKS: AtomicU8 = AtomicU8::new(0);
-        let network = NETWORKS.fetch_add(1, Ordering::Relaxed);
-        let [_, _, high, low] = (std::process::id() << 4).to_be_bytes();
-        let ip = Ipv4Addr::new(
-            127,
-            64 | (high & 0x3f),
-            low | network >> 4,
-            network << 4 | 1,
-        );
+        let ip = shoal_testkit::loopback_network();
         let api = SocketAddr::new(IpAddr::V4(ip), 5050);
         Dev::start_in(tempfile::tempdir().unwrap(), api, arguments)
     }
@@ -331,7 +321,7 @@ fn data_in_use_and_of_a_newer_version_is_refused() {
     );
     let copy = tempfile::tempdir().unwrap();
     let newer = fs::read_to_string(folder.join("identity")).unwrap();
-    let newer = newer.replace("format 1", "format 999");
+    let newer = newer.replace("format ", "format 99");
     fs::write(copy.path().join("identity"), newer).unwrap();
     let refused = node(copy.path(), "127.0.0.1:0", &[]);
     assert_eq!(refused.status.code(), Some(1));
@@ -517,11 +507,9 @@ fn prometheus_finds_nothing_wrong() {
         .spawn()
     {
         Ok(process) => process,
-        Err(error) if std::env::var_os("CI").is_none() => {
-            eprintln!("left out, promtool cannot be started: {error}");
-            return;
+        Err(error) => {
+            return shoal_testkit::skip_missing_tool(&format!("cannot start promtool: {error}"));
         }
-        Err(error) => panic!("promtool cannot be started: {error}"),
     };
     let dev = Dev::start(&[]);
     let ran = dev.shoal(&["run", "--", "true"]);

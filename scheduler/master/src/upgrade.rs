@@ -126,7 +126,9 @@ impl Master {
     /// As leader: whether every voter and learner supports the newest level.
     fn may_raise(&self) -> Result<(), Refused> {
         if !self.quorum.is_settled_leader() || self.quorum.is_changing_membership() {
-            return Err(Refused::Busy);
+            let why =
+                "cannot finalize the upgrade while the quorum is changing; try again in a moment";
+            return Err(Refused::Quorum(Arc::from(why)));
         }
         let progress = self.quorum.progress();
         let describe = |raft: RaftId| {
