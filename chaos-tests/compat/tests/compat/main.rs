@@ -1,1 +1,7 @@
 //! Checks this build against the data and interfaces of every release.
+
+mod interfaces;
+mod lists;
+mod schema;
+#[path = "../../../tests/real/wait.rs"]
+mod wait;

@@ -1,0 +1,192 @@
+//! Compares the stored and transmitted types in the source tree with `releases/*/schema.txt`.
+//!
+//! Types are matched by name and shape, so they can move between files and crates. This test does not see
+//! what a type's bytes mean, or encodings written without serde or prost; the fixtures cover those.
+
+mod scan;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use crate::lists;
+use scan::{Fact, Kind, scan};
+
+const ADVICE: &str = "\
+Released data contains these types, so their encoding must not change.
+  - To extend a struct, leave it as it is. Add a side table under the same key, or a new enum variant.
+  - To extend an enum, append the variant. To extend a prost message, use a new tag.
+  - Use the new table or variant only at the next format level or protocol version.
+If the bytes are identical (for example, after renaming a postcard type or field), edit the line in
+schema.txt and say why in the commit message. In a type stored as JSON, field names are part of the bytes.";
+
+/// Parsing is slow in a debug build. A file without any of these strings has no facts.
+const MARKERS: [&str; 8] = [
+    "erialize",
+    "prost",
+    "Table",
+    "ModuleNumber",
+    "SectionId",
+    "MAGIC",
+    ": u8 =",
+    "pub type",
+];
+
+/// The files whose `u8` constants are tags in a hand-written encoding.
+const TAG_FILES: [&str; 2] = ["membership/src/codec.rs", "membership/src/message.rs"];
+
+/// Collects the facts of all product source below `directory`, by path relative to `root`.
+fn scan_tree(root: &Path, directory: &Path, files: &mut BTreeMap<PathBuf, Vec<Fact>>) {
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap().to_string_lossy();
+        let skipped = ["benches", "chaos-tests", "examples", "target", "tests"];
+        if name.starts_with('.') || skipped.contains(&&*name) {
+            continue;
+        }
+        if path.is_dir() {
+            scan_tree(root, &path, files);
+        } else if path.extension().is_some_and(|end| end == "rs") {
+            let source = fs::read_to_string(&path).unwrap();
+            if MARKERS.iter().any(|marker| source.contains(marker)) {
+                let facts = scan(&source).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+                files.insert(path.strip_prefix(root).unwrap().to_owned(), facts);
+            }
+        }
+    }
+}
+
+/// The text of a release's `schema.txt`.
+fn record(files: &BTreeMap<PathBuf, Vec<Fact>>) -> String {
+    let written = files.values().flatten().filter(|f| f.kind == Kind::Written);
+    let written: Vec<&str> = written.map(|fact| fact.line.as_str()).collect();
+    let written = written.join("\n");
+    let mut text = String::new();
+    for (path, facts) in files {
+        let is_format = |fact: &&Fact| match &fact.kind {
+            Kind::Written => true,
+            Kind::ReadOnly => path.starts_with("scheduler"),
+            Kind::Byte => TAG_FILES.iter().any(|file| path == Path::new(file)),
+            Kind::Alias(name) => {
+                let mut words = written.split(|c: char| !c.is_alphanumeric());
+                path.starts_with("scheduler") && words.any(|word| word == name)
+            }
+            Kind::Declared(name) => written.contains(&format!("macro {name}!")),
+        };
+        let lines: Vec<&str> = facts.iter().filter(is_format).map(|f| &*f.line).collect();
+        if !lines.is_empty() {
+            text += &format!("# {}\n{}\n", path.display(), lines.join("\n"));
+        }
+    }
+    text
+}
+
+/// Describes each released line that `current` lacks. Types share names, so a line matches only once.
+fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<String> {
+    let mut unmatched: Vec<&str> = current.map(|fact| fact.line.as_str()).collect();
+    let (mut file, mut changes) = ("", Vec::new());
+    for line in released.lines() {
+        if let Some(path) = line.strip_prefix("# ") {
+            file = path;
+        } else if let Some(index) = unmatched.iter().position(|other| *other == line) {
+            unmatched.swap_remove(index);
+        } else {
+            changes.push(format!("{line}\n    (released in {file})"));
+        }
+    }
+    changes
+}
+
+#[test]
+fn released_types_are_unchanged() {
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = env::var_os("SHOAL_SOURCE").map_or(workspace, PathBuf::from);
+    let mut files = BTreeMap::new();
+    scan_tree(&root, &root, &mut files);
+    for release in lists::releases() {
+        let released = release.list("schema.txt", || record(&files));
+        let changes = changes(&released, files.values().flatten());
+        release.assert_kept(&changes, ADVICE);
+    }
+}
+
+const SAMPLE: &str = r#"
+    #[derive(Serialize)] struct Row { id: api::Id, #[serde(default)] tags: Tags }
+    #[derive(Serialize)] enum Command { Start(Row), Stop { force: bool } }
+    #[derive(prost::Message)] struct Hello {
+        #[prost(uint32, tag = "1")] version: u32,
+        #[prost(oneof = "Body", tags = "2")] body: Option<Body>,
+    }
+    #[derive(prost::Oneof)] enum Body { #[prost(bool, tag = "2")] Ping(bool) }
+    pub type Tags = Vec<String>;
+    macro_rules! id { ($name:ident) => {
+        #[derive(Serialize, Deserialize)] struct $name(u64); impl $name {}
+    } }
+    id!(Id);
+    impl Serialize for Amount { fn serialize(&self, to: S) { to.serialize_i64(self.0) } }
+    struct Jobs { rows: Table<Id, Row> }
+    impl Jobs {
+        const NUMBER: ModuleNumber = ModuleNumber(5);
+        fn new() -> Jobs { Jobs { rows: Table::new(section(1)) } }
+    }
+    mod a { #[derive(Serialize)] struct Mark; }
+    mod b { #[derive(Serialize)] struct Mark; }
+"#;
+
+/// The number of changes reported after replacing the first `old` in [`SAMPLE`] with `new`.
+fn changes_after(old: &str, new: &str) -> usize {
+    assert!(SAMPLE.contains(old), "the sample has no `{old}`");
+    let files = BTreeMap::from([("scheduler/sample.rs".into(), scan(SAMPLE).unwrap())]);
+    let edited = scan(&SAMPLE.replacen(old, new, 1)).unwrap();
+    changes(&record(&files), edited.iter()).len()
+}
+
+#[test]
+fn incompatible_edits_are_reported() {
+    for (old, new) in [
+        ("tags: Tags }", "tags: Tags, added: u8 }"),
+        ("force: bool", "force: bool, added: u8"),
+        (
+            "Start(Row), Stop { force: bool }",
+            "Stop { force: bool }, Start(Row)",
+        ),
+        ("Start(Row),", "Start(Row), Inserted,"),
+        ("Start(Row),", ""),
+        ("serde(default)", "serde(skip)"),
+        ("enum Command", "#[serde(untagged)] enum Command"),
+        (r#"tag = "1""#, r#"tag = "3""#),
+        (r#"tag = "2""#, r#"tag = "3""#),
+        ("Vec<String>", "Vec<u8>"),
+        ("$name(u64)", "$name(u128)"),
+        ("id!(Id)", "name!(Id)"),
+        ("serialize_i64", "serialize_u64"),
+        ("Table<Id, Row>", "Table<u8, Row>"),
+        ("ModuleNumber(5)", "ModuleNumber(6)"),
+        ("section(1)", "section(2)"),
+        ("struct Mark;", "struct Mark(u8);"),
+        ("mod a", "#[cfg(test)] mod a"),
+    ] {
+        assert!(changes_after(old, new) > 0, "`{old}` became `{new}`");
+    }
+}
+
+#[test]
+fn compatible_edits_pass() {
+    for (old, new) in [
+        ("force: bool }", "force: bool }, Appended(u8)"),
+        (
+            "version: u32,",
+            r#"version: u32, #[prost(bool, tag = "4")] added: bool,"#,
+        ),
+        (r#"tags = "2""#, r#"tags = "2, 3""#),
+        (
+            "Ping(bool)",
+            r#"Ping(bool), #[prost(bool, tag = "3")] Pong(bool)"#,
+        ),
+        ("Table<Id, Row>", "Table<Id, Row>, side: Table<Id, u8>"),
+        ("id: api::Id", "/// A comment.\n pub id: crate::moved::Id"),
+        ("impl $name {}", "impl $name { fn added() {} }"),
+    ] {
+        assert_eq!(changes_after(old, new), 0, "`{old}` became `{new}`");
+    }
+}
