@@ -1,7 +1,6 @@
 //! `shoal bench` from outside: what it prints, that its page knows all of it, that nothing is left.
 //! No figure is judged here.
 
-use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -71,8 +70,7 @@ fn a_figure_comes_with_its_conditions() {
 #[test]
 fn an_agent_is_measured_alone_and_has_nothing_left_of_its_tasks() {
     if !rustix::process::getuid().is_root() {
-        eprintln!("skipped: isolation needs root");
-        return;
+        return shoal_testkit::skip("needs root to isolate tasks");
     }
     let figures = |arguments: &[&str]| {
         let report = document(&bench(&[arguments, &["-o", "json"]].concat()));
@@ -96,9 +94,7 @@ fn an_agent_is_measured_alone_and_has_nothing_left_of_its_tasks() {
 fn a_cluster_is_measured_and_nothing_is_left() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("cluster");
-    // All of 127/8 is loopback: a network of this process's own.
-    let [_, _, high, low] = std::process::id().to_be_bytes();
-    let http = format!("{}:5050", Ipv4Addr::new(127, 128 | (high & 0x3f), low, 1));
+    let http = format!("{}:5050", shoal_testkit::loopback_network());
     let data = data.to_str().unwrap();
     let own = ["--http", &http, "--data", data, "-o", "json"];
     let few = [

@@ -44,7 +44,7 @@ mod tests {
                     matches!(error.kind(), PermissionDenied | Unsupported),
                     "{error}"
                 );
-                return;
+                return shoal_testkit::skip("needs root to mount");
             }
         };
         let way = format!("/proc/self/fd/{}", file.as_raw_fd());

@@ -140,7 +140,6 @@ fn stack(layers: u32) -> io::Result<OwnedFd> {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::io::Write as _;
     use std::os::unix::fs::symlink;
 
     use super::*;
@@ -167,8 +166,7 @@ mod tests {
         };
         let mut ahead = made("a");
         if ahead.made.is_none() {
-            let line = b"test stack was skipped: it takes root, and a disk for overlayfs\n";
-            return io::stderr().write_all(line).unwrap();
+            return shoal_testkit::skip("needs root and a file system that supports overlayfs");
         }
         assert!(ahead.take(&path("b"), 1).is_none());
         fs::rename(path("a"), path("task")).unwrap();

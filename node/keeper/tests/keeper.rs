@@ -544,8 +544,7 @@ fn nonsense_ends_only_its_own_connection() {
 #[test]
 fn a_task_runs_as_its_user() {
     if !rustix::process::getuid().is_root() {
-        eprintln!("skipped: changing the user needs root");
-        return;
+        return shoal_testkit::skip("needs root to switch users");
     }
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
@@ -583,7 +582,7 @@ fn start_without_network(
         panic!("the keeper does not start {key}");
     };
     if let State::NotStarted { failure, .. } = task.state {
-        eprintln!("skipped: a network of its own needs root: {failure:?}");
+        shoal_testkit::skip(&format!("cannot create a network namespace: {failure:?}"));
         return false;
     }
     true
@@ -661,8 +660,7 @@ fn a_task_without_a_network_shares_memory_with_the_machine_only_if_it_sees_that(
 fn a_task_is_not_spared_with_its_keeper() {
     let keeper = Keeper::start();
     if !keeper.spare() {
-        eprintln!("skipped: sparing a process needs the capability SYS_RESOURCE");
-        return;
+        return shoal_testkit::skip("needs CAP_SYS_RESOURCE to lower oom_score_adj");
     }
     let gate = keeper.gate("gate");
     let mut client = keeper.subscribe();
@@ -689,8 +687,7 @@ fn starts_stay_fast() {
 #[test]
 fn nothing_is_mounted_over_a_link() {
     if !rustix::process::getuid().is_root() {
-        eprintln!("skipped: mounting needs root");
-        return;
+        return shoal_testkit::skip("needs root to mount");
     }
     let keeper = Keeper::start();
     let folder = fs::canonicalize(keeper.home()).unwrap();

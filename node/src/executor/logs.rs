@@ -274,6 +274,8 @@ mod tests {
             std::os::unix::fs::chown(&victim, Some(12_345), None).unwrap();
             assert!(cut_at(folder.path(), &path, 4096).is_err() && intact());
             std::os::unix::fs::chown(&victim, Some(0), None).unwrap();
+        } else {
+            shoal_testkit::skip("the check of another user's file needs root");
         }
         // Another name does not save what is.
         assert!(cut_at(folder.path(), &path, 4096).is_ok() && !intact());

@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn nobody_gets_more_than_is_allowed() {
         if !has_right("SETPCAP") {
-            return;
+            return shoal_testkit::skip("needs CAP_SETPCAP");
         }
         let set = |bits| Some(CapabilitySet(bits));
         let both = |effective, bounding| Capabilities {

@@ -29,13 +29,7 @@ const FOLDER: EntryType = EntryType::Directory;
 fn is_root() -> bool {
     let is_root = rustix::process::getuid().is_root();
     if !is_root {
-        // Past the capture of the test's output: a skipped test must be seen.
-        let line =
-            "test images was skipped: the files of an image belong to others, which takes root\n";
-        drop(std::io::Write::write_all(
-            &mut std::io::stderr(),
-            line.as_bytes(),
-        ));
+        shoal_testkit::skip("needs root to unpack files of other users");
     }
     is_root
 }
@@ -376,7 +370,7 @@ fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
     let (root, number) = provide(TASK, Some(70_000));
     if root.stacked == 0 {
         // Without overlayfs each has a copy, and none is kept.
-        return;
+        return shoal_testkit::skip("needs overlayfs");
     }
     for name in ["changes", "work"] {
         let folder = agent.folder(TASK).join(name);
@@ -419,7 +413,7 @@ fn a_folder_that_is_left_while_its_task_starts_again_is_kept_whole_or_not_at_all
     let provide = || agent.provide(&Image::named("a:1"), TASK, None, &Cancel::default());
     if provide().unwrap().stacked == 0 {
         // Without overlayfs each has a copy, and none is kept.
-        return;
+        return shoal_testkit::skip("needs overlayfs");
     }
     let mut seen = 0;
     let whole = layers::names(&agent.folder(TASK));

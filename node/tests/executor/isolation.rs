@@ -19,11 +19,11 @@ use super::*;
 /// An agent that isolates its tasks by these; nothing where this machine or user cannot.
 pub fn isolated(isolators: &[Isolator]) -> Option<Home> {
     if !rustix::process::getuid().is_root() {
-        eprintln!("skipped: making control groups needs root");
+        shoal_testkit::skip("needs root to create cgroups");
         return None;
     }
     if isolators.contains(&Isolator::Landlock) && shoal_keeper::landlock() < Some(3) {
-        eprintln!("skipped: it needs the Landlock of Linux 6.2");
+        shoal_testkit::skip("needs Landlock ABI 3 (Linux 6.2)");
         return None;
     }
     let mut home = Home::new();

@@ -24,8 +24,7 @@ fn connected(told: impl FnOnce(&Path) -> Networking) -> Option<Home> {
     let mut home = isolated(&[Isolator::Posix])?;
     let missing = network::missing();
     if !missing.is_empty() {
-        assert!(std::env::var_os("CI").is_none(), "missing: {missing:?}");
-        eprintln!("skipped: making networks needs {missing:?}");
+        shoal_testkit::skip_missing_tool(&format!("task networks need {missing:?}"));
         return None;
     }
     let isolation = Isolation::of(Some(&[Isolator::Posix])).unwrap();

@@ -304,6 +304,6 @@ fn the_unit_for_systemd_starts_a_node() {
                 "{said}"
             );
         }
-        Err(why) => eprintln!("systemd-analyze was left out: {why}"),
+        Err(why) => shoal_testkit::skip(&format!("cannot run systemd-analyze: {why}")),
     }
 }

@@ -3,7 +3,6 @@
 //! mount namespace of its own, which takes root.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -19,16 +18,14 @@ const SCRIPT: &str = "mount -t tmpfs -o size=\"$2\" tmpfs \"$1\" && \
      for life in $5; do \"$4\" node; done";
 
 /// Whether this process may mount a disk; says so if it may not.
-fn may_mount(test: &str) -> bool {
+fn may_mount() -> bool {
     let tried = Command::new("unshare")
         .args(["--mount", "sh", "-c", "mount -t tmpfs tmpfs /mnt"])
         .stderr(Stdio::null())
         .status();
     let may = tried.is_ok_and(|status| status.success());
     if !may {
-        // Past the capture of the test's output: a skipped test must be seen.
-        let line = format!("test {test} was skipped: it takes root, unshare and mount\n");
-        drop(std::io::stderr().write_all(line.as_bytes()));
+        shoal_testkit::skip("needs root, unshare and mount");
     }
     may
 }
@@ -90,7 +87,7 @@ fn tasks(place: &Place) -> Vec<String> {
 
 #[test]
 fn a_disk_that_is_too_small_is_told_at_the_start() {
-    if !may_mount("a_disk_that_is_too_small_is_told_at_the_start") {
+    if !may_mount() {
         return;
     }
     let place = Place::new("n", "roles = [\"master\"]\nbootstrap_expect = 1\n");
@@ -102,7 +99,7 @@ fn a_disk_that_is_too_small_is_told_at_the_start() {
 
 #[test]
 fn a_full_disk_refuses_new_work_and_forgets_nothing() {
-    if !may_mount("a_full_disk_refuses_new_work_and_forgets_nothing") {
+    if !may_mount() {
         return;
     }
     let place = Place::new("n", "roles = [\"master\"]\nbootstrap_expect = 1\n");
@@ -163,7 +160,7 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
 
 #[test]
 fn an_agent_whose_disk_is_full_is_given_nothing() {
-    if !may_mount("an_agent_whose_disk_is_full_is_given_nothing") {
+    if !may_mount() {
         return;
     }
     let roles = "roles = [\"master\", \"agent\"]\nbootstrap_expect = 1\n";
@@ -201,7 +198,7 @@ fn an_agent_whose_disk_is_full_is_given_nothing() {
 
 #[test]
 fn an_agent_that_may_not_write_is_given_nothing() {
-    if !may_mount("an_agent_that_may_not_write_is_given_nothing") {
+    if !may_mount() {
         return;
     }
     let roles = "roles = [\"master\", \"agent\"]\nbootstrap_expect = 1\n";

@@ -6,7 +6,6 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
@@ -19,14 +18,6 @@ pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Of no cluster but those of these tests.
 pub const KEY: &str = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=";
-
-/// All of 127/8 is loopback: every node of every test process gets an address of its own.
-pub fn address() -> Ipv4Addr {
-    static NEXT: AtomicU8 = AtomicU8::new(1);
-    let [_, _, high, low] = std::process::id().to_be_bytes();
-    let last = NEXT.fetch_add(1, Ordering::Relaxed);
-    Ipv4Addr::new(127, 128 | (high & 0x3f), low, last)
-}
 
 /// A folder with the file of one node and room for its data.
 #[derive(Debug)]
@@ -41,7 +32,7 @@ impl Place {
     pub fn new(name: &str, more: &str) -> Place {
         let place = Place {
             folder: tempfile::tempdir().expect("a folder"),
-            ip: address(),
+            ip: shoal_testkit::loopback_network(),
         };
         place.write(&format!("{}{more}", place.standard(name)));
         place

@@ -308,7 +308,7 @@ async fn who_is_not_trusted_is_not_believed() {
 #[test]
 fn files_are_read_as_the_tasks_user() {
     if !rustix::process::getuid().is_root() {
-        return;
+        return shoal_testkit::skip("needs root to switch users");
     }
     let owner = Identity {
         uid: 65_534,
@@ -451,7 +451,7 @@ async fn a_digest_is_asked_for_once_and_holds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_newest_files_are_kept_and_each_user_has_its_own() {
     if !rustix::process::getuid().is_root() {
-        return;
+        return shoal_testkit::skip("needs root to switch users");
     }
     let folder = tempfile::tempdir().unwrap();
     let cache = Arc::new(Cache::new(folder.path().join("kept"), 10));

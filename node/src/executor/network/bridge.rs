@@ -372,7 +372,7 @@ mod tests {
     #[test]
     fn routes_are_read_as_the_kernel_writes_them() {
         if cfg!(target_endian = "big") {
-            return;
+            return shoal_testkit::skip("needs a little-endian host");
         }
         let known = subnets(ROUTES);
         let shown: Vec<String> = known.iter().map(ToString::to_string).collect();
