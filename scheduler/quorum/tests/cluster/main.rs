@@ -2,6 +2,7 @@
 //!
 //! Each module below holds one promise and the runs that test it.
 
+mod bootstrap;
 mod elections;
 mod faults;
 mod hostile;

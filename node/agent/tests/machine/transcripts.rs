@@ -4,13 +4,11 @@
 //! empty line. `UPDATE_TRANSCRIPTS=1` writes anew what comes out; read the difference before you keep
 //! it.
 
-mod script;
-
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use script::Script;
+use crate::script::Script;
 
 #[test]
 #[expect(

@@ -1,0 +1,8 @@
+//! Short, seeded runs of the simulator. `.ci/long` runs many more seeds.
+
+mod alone;
+mod cluster;
+mod gossip;
+mod plants;
+mod replicas;
+mod times;

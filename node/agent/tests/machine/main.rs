@@ -1,0 +1,5 @@
+//! Tests of the agent state machine through its inputs and outputs.
+
+mod local_jobs;
+mod script;
+mod transcripts;
