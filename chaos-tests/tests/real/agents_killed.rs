@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use crate::cluster::Cluster;
 use crate::framework::{Framework, Job};
 use crate::machine;
+use crate::turn::Turn;
 use crate::wait::seconds;
 
 const TASKS: usize = 24;
@@ -18,8 +19,9 @@ const LINES: usize = 100;
 fn tasks_survive_their_agents() {
     let python = match machine::pymesos() {
         Ok(python) => python,
-        Err(why) => return machine::skip("tasks_survive_their_agents", &why),
+        Err(why) => return shoal_testkit::skip_missing_tool(&why),
     };
+    let _alone = Turn::exclusive();
     let cluster = Cluster::start(3, 3);
     let print = format!("for i in $(seq 1 {LINES}); do echo {{id}} $i; sleep 0.05; done");
     let framework = Framework::start(

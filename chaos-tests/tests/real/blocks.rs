@@ -12,7 +12,7 @@ pub enum Way {
     Background,
     /// As [`Way::Foreground`], where there is a Python with pymesos.
     Pymesos,
-    /// Not here: a script of `.ci` runs these tests itself, and `.ci/run` runs them all.
+    /// Not run: every line calls `cargo` or a script in `.ci`, which would build the workspace again.
     ByCi,
 }
 
@@ -56,7 +56,8 @@ pub fn blocks(document: &str) -> Result<Vec<Block>, String> {
         let language = words.next().unwrap_or_default();
         if ["bash", "shell", "sh", "console", "shell-session"].contains(&language) {
             let way = way(words.next()).map_err(|why| format!("line {}: {why}", at + 1))?;
-            let by_ci = |(_, line): &(usize, &str)| line.starts_with(".ci/");
+            let by_ci =
+                |(_, line): &(usize, &str)| line.starts_with(".ci/") || line.starts_with("cargo ");
             let way = if inside.iter().all(by_ci) {
                 Way::ByCi
             } else {

@@ -13,12 +13,13 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http;
-use crate::machine::{self, Turn};
+use crate::machine;
 use crate::process::{self, ProcessId};
+use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 
 /// What each agent of a test offers: enough for many small tasks at once on any machine.
-const RESOURCES: &str = "cpus:4;mem:4096;disk:8192;ports:[31000-32000]";
+const RESOURCES: &str = "cpus:4;mem:4096;disk:8192";
 /// How long a cluster may take until it can run tasks, on a busy machine.
 const START: Duration = seconds(60);
 /// How long a node may take to be back after its death.
@@ -126,6 +127,7 @@ impl Cluster {
         let folder = TempDir::with_prefix("shoal-test-").expect("a temporary folder can be made");
         let port = machine::free_api_port(masters + agents);
         let api = format!("127.0.0.1:{port}");
+        let resources = format!("{RESOURCES};{}", turn.task_ports());
         let log = File::create(folder.path().join("dev.log")).expect("a log can be made");
         let mut dev = Command::new(machine::shoal())
             .args([
@@ -136,7 +138,7 @@ impl Cluster {
                 &agents.to_string(),
             ])
             .args(flags)
-            .args(["--http", &api, "--resources", RESOURCES, "--data"])
+            .args(["--http", &api, "--resources", &resources, "--data"])
             .arg(folder.path().join("data"))
             .env_remove("SHOAL_ADDR")
             .envs(environment.iter().copied())

@@ -67,9 +67,8 @@ fn without_a_master_it_says_so() {
 /// On a terminal, which `script` is, whoever waits is told so; elsewhere nothing is written.
 #[test]
 fn a_command_that_waits_says_so_on_a_terminal() {
-    const NAME: &str = "a_command_that_waits_says_so_on_a_terminal";
     if !machine::has("script") {
-        return machine::skip(NAME, "script is not installed (Debian: bsdutils)");
+        return shoal_testkit::skip_missing_tool("script is not installed (Debian: bsdutils)");
     }
     let slow = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = slow.local_addr().expect("it is bound");

@@ -7,10 +7,10 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::http;
 use crate::nodes::{Nodes, SOON};
 use crate::process::ProcessId;
 use crate::wait::{check, until};
-use crate::{http, machine};
 
 /// The services, each by what its agent is to do without a master.
 const SERVICES: [&str; 3] = ["wait", "keep", "restart"];
@@ -63,8 +63,7 @@ fn deploy(nodes: &Nodes) {
 fn services_are_started_again_without_any_master() {
     let mounts = Command::new("unshare").args(["--mount", "true"]).output();
     if !mounts.is_ok_and(|output| output.status.success()) {
-        let why = "it takes root and `unshare`";
-        return machine::skip("services_are_started_again_without_any_master", why);
+        return shoal_testkit::skip("needs root and unshare");
     }
     let mut nodes = Nodes::cluster(1, 1, &[]);
     deploy(&nodes);

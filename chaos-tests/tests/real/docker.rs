@@ -206,11 +206,11 @@ fn folders(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn tasks_run_in_containers_of_a_docker_daemon() {
-    let needed = ["docker", "dockerd"];
-    let missing = needed.into_iter().find(|program| !machine::has(program));
-    if missing.is_some() || !rustix::process::getuid().is_root() {
-        let why = format!("it needs root, and a program is missing: {missing:?}");
-        return machine::skip("tasks_run_in_containers_of_a_docker_daemon", &why);
+    if !rustix::process::getuid().is_root() {
+        return shoal_testkit::skip("needs root to run a Docker daemon");
+    }
+    if !machine::has("docker") || !machine::has("dockerd") {
+        return shoal_testkit::skip_missing_tool("needs docker and dockerd");
     }
     let mut nodes = Nodes::new();
     let daemon = Daemon::start();

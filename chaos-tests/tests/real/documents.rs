@@ -16,8 +16,9 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::blocks::{self, Block, Way, matches};
-use crate::machine::{self, Turn};
+use crate::machine;
 use crate::process::{self, ProcessId};
+use crate::turn::{self, Turn};
 use crate::wait::{check, seconds, until};
 
 /// How long one command may take, on a busy machine.
@@ -28,23 +29,54 @@ const END: &str = "@@end ";
 const PORTS: [(&str, u16); 4] = [("5050", 0), ("5051", 1), ("7946", 2896), ("7947", 2897)];
 /// What documents find in the clone that they are read in.
 const OF_THE_CLONE: [&str; 3] = ["chaos-tests", "dashboards", "docs"];
+/// Words in a command which show that tasks listen on ports of the default range.
+const USES_TASK_PORTS: [&str; 2] = ["PORT", "--demo"];
 
-#[test]
-fn every_command_in_the_documents_does_what_is_shown() {
-    let mut ran = 0;
-    for path in documents() {
-        let text = fs::read_to_string(root().join(&path)).expect("a document can be read");
-        let found = blocks::blocks(&text);
-        let found = found.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
-        if found.iter().any(|block| block.way != Way::ByCi) {
-            ran += run(&path, &found);
-        }
-    }
-    assert!(ran > 30, "only {ran} commands were run");
+/// Defines one test per document, and the list of the tested documents.
+macro_rules! documents {
+    ($($test:ident: $path:literal,)*) => {
+        const TESTED: &[&str] = &[$($path),*];
+        $(
+            #[test]
+            fn $test() {
+                run(Path::new($path));
+            }
+        )*
+    };
+}
+
+documents! {
+    api: "docs/api.md",
+    authentication: "docs/how-to/authentication.md",
+    authorization: "docs/how-to/authorization.md",
+    dev_cluster: "docs/how-to/dev-cluster.md",
+    disk: "docs/how-to/disk.md",
+    encryption: "docs/how-to/encryption.md",
+    find_out: "docs/how-to/find-out.md",
+    frameworks: "docs/how-to/frameworks.md",
+    inside: "docs/how-to/inside.md",
+    jobs: "docs/how-to/jobs.md",
+    maintenance: "docs/how-to/maintenance.md",
+    members: "docs/how-to/members.md",
+    production: "docs/how-to/production.md",
+    roles: "docs/how-to/roles.md",
+    services: "docs/how-to/services.md",
+    several_machines: "docs/how-to/several-machines.md",
+    watch: "docs/how-to/watch.md",
+    tutorial: "docs/tutorial.md",
 }
 
 #[test]
-fn the_readme_names_every_command() {
+fn every_document_with_commands_has_a_test() {
+    let mut untested = documents();
+    untested.retain(|path| !runnable_blocks(path).is_empty());
+    assert!(untested.len() > 10, "found only {untested:?}");
+    untested.retain(|path| !TESTED.iter().any(|tested| path == Path::new(tested)));
+    assert!(untested.is_empty(), "add {untested:?} to `documents!`");
+}
+
+#[test]
+fn the_reference_names_every_command() {
     let output = Command::new(machine::shoal())
         .arg("-h")
         .output()
@@ -55,10 +87,23 @@ fn the_readme_names_every_command() {
     let names = listed.filter_map(|line| line.split_whitespace().next());
     let names: Vec<&str> = names.filter(|name| *name != "help").collect();
     assert!(names.len() > 10, "the commands are found in {help}");
-    let readme = fs::read_to_string(root().join("README.md")).expect("the README can be read");
-    let named = |name: &str| readme.contains(&format!("`shoal {name}"));
+    let mut pages = documents();
+    pages.retain(|path| path.starts_with("docs/reference") || path == Path::new("README.md"));
+    let text: String = pages.iter().map(|path| read(path)).collect();
+    let named = |name: &str| text.contains(&format!("shoal {name}"));
     let unnamed: Vec<&str> = names.into_iter().filter(|name| !named(name)).collect();
-    assert!(unnamed.is_empty(), "the README says nothing of {unnamed:?}");
+    assert!(unnamed.is_empty(), "{pages:?} do not mention {unnamed:?}");
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|why| panic!("{}: {why}", path.display()))
+}
+
+fn runnable_blocks(path: &Path) -> Vec<Block> {
+    let found = blocks::blocks(&read(path));
+    let mut found = found.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+    found.retain(|block| block.way != Way::ByCi);
+    found
 }
 
 fn root() -> PathBuf {
@@ -85,32 +130,36 @@ fn documents() -> Vec<PathBuf> {
     found
 }
 
-/// Runs a document; gives how many commands were run.
-fn run(path: &Path, blocks: &[Block]) -> usize {
+/// Runs the commands of a document in order.
+fn run(path: &Path) {
+    let blocks = runnable_blocks(path);
+    assert!(
+        !blocks.is_empty(),
+        "remove {path:?} from `documents!`: it has no commands"
+    );
+    let mut commands = blocks.iter().flat_map(|block| &block.commands);
+    let listens = commands.any(|command| {
+        USES_TASK_PORTS
+            .iter()
+            .any(|word| command.text.contains(word))
+    });
+    let _ports = listens.then(turn::default_task_ports);
     let mut session = Session::start(path);
-    let mut ran = 0;
-    for block in blocks {
-        match block.way {
-            Way::ByCi => continue,
-            Way::Pymesos => {
-                if let Err(why) = machine::pymesos() {
-                    let test = "every_command_in_the_documents_does_what_is_shown";
-                    machine::skip(test, &format!("{}: {why}", path.display()));
-                    continue;
-                }
-            }
-            Way::Foreground | Way::Background => {}
+    for block in &blocks {
+        if block.way == Way::Pymesos
+            && let Err(why) = machine::pymesos()
+        {
+            shoal_testkit::skip_missing_tool(&why);
+            continue;
         }
         for command in &block.commands {
             match block.way {
                 Way::Background => session.beside(command),
                 Way::Foreground | Way::Pymesos | Way::ByCi => session.run(command),
             }
-            ran += 1;
         }
     }
     session.end();
-    ran
 }
 
 /// The shell of one document.
@@ -260,13 +309,7 @@ impl Session {
             check(status.is_some(), || "it runs".to_owned())
         });
         // Keepers outlive the nodes that a document ends, on purpose; they are of no use to it.
-        for (process, _) in process::in_folder(self.folder.path()) {
-            process.signal(Signal::KILL);
-        }
-        until("no process is left", PATIENCE, || {
-            let left = process::in_folder(self.folder.path());
-            check(left.is_empty(), || format!("these live: {left:?}"))
-        });
+        process::stop_all_in(self.folder.path());
     }
 }
 
@@ -277,8 +320,8 @@ impl Drop for Session {
             let (_, _) = (child.kill(), child.wait());
         }
         let (_, _) = (self.shell.kill(), self.shell.wait());
-        for (process, line) in process::in_folder(self.folder.path()) {
-            eprintln!("left over: {} {line}", process.0);
+        if thread::panicking() {
+            process::leave_behind(&mut self.folder);
         }
     }
 }

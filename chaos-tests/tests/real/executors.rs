@@ -18,7 +18,7 @@ use crate::wait::seconds;
 fn an_executor_outlives_its_agent() {
     let python = match machine::pymesos() {
         Ok(python) => python,
-        Err(why) => return machine::skip("an_executor_outlives_its_agent", &why),
+        Err(why) => return shoal_testkit::skip_missing_tool(&why),
     };
     // An agent with a process of its own, so that nothing else dies with it.
     let cluster = Cluster::start(3, 1);

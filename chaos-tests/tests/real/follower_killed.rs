@@ -8,16 +8,18 @@ use rustix::process::Signal;
 use crate::cluster::{Cluster, Node};
 use crate::framework::{Framework, Job, assert_each_once};
 use crate::machine;
+use crate::turn::Turn;
 use crate::wait::seconds;
 
 const TASKS: usize = 20;
 
 /// Runs tasks for a framework at a follower that end only after what `hurt` does to the others.
-fn undisturbed(test: &str, hurt: impl FnOnce(&Cluster, &Node)) {
+fn undisturbed(hurt: impl FnOnce(&Cluster, &Node)) {
     let python = match machine::pymesos() {
         Ok(python) => python,
-        Err(why) => return machine::skip(test, &why),
+        Err(why) => return shoal_testkit::skip_missing_tool(&why),
     };
+    let _alone = Turn::exclusive();
     let cluster = Cluster::start(3, 3);
     let home = cluster.followers().remove(0);
     let (marks, gate) = (cluster.scratch("marks"), cluster.scratch("gate"));
@@ -53,7 +55,7 @@ fn undisturbed(test: &str, hurt: impl FnOnce(&Cluster, &Node)) {
 
 #[test]
 fn another_follower_dies() {
-    undisturbed("another_follower_dies", |cluster, home| {
+    undisturbed(|cluster, home| {
         let mut others = cluster.followers();
         others.retain(|other| other.name != home.name);
         let victim = others.remove(0);
@@ -64,7 +66,7 @@ fn another_follower_dies() {
 
 #[test]
 fn the_leader_dies_elsewhere() {
-    undisturbed("the_leader_dies_elsewhere", |cluster, home| {
+    undisturbed(|cluster, home| {
         let leader = cluster.leader();
         assert_ne!(
             leader.name, home.name,

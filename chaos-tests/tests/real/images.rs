@@ -11,7 +11,6 @@ use rustix::fs::StatVfsMountFlags;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::machine;
 use crate::process;
 
 /// Serves each file by the last part of a URL; gives back where.
@@ -54,8 +53,7 @@ fn add(folder: &Path, bytes: &[u8]) -> Value {
 /// Its image has this machine's shell, and nothing else of it.
 pub fn a_run_has_the_files_of_its_image(cluster: &Cluster) {
     if !rustix::process::getuid().is_root() {
-        machine::skip("a_run_has_the_files_of_its_image", "it needs root");
-        return;
+        return shoal_testkit::skip("the check of images needs root");
     }
     let folder = cluster.scratch("registry");
     fs::create_dir(&folder).expect("a folder can be made");

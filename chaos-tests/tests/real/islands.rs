@@ -24,9 +24,6 @@ pub struct Islands {
 /// # Errors
 /// What is missing.
 pub fn possible() -> Result<(), String> {
-    if !rustix::process::geteuid().is_root() {
-        return Err("it needs root, to make networks of its own".to_owned());
-    }
     for program in ["ip", "iptables"] {
         run(program, &["-V"])?;
     }

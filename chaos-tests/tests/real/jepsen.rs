@@ -19,8 +19,9 @@ use shoal_api::{Dice, Timestamp};
 use tempfile::TempDir;
 
 use crate::islands::{self, Islands, address};
-use crate::machine::{self, Turn};
+use crate::machine;
 use crate::process::{self, ProcessId};
+use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 use crate::{cluster::END, http};
 
@@ -122,9 +123,7 @@ impl Five {
             });
         }
         // Keepers and tasks outlive their nodes.
-        for (process, _) in process::in_folder(self.folder.path()) {
-            process.signal(Signal::KILL);
-        }
+        process::stop_all_in(self.folder.path());
     }
 }
 
@@ -254,15 +253,18 @@ fn trial(terms: Terms, trial: u32) {
 
 #[test]
 fn each_time_has_its_run_though_the_network_breaks() {
+    if !rustix::process::geteuid().is_root() {
+        return shoal_testkit::skip("needs root to create network namespaces");
+    }
     if let Err(why) = islands::possible() {
-        return machine::skip("each_time_has_its_run_though_the_network_breaks", &why);
+        return shoal_testkit::skip_missing_tool(&why);
     }
     let name = std::env::var("SHOAL_JEPSEN").unwrap_or_else(|_| "short".to_owned());
     let terms = Terms::named(&name).filter(|terms| terms.nemesis == Nemesis::Halves);
     let terms = terms.unwrap_or_else(|| panic!("SHOAL_JEPSEN={name} are no terms with halves"));
     let trials = std::env::var("SHOAL_JEPSEN_RUNS").unwrap_or_else(|_| "1".to_owned());
     let trials: u32 = trials.parse().expect("SHOAL_JEPSEN_RUNS is a number");
-    let _turn = Turn::take();
+    let _turn = Turn::exclusive();
     // Each thread goes into a network of its own, and must not come back.
     let trials = (0..trials).map(|number| thread::spawn(move || trial(terms, number)));
     let trials: Vec<_> = trials.collect();

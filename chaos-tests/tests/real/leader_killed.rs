@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use crate::cluster::Cluster;
 use crate::framework::{Framework, Job, assert_each_once};
 use crate::machine;
+use crate::turn::Turn;
 use crate::wait::seconds;
 
 const TASKS: usize = 200;
@@ -14,8 +15,9 @@ const TASKS: usize = 200;
 fn two_hundred_tasks_run_once_each() {
     let python = match machine::pymesos() {
         Ok(python) => python,
-        Err(why) => return machine::skip("two_hundred_tasks_run_once_each", &why),
+        Err(why) => return shoal_testkit::skip_missing_tool(&why),
     };
+    let _alone = Turn::exclusive();
     let cluster = Cluster::start(3, 3);
     let leader = cluster.leader();
     let marks = cluster.scratch("marks");

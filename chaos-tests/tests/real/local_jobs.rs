@@ -62,7 +62,7 @@ fn a_wrong_clock_holds_a_job_or_does_not_count() {
     let library = machine::target().join("tools/libfaketime.so.1");
     if !library.exists() {
         let why = "libfaketime is missing, which .ci/test fetches";
-        return machine::skip("a_wrong_clock_holds_a_job_or_does_not_count", why);
+        return shoal_testkit::skip_missing_tool(why);
     }
     let preload = format!("LD_PRELOAD={}", library.display());
     let mut nodes = Nodes::cluster(1, 1, &[]);

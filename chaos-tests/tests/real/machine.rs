@@ -1,7 +1,7 @@
-//! What the tests need from the machine: ports, the built binary, tools, and a turn.
+//! What the tests need from the machine: ports, the built binary and tools.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::fs::{self, OpenOptions};
+use std::io::{Read as _, Seek as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -13,24 +13,6 @@ const TO_GOSSIP: u16 = 7946 - 5050;
 const PORTS: std::ops::Range<u16> = 12_000..14_000;
 
 const _: () = assert!(PORTS.end - PORTS.start < TO_GOSSIP);
-
-/// The right to be the only cluster of the tests: two of them on few cores would starve each other.
-/// Held across processes too, since a test runner may use one process per test.
-#[derive(Debug)]
-pub struct Turn {
-    _lock: File,
-}
-
-impl Turn {
-    /// Waits until it is this test's turn.
-    pub fn take() -> Turn {
-        let path = std::env::temp_dir().join("shoal-tests-turn.lock");
-        let lock = OpenOptions::new().create(true).append(true).open(&path);
-        let lock = lock.unwrap_or_else(|why| panic!("{} cannot be opened: {why}", path.display()));
-        lock.lock().expect("a lock file can be locked");
-        Turn { _lock: lock }
-    }
-}
 
 /// A port for the API such that all that follow from it are free on the first addresses. Each call
 /// goes on behind the one before, in whichever process that was: nobody is given what another is
@@ -112,16 +94,6 @@ pub fn beside(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("real")
         .join(name)
-}
-
-/// A test that the machine cannot run: it says so where the runner does not hide it, and passes.
-/// In CI everything must be there, so it fails.
-pub fn skip(test: &str, why: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{test} cannot run: {why}");
-    let line = format!("test {test} was skipped: {why}\n");
-    io::stderr()
-        .write_all(line.as_bytes())
-        .expect("stderr can be written");
 }
 
 /// The interpreter of an environment with unmodified pymesos and other clients, or why there is none.

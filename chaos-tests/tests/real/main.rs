@@ -5,7 +5,7 @@
 //! not: anything that the simulator can check, since these tests cost seconds where it costs none.
 //!
 //! Nothing here sleeps for luck: every wait is for a condition and has a deadline. Ports are asked
-//! for, and whoever has a cluster has the machine to itself.
+//! for, and at most three clusters run at a time (see `turn`).
 
 mod blocks;
 mod cluster;
@@ -15,12 +15,14 @@ mod islands;
 mod machine;
 mod nodes;
 mod process;
+mod turn;
 mod wait;
 mod wire;
 
 mod agents_killed;
 mod bad_input;
 mod command_line;
+mod conformance;
 mod containers;
 mod crowds;
 mod cut_off;

@@ -11,7 +11,7 @@ use crate::{http, machine};
 fn promtool_accepts_the_metrics_of_every_node() {
     if !machine::has("promtool") {
         let why = "promtool is not installed (Debian: apt-get install prometheus)";
-        return machine::skip("promtool_accepts_the_metrics_of_every_node", why);
+        return shoal_testkit::skip_missing_tool(why);
     }
     let cluster = Cluster::start(3, 2);
     cluster.run(&["run", "--count", "3", "--", "true"]);

@@ -13,12 +13,12 @@ use crate::wait::{check, seconds, until};
 /// An app that listens on port 80 of a bridge is healthy there, and is found by a port of its machine. Gives back the
 /// files by which the kernel holds its network, which is to be gone with the cluster.
 pub fn an_app_listens_where_others_do_too(cluster: &Cluster) -> Vec<PathBuf> {
-    let needed = ["nft", "python3"];
-    let missing = needed.into_iter().find(|program| !machine::has(program));
-    let is_root = rustix::process::getuid().is_root();
-    if missing.is_some() || !is_root {
-        let why = format!("it needs root, and a program is missing: {missing:?}");
-        machine::skip("an_app_listens_where_others_do_too", &why);
+    if !rustix::process::getuid().is_root() {
+        shoal_testkit::skip("the check of bridge networks needs root");
+        return Vec::new();
+    }
+    if !machine::has("nft") || !machine::has("python3") {
+        shoal_testkit::skip_missing_tool("the check of bridge networks needs nft and python3");
         return Vec::new();
     }
     let app = json!({

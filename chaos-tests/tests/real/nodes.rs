@@ -10,8 +10,9 @@ use tempfile::TempDir;
 
 use crate::cluster::{END, said};
 use crate::http;
-use crate::machine::{self, Turn};
+use crate::machine;
 use crate::process::{self, ProcessId};
+use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 
 /// The file with the key of a test's nodes, and the key.
@@ -133,7 +134,7 @@ impl Nodes {
     /// Ends a node with its keeper and its tasks, as its machine's end would.
     pub fn power_off(&mut self, name: &str) {
         self.stop(name, Signal::KILL);
-        end_all_in(&self.data(name));
+        kill_all_in(&self.data(name));
     }
 
     /// Runs a node until it ends by itself, which it must.
@@ -314,7 +315,7 @@ impl Nodes {
         for name in names {
             self.stop(&name, Signal::TERM);
         }
-        end_all_in(self.folder.path());
+        process::stop_all_in(self.folder.path());
         self.ended = true;
         self.turn = None;
     }
@@ -325,12 +326,12 @@ impl Nodes {
     }
 }
 
-/// Keepers and tasks outlive their nodes: they are ended too.
-fn end_all_in(folder: &Path) {
+/// Kills a node's keeper and tasks. Their cgroups remain until the node is started again.
+fn kill_all_in(folder: &Path) {
     until("no process is left", END, || {
         let left = process::in_folder(folder);
         for (process, _) in &left {
-            process.signal(Signal::KILL);
+            process.signal_if_alive(Signal::KILL);
         }
         check(left.is_empty(), || format!("these live: {left:?}"))
     });

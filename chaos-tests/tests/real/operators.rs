@@ -127,7 +127,7 @@ fn the_python_drivers_for_operators_work_unchanged() {
     let python = match machine::pymesos() {
         Ok(python) => python,
         Err(why) => {
-            return machine::skip("the_python_drivers_for_operators_work_unchanged", &why);
+            return shoal_testkit::skip_missing_tool(&why);
         }
     };
     let cluster = Cluster::start(1, 1);

@@ -18,7 +18,7 @@ const MARKUP: &str = "<img src=x onerror=\"document.title='owned'\">";
 fn a_browser_shows_the_cluster_and_its_troubles() {
     if !machine::has("chromium") {
         let why = "chromium is not installed (Debian: apt-get install chromium)";
-        return machine::skip("a_browser_shows_the_cluster_and_its_troubles", why);
+        return shoal_testkit::skip_missing_tool(why);
     }
     let cluster = Cluster::start(3, 2);
     shows_nodes(&cluster);

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::wait::{check, seconds, until};
+
 /// A process id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId(pub i32);
@@ -15,6 +17,12 @@ impl ProcessId {
     pub fn signal(self, signal: Signal) {
         let pid = Pid::from_raw(self.0).expect("a pid is not zero");
         kill_process(pid, signal).unwrap_or_else(|why| panic!("pid {}: {why}", self.0));
+    }
+
+    /// Sends a signal to a process that may have exited already.
+    pub fn signal_if_alive(self, signal: Signal) {
+        let pid = Pid::from_raw(self.0).expect("a pid is not zero");
+        let _exited = kill_process(pid, signal);
     }
 
     /// Whether the kernel has a live process, no zombie, under this id.
@@ -28,11 +36,34 @@ impl ProcessId {
     }
 }
 
+/// Stops every process in a folder and waits until all have exited.
+pub fn stop_all_in(folder: &Path) {
+    until("no process is left", seconds(60), || {
+        let left = signal_all_in(folder);
+        check(left.is_empty(), || format!("still running: {left:?}"))
+    });
+}
+
+/// Sends SIGTERM to the keepers in a folder and SIGKILL to all other processes, and returns them all.
+///
+/// A keeper removes the cgroups of its tasks when it exits. After SIGKILL only the next keeper of the
+/// same data directory would remove them, and a finished test starts none.
+fn signal_all_in(folder: &Path) -> Vec<(ProcessId, String)> {
+    let found = in_folder(folder);
+    for (process, command) in &found {
+        let is_keeper = command.contains(" keeper --dir");
+        process.signal_if_alive(if is_keeper {
+            Signal::TERM
+        } else {
+            Signal::KILL
+        });
+    }
+    found
+}
+
 /// Ends all who live in the folder of a test that failed, and keeps it to be looked at.
 pub fn leave_behind(folder: &mut TempDir) {
-    for (process, _) in in_folder(folder.path()) {
-        process.signal(Signal::KILL);
-    }
+    signal_all_in(folder.path());
     eprintln!("the nodes' folder is kept: {}", folder.path().display());
     folder.disable_cleanup(true);
 }

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, said};
+use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 use crate::{http, machine};
 
@@ -35,7 +36,7 @@ fn write_files(folder: &Path) {
 fn promtool_accepts_and_proves_the_rules() {
     if !machine::has("promtool") {
         let why = "promtool is not installed (Debian: apt-get install prometheus)";
-        return machine::skip("promtool_accepts_and_proves_the_rules", why);
+        return shoal_testkit::skip_missing_tool(why);
     }
     let folder = tempfile::tempdir().expect("a folder can be made");
     write_files(folder.path());
@@ -67,8 +68,9 @@ fn promtool_accepts_and_proves_the_rules() {
 fn every_panel_shows_data_and_nothing_fires() {
     if !machine::has("prometheus") {
         let why = "prometheus is not installed (Debian: apt-get install prometheus)";
-        return machine::skip("every_panel_shows_data_and_nothing_fires", why);
+        return shoal_testkit::skip_missing_tool(why);
     }
+    let _alone = Turn::exclusive();
     let cluster = Cluster::start(3, 3);
     let files = cluster.scratch("files");
     write_files(&files);

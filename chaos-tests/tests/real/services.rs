@@ -27,7 +27,7 @@ const INSTANCES: u64 = 12;
 fn the_python_client_of_marathon_works_unchanged() {
     let python = match machine::pymesos() {
         Ok(python) => python,
-        Err(why) => return machine::skip("the_python_client_of_marathon_works_unchanged", &why),
+        Err(why) => return shoal_testkit::skip_missing_tool(&why),
     };
     let cluster = Cluster::start(3, 2);
     let masters = cluster.having("master");

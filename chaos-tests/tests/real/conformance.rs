@@ -57,13 +57,13 @@ fn every_scenario_has_a_test_or_says_why_not() {
 #[test]
 fn a_row_that_names_nothing_is_seen() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(wrong(root, "`tests/conformance.rs` `wrong`"), None);
+    assert_eq!(wrong(root, "`tests/real/conformance.rs` `wrong`"), None);
     assert_eq!(wrong(root, "missing: not yet"), None);
     for bad in [
         "",
         "soon",
-        "`tests/conformance.rs`",
-        "`tests/conformance.rs` `right`",
+        "`tests/real/conformance.rs`",
+        "`tests/real/conformance.rs` `right`",
         "`a.rs` `b`",
     ] {
         assert!(wrong(root, bad).is_some(), "{bad}");
