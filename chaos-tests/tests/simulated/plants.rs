@@ -1,56 +1,63 @@
-//! The simulator's teeth: every planted bug is found, as what it is.
+//! The simulator finds injected bugs and reports the invariant that each one violates.
+//!
+//! These are the bugs that the first seeds expose. `.ci/long plants` searches for all of them.
 
 use std::time::Duration;
 
-use chaos_tests::plant::{Defect, PLANTED, Plant, Planted};
+use chaos_tests::plant::PLANTED;
 use chaos_tests::worlds::World;
 
-/// Of faults, in each seed.
+/// How long faults are injected in each run.
 const FAULTY: Duration = Duration::from_secs(60);
-/// Seeds that a bug may take to show itself.
-const PATIENCE: u64 = 400;
+/// Far more seeds than needed, so that a change of a state machine only makes the search longer.
+const SEEDS: u64 = 400;
 
-/// Where to begin to look: some need a rare moment, which these seeds have at the beginning.
-fn first_seed(planted: &Planted) -> u64 {
-    match (planted.world, planted.plant) {
-        (World::Replicas, Plant::ReadLocally) => 60,
-        (World::Cluster, Plant::Machine(Defect::ApplyRetries)) => 70,
-        (World::Cluster, Plant::Machine(Defect::IgnoreSessions)) => 150,
-        (World::Cluster, Plant::Machine(Defect::ReconcileStale)) => 190,
-        (World::Replicas | World::Cluster | World::Alone, _) => 1,
+fn find_all(world: World, names: &[&str]) {
+    for name in names {
+        let mut all = PLANTED.iter();
+        let planted = all.find(|planted| planted.world == world && planted.plant.name() == *name);
+        let planted = planted.unwrap_or_else(|| panic!("{name} is not a bug of this world"));
+        let found =
+            (1..=SEEDS).find_map(|seed| world.run(seed, FAULTY, Some(planted.plant)).violation);
+        let found = found.unwrap_or_else(|| panic!("{name} was not found in {SEEDS} seeds"));
+        assert!(
+            planted.breaks.contains(&found.invariant),
+            "{name} was found as {found}"
+        );
     }
 }
 
-fn find(planted: &Planted) {
-    let name = planted.plant.name();
-    let first = first_seed(planted);
-    let found = (first..first + PATIENCE).find_map(|seed| {
-        let report = planted.world.run(seed, FAULTY, Some(planted.plant));
-        report.violation
-    });
-    let found = found.unwrap_or_else(|| panic!("{name} was not found in {PATIENCE} seeds"));
-    assert!(
-        planted.breaks.contains(&found.invariant),
-        "{name} was found as {found}"
-    );
-}
-
-fn find_all(world: World) {
-    let here = PLANTED.iter().filter(|planted| planted.world == world);
-    here.for_each(find);
+#[test]
+fn bugs_in_the_replicas_are_found() {
+    let names = [
+        "AcknowledgeEarly",
+        "ApplyRetries",
+        "ForgetOutcomes",
+        "ReadAnywhere",
+        "SnapshotIndexWrong",
+    ];
+    find_all(World::Replicas, &names);
 }
 
 #[test]
-fn every_bug_in_the_replicas_is_found() {
-    find_all(World::Replicas);
+fn bugs_in_the_cluster_are_found() {
+    let names = [
+        "AcknowledgeAll",
+        "AcknowledgeEarly",
+        "ConfirmUpdatesEarly",
+        "DeclineTwice",
+        "FreeTwice",
+        "KeeperForgets",
+        "NeverFree",
+        "OfferWithoutReserving",
+        "OffersOutliveSession",
+        "ReportBeforeCheckpoint",
+        "RescindLost",
+    ];
+    find_all(World::Cluster, &names);
 }
 
 #[test]
-fn every_bug_in_the_cluster_is_found() {
-    find_all(World::Cluster);
-}
-
-#[test]
-fn every_bug_of_agents_that_are_alone_is_found() {
-    find_all(World::Alone);
+fn bugs_of_agents_without_a_master_are_found() {
+    find_all(World::Alone, &["ForgetTimes"]);
 }
