@@ -1,0 +1,63 @@
+//! The simulator finds injected bugs and reports the invariant that each one violates.
+//!
+//! These are the bugs that the first seeds expose. `.ci/long plants` searches for all of them.
+
+use std::time::Duration;
+
+use chaos_tests::plant::PLANTED;
+use chaos_tests::worlds::World;
+
+/// How long faults are injected in each run.
+const FAULTY: Duration = Duration::from_secs(60);
+/// Far more seeds than needed, so that a change of a state machine only makes the search longer.
+const SEEDS: u64 = 400;
+
+fn find_all(world: World, names: &[&str]) {
+    for name in names {
+        let mut all = PLANTED.iter();
+        let planted = all.find(|planted| planted.world == world && planted.plant.name() == *name);
+        let planted = planted.unwrap_or_else(|| panic!("{name} is not a bug of this world"));
+        let found =
+            (1..=SEEDS).find_map(|seed| world.run(seed, FAULTY, Some(planted.plant)).violation);
+        let found = found.unwrap_or_else(|| panic!("{name} was not found in {SEEDS} seeds"));
+        assert!(
+            planted.breaks.contains(&found.invariant),
+            "{name} was found as {found}"
+        );
+    }
+}
+
+#[test]
+fn bugs_in_the_replicas_are_found() {
+    let names = [
+        "AcknowledgeEarly",
+        "ApplyRetries",
+        "ForgetOutcomes",
+        "ReadAnywhere",
+        "SnapshotIndexWrong",
+    ];
+    find_all(World::Replicas, &names);
+}
+
+#[test]
+fn bugs_in_the_cluster_are_found() {
+    let names = [
+        "AcknowledgeAll",
+        "AcknowledgeEarly",
+        "ConfirmUpdatesEarly",
+        "DeclineTwice",
+        "FreeTwice",
+        "KeeperForgets",
+        "NeverFree",
+        "OfferWithoutReserving",
+        "OffersOutliveSession",
+        "ReportBeforeCheckpoint",
+        "RescindLost",
+    ];
+    find_all(World::Cluster, &names);
+}
+
+#[test]
+fn bugs_of_agents_without_a_master_are_found() {
+    find_all(World::Alone, &["ForgetTimes"]);
+}
