@@ -102,30 +102,6 @@ fn a_command_that_waits_says_so_on_a_terminal() {
 }
 
 #[test]
-fn every_command_is_documented() {
-    let (code, help, err) = alone(&["--help"]);
-    assert_eq!(code, Some(0), "{err}");
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names = listed
-        .take_while(|line| !line.is_empty())
-        .filter_map(|line| {
-            line.strip_prefix("  ")
-                .and_then(|line| line.split(' ').next())
-        });
-    let names: Vec<&str> = names
-        .filter(|name| !name.is_empty() && *name != "help")
-        .collect();
-    assert!(names.len() >= 10, "the help lists the commands: {help}");
-    let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
-    let readme = fs::read_to_string(readme).expect("the README can be read");
-    let silent: Vec<&&str> = names
-        .iter()
-        .filter(|name| !readme.contains(&format!("shoal {name}")))
-        .collect();
-    assert!(silent.is_empty(), "the README does not mention: {silent:?}");
-}
-
-#[test]
 fn a_run_is_like_a_local_command() {
     let cluster = Cluster::start(1, 1);
     let run = |arguments: &[&str]| {

@@ -27,7 +27,7 @@ impl std::fmt::Debug for Counters {
 
 impl Counters {
     /// Looks every handle up once.
-    pub fn new() -> Counters {
+    pub(crate) fn new() -> Counters {
         let of = |label: &&'static str| OfEndpoint {
             label,
             requests: CLASSES.map(|class| counter(&catalogue::HTTP_REQUESTS, &[label, class])),

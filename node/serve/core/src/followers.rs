@@ -82,7 +82,7 @@ impl std::fmt::Debug for Followers {
 
 impl Followers {
     /// Looks every handle up once, so that each is there from the start.
-    pub fn new() -> Followers {
+    pub(crate) fn new() -> Followers {
         let of = |(_, kind): (Kind, &'static str)| OfKind {
             streams: gauge(&catalogue::EVENT_STREAMS, &[kind]),
             closed: Ended::ALL

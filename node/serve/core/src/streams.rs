@@ -58,7 +58,7 @@ impl Seats {
     }
 
     /// How many streams there are.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         let seats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         seats.len()
     }

@@ -104,7 +104,7 @@ fn counted(api: &Api, view: &View, filters: &BTreeMap<Role, usize>) -> Snapshot 
         "outstanding_offers",
         view.state.offers.offers().count() as f64,
     );
-    let streams = api.operator_streams.len() as f64;
+    let streams = api.operator_streams.count() as f64;
     put("operator_event_stream_subscribers", streams);
     put("dropped_messages", total(&catalogue::LEDGER_DROPPED));
     let voters = view.membership.voters.len() as f64;

@@ -213,12 +213,12 @@ mod tests {
         let mut others: Vec<_> = (1..shoal_serve_core::limits::OPERATOR_STREAMS)
             .map(|_| seats.take())
             .collect();
-        assert_eq!(seats.len(), shoal_serve_core::limits::OPERATOR_STREAMS);
+        assert_eq!(seats.count(), shoal_serve_core::limits::OPERATOR_STREAMS);
         others.push(seats.take());
         first.notified().await;
         seats.leave(&first);
-        assert_eq!(seats.len(), shoal_serve_core::limits::OPERATOR_STREAMS);
+        assert_eq!(seats.count(), shoal_serve_core::limits::OPERATOR_STREAMS);
         others.iter().for_each(|seat| seats.leave(seat));
-        assert_eq!(seats.len(), 0);
+        assert_eq!(seats.count(), 0);
     }
 }
