@@ -51,5 +51,6 @@ mod quorum_recovered;
 mod refused_calls;
 mod restored;
 mod services;
+mod upgrade;
 mod usage;
 mod volumes;

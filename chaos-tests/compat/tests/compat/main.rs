@@ -1,5 +1,6 @@
 //! Checks this build against the data and interfaces of every release.
 
+mod fixtures;
 mod interfaces;
 mod lists;
 mod schema;
