@@ -38,6 +38,11 @@ const STATUS_FIELDS: [&str; 6] = [
     "lastTaskFailure",
 ];
 
+/// The fields that any `shoal apply` updates. `lastConfigChangeAt` must not be among them.
+const APPLY_FIELDS: [&str; 2] = ["version", "lastScalingAt"];
+/// Part of the id of every task of a service.
+const INSTANCE: &str = ".instance-";
+
 fn entries(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).expect("the directory exists");
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -74,6 +79,8 @@ impl Upgraded {
         for name in recording::nodes(&root, 'm') {
             self.nodes.start(&name, &["--roles=master"]);
         }
+        // An agent that finds no leader restarts its tasks under their recorded ids.
+        self.get("/shoal/v1/agents");
         let agents = recording::nodes(&root, 'a');
         for name in &agents {
             self.nodes.start(name, AGENT);
@@ -101,26 +108,29 @@ impl Upgraded {
         until(path, SOON, || http::json(&address, path))
     }
 
-    /// The tasks that have not ended, provided that all are running.
+    /// The tasks of services, provided that all tasks are running.
     fn tasks(&self) -> Result<BTreeSet<(String, String)>, String> {
         let document = self.get("/shoal/v1/tasks");
         let tasks = document["tasks"].as_array().expect("a list of tasks");
         let running = tasks.iter().all(|task| task["state"] == "TASK_RUNNING");
         check(running, || document.to_string())?;
-        Ok(tasks.iter().map(task_key).collect())
+        let keys = tasks.iter().map(task_key);
+        Ok(keys.filter(|(id, _)| id.contains(INSTANCE)).collect())
     }
 
     /// Every recorded service, pod and job is listed, with its version and its counters.
-    fn assert_definitions_kept(&self) {
+    fn assert_definitions_kept(&self, ignored: &[&str]) {
         for path in ["/v2/apps", "/v2/pods", "/v1/scheduler/jobs"] {
-            assert_contains(&self.get(path), &self.recorded()[path], path);
+            assert_contains(&self.get(path), &self.recorded()[path], path, ignored);
         }
     }
 
-    fn assert_reapplying_changes_nothing(&self) {
+    fn assert_reapplying_restarts_nothing(&self) {
         let observe = || {
             let deployments = self.get("/shoal/v1/deployments?ended=true");
             let rows = deployments["deployments"].as_array().unwrap().iter();
+            // Applying an unchanged spec records a deployment without steps, as release 0.1.0 does.
+            let rows = rows.filter(|row| row["steps"] != 0);
             let deployments: Vec<_> = rows.map(|row| row["id"].clone()).collect();
             (until("tasks run", SOON, || self.tasks()), deployments)
         };
@@ -130,11 +140,8 @@ impl Upgraded {
             let arguments = ["apply", "--wait", "--timeout", "60", spec];
             self.nodes.run(&self.master, &arguments);
         }
-        let after = observe();
-        // The task that carries a local job may still have been queued before.
-        assert!(before.0.is_subset(&after.0), "{before:?} became {after:?}");
-        assert_eq!(before.1, after.1, "a deployment has started");
-        self.assert_definitions_kept();
+        assert_eq!(observe(), before);
+        self.assert_definitions_kept(&APPLY_FIELDS);
     }
 
     fn level(&self) -> u64 {
@@ -185,7 +192,7 @@ impl Upgraded {
 
 /// Counts the tasks that belong to services.
 fn instances(task_ids: impl Iterator<Item = String>) -> usize {
-    task_ids.filter(|id| id.contains(".instance-")).count()
+    task_ids.filter(|id| id.contains(INSTANCE)).count()
 }
 
 fn task_key(task: &Value) -> (String, String) {
@@ -211,18 +218,18 @@ fn exec_frames(mut stream: &[u8]) -> BTreeSet<&[u8]> {
     frames
 }
 
-/// Asserts that `actual` equals `recorded`, except for added fields and [`STATUS_FIELDS`].
-fn assert_contains(actual: &Value, recorded: &Value, path: &str) {
+/// Asserts that `actual` equals `recorded`, except for added, ignored and status fields.
+fn assert_contains(actual: &Value, recorded: &Value, path: &str, ignored: &[&str]) {
     if let (Value::Object(_), Value::Object(fields)) = (actual, recorded) {
         for (key, field) in fields {
-            if !STATUS_FIELDS.contains(&key.as_str()) {
-                assert_contains(&actual[key], field, &format!("{path}.{key}"));
+            if !STATUS_FIELDS.contains(&key.as_str()) && !ignored.contains(&key.as_str()) {
+                assert_contains(&actual[key], field, &format!("{path}.{key}"), ignored);
             }
         }
     } else if let (Value::Array(items), Value::Array(recorded)) = (actual, recorded) {
         assert_eq!(items.len(), recorded.len(), "the length of {path}");
         for (at, (item, recorded)) in items.iter().zip(recorded).enumerate() {
-            assert_contains(item, recorded, &format!("{path}[{at}]"));
+            assert_contains(item, recorded, &format!("{path}[{at}]"), ignored);
         }
     } else {
         assert_eq!(actual, recorded, "{path}");
@@ -233,8 +240,8 @@ fn upgrade_in_place(archive: &str) {
     for release in releases() {
         let mut cluster = Upgraded::unpack(release, archive);
         cluster.start();
-        cluster.assert_definitions_kept();
-        cluster.assert_reapplying_changes_nothing();
+        cluster.assert_definitions_kept(&[]);
+        cluster.assert_reapplying_restarts_nothing();
         cluster.assert_handshake_accepted();
 
         let level = cluster.level();
@@ -248,8 +255,8 @@ fn upgrade_in_place(archive: &str) {
             check(output.status.success(), || crate::cluster::said(&output))
         });
         assert!(cluster.level() >= level.max(2));
-        cluster.assert_reapplying_changes_nothing();
-        assert!(tasks.is_subset(&until("tasks run", SOON, || cluster.tasks())));
+        cluster.assert_reapplying_restarts_nothing();
+        assert_eq!(until("tasks run", SOON, || cluster.tasks()), tasks);
         cluster.assert_handshake_accepted();
         cluster.assert_exec_streams_kept();
         cluster.nodes.end();
@@ -280,7 +287,7 @@ fn a_released_backup_is_restored() {
             .unwrap();
         assert!(output.status.success(), "{}", crate::cluster::said(&output));
         cluster.nodes.start(&cluster.master, &["--roles=master"]);
-        cluster.assert_definitions_kept();
+        cluster.assert_definitions_kept(&[]);
         cluster.nodes.end();
     }
 }
