@@ -1,9 +1,7 @@
 //! The command line against a real cluster: outputs, exit codes, and that it is documented.
 
-use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
