@@ -80,9 +80,15 @@ impl std::fmt::Debug for Followers {
     }
 }
 
+impl Default for Followers {
+    fn default() -> Followers {
+        Followers::new()
+    }
+}
+
 impl Followers {
     /// Looks every handle up once, so that each is there from the start.
-    pub(crate) fn new() -> Followers {
+    pub fn new() -> Followers {
         let of = |(_, kind): (Kind, &'static str)| OfKind {
             streams: gauge(&catalogue::EVENT_STREAMS, &[kind]),
             closed: Ended::ALL
