@@ -1,7 +1,7 @@
 //! What one node is told: flags, environment and file, checked and completed.
 //!
-//! [`settings`] is the one table of all keys; [`layers`] puts the sources over each other; [`check`]
-//! refuses what makes no sense together; [`reload`] does it again while the node runs.
+//! [`settings`] is the one table of all keys; [`settings::layers`] puts the sources over each other; [`check`]
+//! refuses what makes no sense together; `shoal_node::reload` does it again while the node runs.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

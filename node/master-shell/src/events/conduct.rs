@@ -11,7 +11,7 @@ use shoal_api::{FrameworkId, Reason};
 use shoal_master::{Event, KilledBy, What};
 use shoal_mesos::proto::v1::scheduler::call::Type;
 
-/// What is counted; each has a name in [`NAMES`], in this order.
+/// What is counted; each has a name in `NAMES`, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deed {
     /// SUBSCRIBE; the other calls follow.

@@ -1,4 +1,4 @@
-//! HTTP: one server, one route table, one file per dialect or kind of endpoint.
+//! What all API dialects share: the route table, authorization checks and the state of the handlers.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
