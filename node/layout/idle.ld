@@ -5,70 +5,74 @@ SECTIONS {
     .text._RINvCs*_4zmij*
     .text._RINvMCs*_4slog*
     .text._RINvMCs*_8clap_lexNtB?_7RawArgs3newNtNtNtCs*_3std*
-    .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreINtNtB?_5gauge*
-    .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreINtNtB?_7counter*
-    .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreNtNtB?_9histogram*
+    .text._RINvMNtCs*_10prometheus3vec*
     .text._RINvMNtCs*_10prometheus7metrics*
     .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6decodeNtNtNtNtB?_5proto2v19scheduler*
     .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6encodeNtNtNtNtB?_5proto2v19scheduler*
     .text._RINvMNtCs*_12nu_ansi_term*
-    .text._RINvMNtCs*_12shoal_master4ring*
+    .text._RINvMNtCs*_12shoal_master*
     .text._RINvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator7refreshNtNtB?_5state6OffersECs*_12shoal_master*
-    .text._RINvMNtCs*_16shoal_membership4sendNtNtB?_7machine10Membership12send_messageNtNtB?_7streams*
-    .text._RINvMNtCs*_16shoal_membership4sendNtNtB?_7machine10Membership12send_messageNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtNtB?_7message*
-    .text._RINvMNtCs*_16shoal_membership6replay*
-    .text._RINvMNtCs*_4core3stre10split_once*
-    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_node*
+    .text._RINvMNtCs*_16shoal_membership*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_auth*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_http*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_11shoal_mesos*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_client*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_config*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_15shoal_telemetry*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_16shoal_serve_core*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_17shoal_agent_shell*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_18shoal_gossip_shell*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_3std*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_5hyper*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_9shoal_api*
     .text._RINvMNtCs*_4core3stre12trim_matchesc*
-    .text._RINvMNtCs*_4core6option*
+    .text._RINvMNtCs*_4core6optionINtB?_6OptionRNtNtCs*_12shoal_quorum*
     .text._RINvMNtCs*_4core6result*
+    .text._RINvMNtCs*_5bytes*
     .text._RINvMNtCs*_9shoal_api4dice*
-    .text._RINvMNtNtCs*_10shoal_node6config*
     .text._RINvMNtNtCs*_12clap_builder4util8flat_map*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtCs*_3std*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtNtCs*_4core*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intob*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoh*
-    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command20try_get_matches_from*
+    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command20try_get_matches_fromINtNtNtNtCs*_4core*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3arg*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3new*
-    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command4args*
-    .text._RINvMNtNtCs*_12clap_builder7builder9arg_groupNtB?_8ArgGroup4argsNtNtNtB?_4util2id2IdAB??_j9_ECs*_10shoal_node*
-    .text._RINvMNtNtCs*_12shoal_offers9allocator11constraintsNtB?_11Constraints3setINtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_9enumerate9EnumerateINtNtNtB??_5slice4iter4IterINtNtB??_6option6OptionNtNtB?_6agents5AgentEEENCNvMs0_B??_NtB??_6Agents5infos0EECs*_12shoal_master*
-    .text._RINvMNtNtCs*_12shoal_offers9allocator7filters*
+    .text._RINvMNtNtCs*_12clap_builder7builder9arg_groupNtB?_8ArgGroup4argsNtNtNtB?_4util2id2IdAB??_j2_ECs*_10shoal_node*
+    .text._RINvMNtNtCs*_12clap_builder7builder9arg_groupNtB?_8ArgGroup4argsNtNtNtB?_4util2id2IdAB??_ja_ECs*_10shoal_node*
+    .text._RINvMNtNtCs*_12shoal_config*
+    .text._RINvMNtNtCs*_12shoal_offers*
     .text._RINvMNtNtCs*_18tracing_subscriber*
     .text._RINvMNtNtCs*_3std4sync*
-    .text._RINvMNtNtCs*_3std6thread*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvMNtNtCs*_4core5slice*
     .text._RINvMNtNtCs*_4raft*
     .text._RINvMNtNtCs*_5tokio6signal*
-    .text._RINvMNtNtCs*_5tokio7runtime6handle*
     .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtCs*_10shoal_node*
+    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtNtCs*_10shoal_node8commands*
     .text._RINvMNtNtNtCs*_3std4sync*
     .text._RINvMNtNtNtCs*_4ring*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedINtNtB?_4sync3ArceEB??_NtB??_14Leaf*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedINtNtB?_4sync*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6cloned*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_keeper*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtCs*_10serde_json*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_master*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array4iter8IntoIterB??_Kj1_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_master*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtB?_3vec9into_iter8IntoIterTB??_B??_EEENtNtB?_5alloc6GlobalECs*_18shoal_serve_native*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id4Role*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6Node*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api9framework*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtB??_4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_4core3net*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id8Stream*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
@@ -77,27 +81,61 @@ SECTIONS {
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
+    .text._RINvMNtNtNtCs*_5hyper5proto2h16decodeNtB?_7Decoder6decodeINtNtB?_2io8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
     .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder14encode_and_end*
-    .text._RINvMNtNtNtCs*_5tokio7runtime*
-    .text._RINvMNtNtNtNtCs*_3std*
-    .text._RINvMs0_NtCs*_12shoal_master*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime7context*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCINvNtCs*_10shoal_http*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCINvNtCs*_10shoal_http*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCNvNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_10shoal_node*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_node*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_serve_native*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_17shoal_serve_mesos*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMs0_NtCs*_10shoal_host*
+    .text._RINvMs0_NtCs*_12shoal_images6layersNtB?_6Layers6remove*
     .text._RINvMs0_NtNtCs*_12clap_builder*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry2NtNtB?_4name10HeaderNameECs*_10shoal_node*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_append2NtNtB?_4name10HeaderNameECs*_5hyper*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3get*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_10shoal_http*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_17shoal_serve_mesos*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6insertNtNtB?_4name*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap7get_all*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_3std*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_9shoal_api*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtNtCs*_10shoal_node6config*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtNtCs*_4core*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneb*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneh*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches15try_remove_manyNtNtNtCs*_10shoal_node*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches11try_get_one*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches12try_get_many*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_3std4path7PathBufECs*_10shoal_node*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_onebECs*_10shoal_node*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_onehECs*_10shoal_node*
     .text._RINvMs0_NtNtNtCs*_5alloc11collections5btree10merge_iter*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io12registration*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driver*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamEB?_*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_10shoal_peer*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3uds*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys4unix4pipe6Sender*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys4unix4pipe8Receiver*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4Cell*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellNtNtNtCs*_5hyper*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_5alloc2rc*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageNtNtNtCs*_5tokio*
@@ -106,44 +144,34 @@ SECTIONS {
     .text._RINvMs1_NtCs*_16shoal_membership*
     .text._RINvMs1_NtCs*_9hashbrown*
     .text._RINvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources9from_listINtNtNtNtCs*_4core*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMNtCs*_10shoal_node*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMNtNtCs*_10shoal_node6config*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMNtNtCs*_10shoal_node8executor*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs_NtNtCs*_10shoal_node6gossip*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs_NtNtCs*_10shoal_node8executor5drive*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_10shoal_node4node*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_10shoal_node6scaler*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_10shoal_node7masters*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_10shoal_node7outputs*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_10shoal_node8handlers*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node5drive*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node6gossip6memory*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node6notify*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node7keyring*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_10shoal_node8executor*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtNtCs*_10shoal_node3api5agent7relayed*
+    .text._RINvMs1_NtNtCs*_12clap_builder*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvMs1_NtNtCs*_8arc_swap*
-    .text._RINvMs1_NtNtNtCs*_5hyper*
-    .text._RINvMs1_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_7Context5enterINtNtNtCs*_4core4task4poll4PollNtNtNtCs*_10shoal_node*
+    .text._RINvMs2_NtCs*_12metrics_util*
     .text._RINvMs2_NtCs*_16shoal_membership*
     .text._RINvMs2_NtCs*_3std*
     .text._RINvMs2_NtCs*_9once_cell*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell4Cell*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtCs*_8smol_str*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtNtCs*_5alloc6string6StringEE4withNCNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB??_5LayerNtNtNtB??_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6Format*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvB?_13set_schedulerTINtNtCs*_5alloc5boxed3BoxNtNtNtB?_9scheduler14current_thread4CoreEINtNtCs*_4core6option6OptionNtNtNtCs*_10shoal_node*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api8resource9Resourcesj3d_EE4withNCINvMs4_B?_B?_15with_borrow_mutNCINvNtB??_4text9resourcesQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEEs0_0INtNtB?_6result6ResultB??_NtNtB??_5error5ErrorEE0B??_ECs*_12shoal_offers*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtCs*_8smol_str7SmolStrEE4withNCINvMs4_B?_B?_15with_borrow_mutNCINvXs0_NtCs*_9shoal_api4textNtB??_9FrameworkNtNtCs*_10serde_core2de7Visitor9visit_strNtNtCs*_8postcard5error5ErrorE0B??_E0B??_ECs*_12shoal_offers*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtNtCs*_5alloc*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler12multi_threadNtB??_11MultiThread8block_onINtNtCs*_4core*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler12multi_threadNtB??_11MultiThread8block_onNCNvNtNtCs*_10shoal_node*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler14current_threadNtB??_13CurrentThread8block_onINtNtCs*_4core*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler14current_threadNtB??_13CurrentThread8block_onNCNvNtNtCs*_10shoal_node*
     .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCNvB?_12thread_rng_n0mEB??_*
-    .text._RINvMs2_NtNtCs*_5tokio7runtime4park*
+    .text._RINvMs2_NtNtCs*_5tokio4util*
+    .text._RINvMs2_NtNtCs*_5tokio7runtime4parkNtB?_16CachedParkThread8block_onINtNtCs*_4core*
+    .text._RINvMs2_NtNtCs*_5tokio7runtime4parkNtB?_16CachedParkThread8block_onQINtNtNtB?_4sync*
+    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
     .text._RINvMs3_NtCs*_16shoal_membership*
-    .text._RINvMs3_NtCs*_5alloc3stre7replacecECs*_10shoal_node*
+    .text._RINvMs3_NtCs*_5alloc3stre7replacecECs*_12shoal_config*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
+    .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTyINtNtB?_3vec*
     .text._RINvMs4_NtCs*_9hashbrown*
     .text._RINvMs4_NtNtNtNtCs*_5alloc*
@@ -164,54 +192,72 @@ SECTIONS {
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyNtNtCs*_10prometheus*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyu*
     .text._RINvMs7_Cs*_8hashring*
-    .text._RINvMs8_NtNtNtCs*_5hyper*
+    .text._RINvMs8_NtNtNtCs*_5alloc*
+    .text._RINvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE6bufferB??_ECs*_10shoal_node*
+    .text._RINvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE6bufferB?_ECs*_10shoal_node*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutINtNtB?_4sync3ArceEB??_NtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10shoal_node*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutINtNtB?_4sync3ArceEB??_NtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_gossip_shell*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10prometheus*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10prometheus*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0EB??_*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10shoal_node*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_client*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_serve_native*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input3Ask*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtCs*_9shoal_api7session*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtCs*_9shoal_api*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set8BTreeSetNtB??_4RoleENtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_master*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdINtNtB?_3vec*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_16shoal_membership*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_master_shell*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership5table*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership6replay*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdReNtB??_4Leaf*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdINtNtB?_3vec*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtB??_4time*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdINtNtNtNtCs*_5tokio*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_10shoal_peer*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrINtNtB?_3vec*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutRNtNtCs*_9shoal_api2id4Name*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReINtNtB?_3vec3VecNtNtB?_6string*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReNtNtNtCs*_12shoal_config*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_9shoal_api*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
     .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtB?_6string*
-    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_9shoal_api*
+    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_9shoal_api3job*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE10apply_many*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12apply_update*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12handle_timer*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12send_message*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE15choose_and_sendQQINtNtB?_7runtime*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE18handle_self_update*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE20handle_apply_summary*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE23adjust_connection_state*
-    .text._RINvMs_NtCs*_10prometheus*
+    .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E3newNtNtB?_7metrics4OptsReECs*_18metrics_prometheus*
+    .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicU64E3new*
     .text._RINvMs_NtCs*_10shoal_disk*
-    .text._RINvMs_NtCs*_12shoal_keeper*
-    .text._RINvMs_NtCs*_4foca6memberINtB?_7MembersNtNtCs*_16shoal_membership8identity8IdentityE21choose_active_members*
-    .text._RINvMs_NtCs*_4foca6memberINtB?_7MembersNtNtCs*_16shoal_membership8identity8IdentityE4next*
-    .text._RINvMs_NtCs*_4foca6memberINtB?_7MembersNtNtCs*_16shoal_membership8identity8IdentityE5apply*
-    .text._RINvMs_NtCs*_4foca9broadcast*
-    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6remove*
+    .text._RINvMs_NtCs*_4foca*
+    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6removeNtNtNtCs*_5hyper*
     .text._RINvMs_NtCs*_4raft*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_4foca*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_keeper*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12tracing_core*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api*
-    .text._RINvMs_NtNtCs*_12clap_builder7builder*
+    .text._RINvMs_NtNtCs*_12clap_builder7builder3argNtB?_3Arg12value_parserINtNtB?_12value_parser20RangedI64ValueParserh*
     .text._RINvMs_NtNtCs*_12tracing_core*
     .text._RINvMs_NtNtCs*_18metrics_prometheus7storage7mutableNtB?_7Storage17register_external*
     .text._RINvMs_NtNtCs*_4raft*
@@ -222,10 +268,11 @@ SECTIONS {
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set8BTreeSetNtB??_4RoleENtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_12shoal_master*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtNtNtCs*_10shoal_node*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master5input*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id8Stream*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_12shoal_offers*
@@ -243,502 +290,659 @@ SECTIONS {
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6Node*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6Task*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7Agent*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutRNtNtCs*_9shoal_api*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id4Role*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id6Node*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core3net11socket_addr*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutRNtNtCs*_9shoal_api2id4Name*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutRNtNtCs*_9shoal_api*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutTNtNtCs*_9shoal_api*
-    .text._RINvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node*
+    .text._RINvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
     .text._RINvMsa_NtCs*_10prometheus*
     .text._RINvMsa_NtCs*_9hashbrown*
-    .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtB?_7set_val*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E3gete*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_quorum*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership2io*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtNtNtCs*_10shoal_node*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6remove*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array4iter8IntoIterB??_Kj1_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_12shoal_master*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_11shoal_mesos*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE3get*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE3get*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE6remove*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTmNtNtB??_4time*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id9Request*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_offers*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTE6remove*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id4Role*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapm*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmj*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
     .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_offers*
-    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
     .text._RINvMsl_NtCs*_3std*
     .text._RINvMsm_NtCs*_4core5arrayANtNtCs*_16shoal_membership*
     .text._RINvMsm_NtCs*_4core5arrayANtNtCs*_9shoal_api*
-    .text._RINvMsm_NtCs*_4core5arrayANtNtNtCs*_10shoal_node*
+    .text._RINvMsm_NtCs*_4core5arrayANtNtNtCs*_18shoal_gossip_shell*
     .text._RINvMsm_NtCs*_4core5arrayARej3_7try_map*
-    .text._RINvMsm_NtCs*_4core5arrayATNtNtNtCs*_10shoal_node*
+    .text._RINvMsm_NtCs*_4core5arrayARej6_7try_map*
+    .text._RINvMsm_NtCs*_4core5arrayATNtNtCs*_16shoal_serve_core*
     .text._RINvMsm_NtCs*_4core5arrayATReINtNtB?_6option*
     .text._RINvMsq_NtCs*_5alloc*
     .text._RINvMsq_NtNtCs*_4http*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id6Node*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtNtCs*_4core*
-    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutTNtNtCs*_9shoal_api*
+    .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher9next_back*
     .text._RINvNtCs*_10prometheus5value*
     .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtB?_5value*
-    .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtNtCs*_10shoal_node3cli*
-    .text._RINvNtCs*_10serde_json3ser*
-    .text._RINvNtCs*_10serde_json5value8to_valueRINtNtB?_3map*
+    .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtCs*_12shoal_client6client*
     .text._RINvNtCs*_10serde_json5value8to_valueRINtNtCs*_4core*
-    .text._RINvNtCs*_10shoal_node7metrics8register*
-    .text._RINvNtCs*_12shoal_keeper8protocol5frameNtB?_6Answer*
-    .text._RINvNtCs*_12shoal_keeper8protocol5frameNtB?_7RequestECs*_10shoal_node*
+    .text._RINvNtCs*_10serde_json5value8to_valueRINtNtCs*_5alloc3vec3VecNtNtB?_6string*
+    .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringEB?_*
+    .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringECs*_10shoal_node*
+    .text._RINvNtCs*_10shoal_http5reply7problemReB?_B?_ECs*_18shoal_serve_native*
+    .text._RINvNtCs*_10shoal_http5reply9unchanged*
+    .text._RINvNtCs*_10shoal_peer10connection3put*
+    .text._RINvNtCs*_12shoal_client6client9read_body*
+    .text._RINvNtCs*_12shoal_client6client9read_head*
+    .text._RINvNtCs*_12shoal_client6stream9read_lineINtNtNtNtCs*_3std2io8buffered9bufreader9BufReaderNtNtNtB?_3net3tcp9TcpStreamEEB?_*
+    .text._RINvNtCs*_12shoal_keeper8protocol5frame*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id6Raft*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id7Offer*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowTNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowu*
-    .text._RINvNtCs*_12tracing_core*
-    .text._RINvNtCs*_3std2fs5write*
+    .text._RINvNtCs*_12tracing_core10dispatcher*
+    .text._RINvNtCs*_15shoal_telemetry7metrics*
+    .text._RINvNtCs*_16shoal_serve_core8identity*
+    .text._RINvNtCs*_3std2io10read_untilINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
     .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeNtNtB?_2fs*
     .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
     .text._RINvNtCs*_3std2io19default_read_to_endNtNtB?_2fs*
     .text._RINvNtCs*_3std2io19default_read_to_endRNtNtB?_2fs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej3_ECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej3_ECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej5_ECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej6_ECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles7Counterj*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtCs*_4slog*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_5alloc5boxed3BoxNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNCNCINvNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_11shoal_agent7session*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_master7members*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_images*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_offers9allocator*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_quorum*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_4http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api5terms4DiskEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api6member*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_10shoal_node3api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_11shoal_mesos5proto2v13Url*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_11shoal_mesos5proto2v18resource8DiskInfoEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers9allocator6agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers9allocator7ranking*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_5tokio7runtime6driver*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_11shoal_mesos5proto2v15value*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call15Update*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call19Accept*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call19Reconcile*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call6Accept*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call6Revive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call7Message*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call7Request*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call9Reconcile*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler5event*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option8IntoIterNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4jobs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4runs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin8services*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultIB?_NtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4jobs7Counter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4runs7Counter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin8services7Counter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api11maintenance*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row14Constraints*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18Completed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8Quota*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row9Weight*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row7Lent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Down*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Gone*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Orders*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Offer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Task*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job7Job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row6Run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row8Ended*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run4Slot*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5Run*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row11Instance*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row9Health*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services5homes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10Service*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8Group*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id6Node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time7Instant*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9Timestamp*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9Timestampy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5Tabley*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs7letters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services5scale*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4foca*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http7request*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http7request7RequestNtNtNtCs*_5hyper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft4raft8Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft8raft_log*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArceEEECs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_5boxed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_5boxed3BoxNtNtNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB??_B??_TB??_INtNtB??_5table*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB??_B??_TB??_INtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB??_5table*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB??_5table6HashedNtNtCs*_12shoal_offers3row8Agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartyIB??_yTyINtNtB??_5table*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_11shoal_agent6record*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_quorum5entry*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes5bytes5BytesEECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes5bytes5BytesEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id10Executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder4util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api5agent8HostPortEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder4util9any_value8AnyValueEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder7builder3str*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtCs*_20signal_hook_registry*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtCs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTReNtNtCs*_7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTTNtNtCs*_9shoal_api2id*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTTNtNtCs*_9shoal_api4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3Vech*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_11deployments*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_5lists*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_10shoal_node5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_11deployments*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5lists*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_10shoal_node6config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_10shoal_node8executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node4node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node6scaler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node7masters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node7outputs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node8handlers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node6gossip6memory*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node6notify*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node8executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_10shoal_node3api5agent7relayed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell6notify*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api7session*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_8protobuf8singular16SingularPtrFieldNtNtNtCs*_10raft_proto6protos7eraftpb8Snapshot*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtB?_3ops5range5Bound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10shoal_node5drive7mailbox7Inbound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10shoal_node5drive7mailbox8Outbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10shoal_http6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_12clap_builder*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync4mpsc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox7Inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8Outbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread11join_handle*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread9lifecycle6Packetu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeINtNtB?_6option*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtCs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtCs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtNtCs*_10raft_proto*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTNtNtCs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTyINtNtB?_3vec*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainNtNtNtNtCs*_3std*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainTNtNtCs*_9shoal_api2id6Raft*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_10raft_proto*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio2io12poll_evented*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_7metrics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_9shoal_api3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio2io12poll_evented11PollEventedNtNtNtNtCs*_3mio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11Waiters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderNtNtNtB?_3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderNtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast8Receiver*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast9Recv*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task10task_local*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetu*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutINtNtNtNtB?_7runtime*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCINvMNtNtNtB?_3net*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCINvNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCINvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs_NtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtNtCs*_10shoal_node6gossip*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs_NtCs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleu*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters10filter_map9FilterMapINtNtB?_6filter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_10filter_map*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_10take_while*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_6filter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters5chain5ChainINtNtNtB?_7sources*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlatMap*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenIB?_INtNtB?_6option*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenIB?_INtNtB?_6result*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtB?_6result*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_10shoal_node3api6server4pace*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterINtNtB?_4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterNtNtCs*_9shoal_api2id6Node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_11shoal_agent6record*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id6Node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id9Request*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api9operation*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTReB??_B??_EyEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapm*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmj*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterINtNtB?_4sync*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringINtNtB?_3vec*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterReINtNtB?_3vec*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtB?_6string*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetReEECs*_11shoal_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api3job*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections9vec_deque*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper5proto2h18dispatch6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper5proto2h14conn4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6server*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_11shoal_agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_5bytes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtNtCs*_10shoal_node8executor5store*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc9unbounded15Unbounded*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoal*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node3api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc4chan*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverINtNtB?_7oneshot*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverNtNtCs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_10shoal_node8executor5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_10shoal_node5drive7inbound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtNtCs*_10shoal_node5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtNtCs*_10shoal_node6config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtNtCs*_10shoal_node8executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB??_6Driver3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node4node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node6scaler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node7masters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node7outputs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node8handlers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node6gossip6memory*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node6notify*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_10shoal_node8executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_10shoal_node3api5agent7relayed*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime8blocking*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingpppENtB??_2KVE12drop_key_val7DropperNtNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core9CoreStageNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNvXs2_NtNtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtCs*_10shoal_node3api5shoal*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtNtCs*_10shoal_node3api6server*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtNtCs*_10shoal_node3api7listing5asideNCNCINvB?_7writtenNCNCINvMNtB?_5shoal*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream7connectNtNtNtB?_3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream7connectTRet*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net4unix*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server10connection*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server5serve*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server8converse*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_16shoal_serve_core7listing5asideNCNCINvB?_7writtenNCNCINvMNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCINvNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMNtCs*_10shoal_node4node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_10shoal_node3api6server*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_10shoal_node5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtCs*_10shoal_peer8listener5serve00ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node4node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node6gossipNtB?_6Gossip4over*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node6gossipNtB?_6Gossip7picture*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node6gossipNtB?_6Gossip7request*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node8executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node3api5shoal*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node6reload*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip4over*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node3dev*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node6config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node8executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_master_shell5drive5start*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_serve_native2v15lists*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_10shoal_node3api5shoal5lists*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_10shoal_node6gossip*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_10shoal_node8executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_10shoal_node6notify*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB?_6Driver14sweep_networkss*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB?_6Driver3run*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_10shoal_node8executor6keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3api6answer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3api6handle*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3api8dispatch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE13reserve_inner*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver14sweep_networkss*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_http4body*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev15announce_usable*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev3runs_0EB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev8run_here*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node4node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node6scaler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7masters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7outputs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8handlers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch6answer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch6handle*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch8dispatch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer8listener5serve0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer9handshake*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos9scheduler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native2v16answer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native7members*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3api4body*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3api5shoal*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3api6basics*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3api6server*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3api7members*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3api9scheduler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node3cli*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node6gossip6memory*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node6gossip7streams*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node6notify*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node8executor4wire*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node8executor6keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_10shoal_node3api5agent7relayed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell6notify*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtCs*_12shoal_images*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10prometheus7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_disk6record*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_disk6writer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node3api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node3dev*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6gossip6Gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6images*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6scaler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node8executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_host8progress*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_http5reply6Pieces*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_http5reply9ReplyBodyECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_http6server*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6reload*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection10ConnectionECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11Frame*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer4link*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer9handshake*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port11Keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port5Input*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4view*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5local*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5timer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent6record6RecordECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent6record6RecordECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7lending*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7machine*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7session*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent9executors*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_mesos6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_mesos7refusal*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper5table*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6client6Client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client7upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config8settings8SettingsECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images6layers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images7sources*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper6groups*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol4Body*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol5Group*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_ledger8outcomes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5event5EventECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer11Peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer13LedgerMessageEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5event5Event*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input4View*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input6Answer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input6AnswerECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5reads5Reads*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5State*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state13LedgerCommandEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5StateEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5StateECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state7Outcome*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6config10Master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6config6Config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6leases*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7charter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7members*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7narrate*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7streams*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7upgrade*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master8sessions*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers5state*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master9proposals*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers5state6OffersECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers5state6OffersECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers6effect6EffectECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7command13OffersCommandEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7command13OffersCommandECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome7Outcome*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome7Refusal*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived5Usage*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived7DerivedECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived7DerivedECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum10membership*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum11persistence*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5entry8Snapshot*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5entry9Recovered*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5reads*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum6quorum6QuorumECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum6quorum6QuorumECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum7message*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum7sending*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum9receiving*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4Jobs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4JobsECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4JobsECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4runs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8Services*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8ServicesECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8ServicesECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership10coordinate*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership4swim*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership4talk*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership6config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership7machine10MembershipECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership8envelope*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_3std7process*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core5facts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core5lines*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core8counters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core9followers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime13Executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell4tags*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6Gossip*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_master_shell7metrics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_serve_native10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_3std7process7CommandECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_12shoal_config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http7request*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft12log_unstable*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft6errors*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft7tracker*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft8raw_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft9read_only8Read*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft9read_only*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5tokio7process5ChildECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9Agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5offer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5terms5TermsEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6member*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6Notice*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session12Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6member11Member*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6NoticeECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6NoticeECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session12AgentMessageECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session13Master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5Value*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8Resource*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueECs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueECs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceECs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceECs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api9framework*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb5Entry*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb7MessageECs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb7Message*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb8Snapshot*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb9Conf*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api5board*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api5facts*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api5lines*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api5reply*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api5route*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api6server*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3api9followers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3cli5flags8Dev*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node4peer10connection*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node4peer4link*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node4peer5frame*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node4peer9handshake*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6config6layers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6config6reload*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6config8settings*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6config9isolation*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6gossip*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6images6layers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6images7sources*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node6notify7courier*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node7metrics*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor3log*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor4gpus*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor4wire*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor6keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor6window*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor7callers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor7network8Networks*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor7prepare*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor7storage*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8executor9isolation*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node8handlers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v110Master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3dev*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v113Framework*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v15Offer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v18Resource*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v18ResourceEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder10styled_str*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder3arg3ArgECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder3ext10ExtensionsECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder7command7CommandECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_config8settings*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator11constraints11Constraints*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4plan*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4view*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator5share*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6quotas*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7ranking*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6quotas6QuotasECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7filters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7ranking7RankingECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8hoarding*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8minimums8Minimums*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership4talk5query6Filter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_serve_core5route8endpoint*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime3log*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4gpus*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7callers7Callers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7network8Networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7storage*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip11user_events*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip5seeds*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip6counts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip7streams*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell8handlers3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive5level*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive5start*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive6export*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7machine*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7Mailbox*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7Waiting*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive9addresses*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell6events*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell6notify10dispatcher*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5hyper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7process*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_10shoal_node3api5agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_10shoal_node3api6server*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_10shoal_node8executor5fetch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5hyper4body4chan*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio4sync9semaphore20OwnedSemaphorePermitECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio4time8interval*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7process3imp5ChildEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7process3imp5ChildECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime6config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime6driver*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7builder*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime9scheduler7ContextEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime9scheduler7ContextECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler5Event*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11arg_matches*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime5fetch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h14conn5StateECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h18dispatch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio3net4unix*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io6driver*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime7context*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime8blocking*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime8blocking4pool12Blocking*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime9scheduler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_10shoal_node3api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNvXsf_NtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtB?_6option*
@@ -746,117 +950,124 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_10prometheus*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_10serde_json*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_quorum*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_16shoal_membership*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_3std*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTINtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_11shoal_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id4Role*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api4time*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTTNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio4time*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs1_NtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMsb_NtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_12shoal_ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTTNtNtCs*_9shoal_api2id11Framework*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_10shoal_node*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehReECs*_10shoal_node*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehReECs*_12shoal_offers*
-    .text._RINvNtCs*_5prost8encoding10merge_loopINtNtCs*_5alloc3vec*
+    .text._RINvNtCs*_5prost8encoding10merge_loopINtNtCs*_5alloc*
+    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_10shoal_peer*
     .text._RINvNtCs*_5prost8encoding10merge_loopNtNtNtCs*_16shoal_membership7message*
-    .text._RINvNtCs*_8postcard2de10from_bytesNtNtCs*_10shoal_disk*
+    .text._RINvNtCs*_8postcard2de10from_bytes*
     .text._RINvNtCs*_8postcard2de15take_from_bytesINtNtCs*_12shoal_ledger*
-    .text._RINvNtCs*_8postcard3ser21serialize_with_flavorNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_8postcard3ser21serialize_with_flavorNtNtCs*_9shoal_api*
-    .text._RINvNtNtCs*_10shoal_node3api5reply5whole*
-    .text._RINvNtNtCs*_10shoal_node3api5reply7problemReB?_B?_EB?_*
-    .text._RINvNtNtCs*_10shoal_node3cli6client*
-    .text._RINvNtNtCs*_10shoal_node3cli6direct*
-    .text._RINvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtNtCs*_10shoal_node5drive7mailbox*
-    .text._RINvNtNtCs*_10shoal_node6config6layers*
+    .text._RINvNtCs*_8postcard2de15take_from_bytesNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_9shoal_api4text9resourcesQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB?_7flavors*
+    .text._RINvNtNtCs*_10serde_json5value2de11visit_arrayINtNvXsh_NtNtCs*_10serde_core*
+    .text._RINvNtNtCs*_10shoal_node8commands6direct*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v111Framework*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v113FrameworkInfoINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17Filters*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17Offer*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtB?_5proto2v114framework_info*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call15UpdateFrameworkINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call7Decline*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call7DeclineINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call9SubscribeINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read8optionalINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v19scheduler*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read8optionalINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call7Decline*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read8optionalINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call9Subscribe*
+    .text._RINvNtNtCs*_11shoal_mesos4json5write4listNtNtNtB?_5proto2v15Offer*
+    .text._RINvNtNtCs*_11shoal_mesos4json5write4listNtNtNtNtB?_5proto2v15value*
+    .text._RINvNtNtCs*_12shoal_config8settings*
     .text._RINvNtNtCs*_13shoal_builtin8services10preemption*
+    .text._RINvNtNtCs*_18shoal_master_shell5drive7mailbox*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceFENtNtB?_7process*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCINvMs0_NtCs*_10shoal_disk*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread*
-    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMNtNtCs*_10shoal_node*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMs5_NtNtNtCs*_5tokio*
-    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvNtNtCs*_10shoal_node5drive*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_3std4sync*
     .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
-    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtCs*_10shoal_node*
     .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
-    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_10shoal_node5drive*
+    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_4core3fmt5float29float_to_decimal_common_exactd*
     .text._RINvNtNtCs*_4core3fmt5float32float_to_decimal_common_shortestd*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtB?_3zip*
-    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_10shoal_node*
+    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol5Group*
+    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_16shoal_membership*
-    .text._RINvNtNtCs*_4http6header3map15hash_elem_using*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_10shoal_http*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_16shoal_serve_core*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_17shoal_serve_mesos*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_5hyper*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters10filter_map*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtCs*_11shoal_agent*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_10raft_proto*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterTRNtNtCs*_9shoal_api*
-    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters6filter*
     .text._RINvNtNtCs*_5prost8encoding5bytes14merge_one_copy*
     .text._RINvNtNtCs*_5prost8encoding5bytes5merge*
     .text._RINvNtNtCs*_5prost8encoding5bytes6encode*
     .text._RINvNtNtCs*_5prost8encoding6string5merge*
-    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varint*
-    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varint*
+    .text._RINvNtNtCs*_5prost8encoding6uint*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQRShECs*_12shoal_master*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_11shoal_mesos*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_12shoal_quorum*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes*
+    .text._RINvNtNtCs*_5prost8encoding7fixed325merge*
     .text._RINvNtNtCs*_5prost8encoding7message14merge_repeatedNtNtCs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding7message14merge_repeatedNtNtNtCs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_peer*
     .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_12shoal_quorum7message9Raft*
-    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtNtCs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtNtCs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding7message6encodeNtNtCs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding7message6encodeNtNtNtCs*_16shoal_membership*
-    .text._RINvNtNtCs*_5prost8encoding9btree_map11encoded_lenNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
-    .text._RINvNtNtCs*_5prost8encoding9btree_map6encodeNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
+    .text._RINvNtNtCs*_5prost8encoding9btree_map11encoded_lenNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersNvNtB?_6string11encoded_lenINvNtB?_7message11encoded_lenB??_EEB??_*
+    .text._RINvNtNtCs*_5prost8encoding9btree_map6encodeNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersINtNtB?_3vec3VechEINvNtB?_6string6encodeB??_ENvB??_11encoded_lenINvNtB?_7message6encodeB??_B??_EINvB??_11encoded_lenB??_EEB??_*
     .text._RINvNtNtCs*_5tokio4sync*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs_NtNtCs*_10shoal_node*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutINtNtNtNtB?_7runtime*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCINvNtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtNtB?_4sync*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs_NtCs*_10shoal_node*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs_NtCs*_10shoal_host*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMsb_NtNtB?_4sync*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtNtCs*_10shoal_node6gossip*
-    .text._RINvNtNtCs*_5tokio4util*
-    .text._RINvNtNtCs*_5tokio6future8block_on8block_onNCNvMs1_NtNtNtB?_4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_10shoal_node8executor5store*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtCs*_5tokio4util4wake12drop_arc_raw*
+    .text._RINvNtNtCs*_5tokio4util4wake12wake_arc_raw*
+    .text._RINvNtNtCs*_5tokio4util4wake13clone_arc_raw*
+    .text._RINvNtNtCs*_5tokio4util4wake19wake_by_ref_arc_raw*
     .text._RINvNtNtCs*_5tokio7runtime*
     .text._RINvNtNtCs*_8chacha208backends4avx*
     .text._RINvNtNtCs*_9rapidhash*
@@ -865,68 +1076,107 @@ SECTIONS {
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_10prometheus*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_5alloc6string*
     .text._RINvNtNtNtCs*_4core9core_arch*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelINtNtB?_7oneshot*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_11shoal_agent*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_5bytes*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_9shoal_api*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_10shoal_node*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_16shoal_membership*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelTNtNtCs*_9shoal_api*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMs_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw17drop_abort_handleNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw17drop_abort_handleNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver3run*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCNvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB??_9Caretaker5sweep*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4open*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4take*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell7masters*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell8handlers*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive7inbound5links*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive7inbound5serve*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive7inbound9write_all*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell6notify*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMs_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_10shoal_node3api*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_10shoal_node4peer*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_10shoal_node5drive*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8schedule*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNCNvNtNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_10shoal_node3api6basics*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_10shoal_node6gossip*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy*
-    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native5eager*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_5alloc*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyNtNtNtCs*_5tokio*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyNtNtNtCs*_8arc_swap*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native5eager7destroyINtNtCs*_4core*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native5eager7destroyNtNtNtCs*_5tokio*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recINtCs*_8hashring*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort11insert_tailNtNtCs*_10prometheus*
@@ -934,12 +1184,11 @@ SECTIONS {
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort12sort4_stableNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_12shoal_quorum*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_5alloc6string*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftRNtNtCs*_9shoal_api6member*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTINtNtCs*_5alloc4sync3ArceEB??_ENCINvMNtB??_5slice*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTINtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringNtNtCs*_10serde_json5value5ValueENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB??_4Iter*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringNtNtCs*_10serde_json5value5ValueENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB?_4iter*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_9shoal_api2id6Raft*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTReNtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftd*
@@ -956,223 +1205,266 @@ SECTIONS {
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalEB?_*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10prometheus*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_disk*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_host*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_http*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_node*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_peer*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_11shoal_agent*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_11shoal_mesos*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12clap_builder*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_client*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_config*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_keeper*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_ledger*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_master*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_offers*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_quorum*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_15shoal_telemetry*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_agent_shell*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_serve_mesos*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_18shoal_master_shell*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_18shoal_serve_native*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_3std*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_4raft*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_5bytes*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_9shoal_api*
-    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeNtNtB?_2fs*
-    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeQINtNtNtB?_8buffered*
+    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeNtNtB?_2fs4FileEECs*_18shoal_gossip_shell*
+    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
     .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readNtNtB?_2fs*
     .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readRNtNtB?_2fs*
-    .text._RINvNvNtNtCs*_6base*
-    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc*
+    .text._RINvNvNtNtCs*_6base646engine6Engine6encode5innerNtNtB?_15general_purpose14GeneralPurposeECs*_10shoal_auth*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_10shoal_node*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_18shoal_master_shell*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeReINtNtB?_3vec*
-    .text._RINvNvXs7_NtCs*_10serde_json*
-    .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9Slice*
+    .text._RINvNvXs7_NtCs*_10serde_json2deINtB?_9SeqAccesspENtNtCs*_10serde_core2de9SeqAccess17next_element_seed16has_next_elementNtNtB?_4read9SliceReadECs*_11shoal_mesos*
+    .text._RINvNvXs7_NtCs*_10serde_json2deINtB?_9SeqAccesspENtNtCs*_10serde_core2de9SeqAccess17next_element_seed16has_next_elementNtNtB?_4read9SliceReadECs*_12shoal_client*
+    .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9SliceReadECs*_11shoal_mesos*
+    .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9SliceReadECs*_12shoal_client*
     .text._RINvXNtCs*_16shoal_membership*
     .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
     .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQNtNtCs*_12shoal_ledger4form4FormECs*_12shoal_offers*
-    .text._RINvXNtNtCs*_10serde_json5value2deNtB?_5ValueNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtB?_2de12DeserializerNtNtB?_4read9SliceReadEECs*_10shoal_node*
-    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeNtB?_10Serializer*
+    .text._RINvXNtNtCs*_10serde_json5value2deNtB?_5ValueNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtB?_2de12DeserializerNtNtB?_4read9SliceReadEECs*_12shoal_client*
+    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeNtB?_10SerializerECs*_10shoal_node*
+    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeNtB?_10SerializerECs*_18shoal_serve_native*
     .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQNtNvXs_B?_B?_NtNtCs*_4core3fmt7Display3fmt15WriterFormatterEEB?_*
     .text._RINvXNtNtCs*_11shoal_mesos4json*
+    .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inTNtNtB?_6string*
     .text._RINvXNvNtCs*_10shoal_disk6record*
     .text._RINvXNvNtCs*_10shoal_disk6records*
     .text._RINvXNvNtCs*_10shoal_disk6records_1__NtB?_4Meta*
     .text._RINvXNvNtCs*_10shoal_disk8snapshot*
-    .text._RINvXNvNtCs*_12shoal_keeper8protocol1__NtB?_7Request*
+    .text._RINvXNvNtCs*_12shoal_client7upgrade*
+    .text._RINvXNvNtCs*_12shoal_client7upgrades*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocol1__NtB?_7RequestNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerINtNtB??_7flavors12ExtendFlavorINtNtCs*_5alloc3vec3VechEEEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocolsA_1__NtB?_6Answer*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocolsB_1__NtB?_6AnswerNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
     .text._RINvXNvNtCs*_12shoal_keeper8protocols_1__NtB?_7Request*
-    .text._RINvXNvNtCs*_12shoal_master4peers*
-    .text._RINvXNvNtCs*_12shoal_master4peers_1__NtB?_13Ledger*
-    .text._RINvXNvNtCs*_12shoal_master5state*
+    .text._RINvXNvNtCs*_12shoal_master4peer1__NtB?_13LedgerMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors9alloc_vec8AllocVecEECs*_18shoal_master_shell*
+    .text._RINvXNvNtCs*_12shoal_master4peers0_1__NtB?_9Forwarded*
+    .text._RINvXNvNtCs*_12shoal_master4peers1_1__NtB?_9Forwarded*
+    .text._RINvXNvNtCs*_12shoal_master4peers_1__NtB?_13LedgerMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXNvNtCs*_12shoal_master5state1__NtB?_7Outcome*
+    .text._RINvXNvNtCs*_12shoal_master5states_1__NtB?_7OutcomeNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEEB?_*
     .text._RINvXNvNtCs*_12shoal_master6config*
     .text._RINvXNvNtCs*_12shoal_master6configs_1__NtB?_10Master*
     .text._RINvXNvNtCs*_12shoal_master7charter*
-    .text._RINvXNvNtCs*_12shoal_master7charters*
     .text._RINvXNvNtCs*_12shoal_master7charters_1__NtB?_14Charter*
-    .text._RINvXNvNtCs*_12shoal_offers7command*
     .text._RINvXNvNtCs*_12shoal_offers7commands*
+    .text._RINvXNvNtCs*_12shoal_offers7outcome1__NtB?_7Outcome*
     .text._RINvXNvNtCs*_12shoal_quorum*
+    .text._RINvXNvNtCs*_9shoal_api14resource_bytess_1__NtB?_7DecodedNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXNvNtCs*_9shoal_api2id1__NtB?_10Generation*
     .text._RINvXNvNtCs*_9shoal_api2ids0_1__NtB?_11Incarnation*
     .text._RINvXNvNtCs*_9shoal_api2ids2_1__NtB?_5Epoch*
     .text._RINvXNvNtCs*_9shoal_api2ids4_1__NtB?_5Index*
     .text._RINvXNvNtCs*_9shoal_api2ids6_1__NtB?_4Term*
     .text._RINvXNvNtCs*_9shoal_api2ids8_1__NtB?_6Raft*
-    .text._RINvXNvNtCs*_9shoal_api2idsE_1__NtB?_9Request*
     .text._RINvXNvNtCs*_9shoal_api2idsI_1__NtB?_5Fence*
     .text._RINvXNvNtCs*_9shoal_api2idsJ_1__NtB?_5Fence*
-    .text._RINvXNvNtCs*_9shoal_api2idsa_1__NtB?_11Launch*
+    .text._RINvXNvNtCs*_9shoal_api2idsa_1__NtB?_11LaunchIndexNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard*
     .text._RINvXNvNtCs*_9shoal_api2idsc_1__NtB?_6Node*
-    .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7Agent*
+    .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
+    .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNvNtCs*_9shoal_api2idsj_1__NtB?_7Agent*
     .text._RINvXNvNtCs*_9shoal_api2idsk_1__NtB?_7Offer*
     .text._RINvXNvNtCs*_9shoal_api2idsl_1__NtB?_7Offer*
-    .text._RINvXNvNtCs*_9shoal_api2idsm_1__NtB?_11Framework*
     .text._RINvXNvNtCs*_9shoal_api2idsn_1__NtB?_11Framework*
-    .text._RINvXNvNtCs*_9shoal_api2idso_1__NtB?_6Task*
-    .text._RINvXNvNtCs*_9shoal_api2idsq_1__NtB?_10Executor*
-    .text._RINvXNvNtCs*_9shoal_api2idss_1__NtB?_4Role*
-    .text._RINvXNvNtCs*_9shoal_api2idsu_1__NtB?_9Principal*
-    .text._RINvXNvNtCs*_9shoal_api2idsw_1__NtB?_4Name*
     .text._RINvXNvNtCs*_9shoal_api4time1__NtB?_7Instant*
     .text._RINvXNvNtCs*_9shoal_api4times0_1__NtB?_9TimestampNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
     .text._RINvXNvNtCs*_9shoal_api4times0_1__NtB?_9TimestampNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
-    .text._RINvXNvNtCs*_9shoal_api5agent1__NtB?_8Host*
     .text._RINvXNvNtCs*_9shoal_api5agents8_1__NtB?_9Agent*
     .text._RINvXNvNtCs*_9shoal_api5agents9_1__NtB?_9Agent*
-    .text._RINvXNvNtCs*_9shoal_api7servicesE_1__NtB?_12Deployment*
-    .text._RINvXNvNtCs*_9shoal_api7sessions3_1__NtB?_12Agent*
-    .text._RINvXNvNtCs*_9shoal_api7sessions_1__NtB?_5Hello*
-    .text._RINvXNvNtCs*_9shoal_api7sessionsb_1__NtB?_13Master*
-    .text._RINvXNvNtCs*_9shoal_api8resource1__NtB?_6Amount*
+    .text._RINvXNvNtCs*_9shoal_api5levels_1__NtB?_11Format*
+    .text._RINvXNvNtCs*_9shoal_api7sessions2_1__NtB?_12AgentMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors9alloc_vec8AllocVecEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtCs*_9shoal_api7sessions3_1__NtB?_12AgentMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXNvNtCs*_9shoal_api7sessions_1__NtB?_5HelloNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXNvNtCs*_9shoal_api7sessions_1__NtB?_5HelloNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXNvNtCs*_9shoal_api7sessionsa_1__NtB?_13MasterMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
+    .text._RINvXNvNtCs*_9shoal_api7sessionsb_1__NtB?_13MasterMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtCs*_9shoal_api8resource1__NtB?_6AmountNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
+    .text._RINvXNvNtCs*_9shoal_api8resource1__NtB?_6AmountNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNvNtCs*_9shoal_api8resources0_1__NtB?_5RangeNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
     .text._RINvXNvNtCs*_9shoal_api8resources0_1__NtB?_5RangeNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNvNtCs*_9shoal_api9framework*
     .text._RINvXNvNtCs*_9shoal_api9frameworks*
-    .text._RINvXNvNtNtCs*_12shoal_offers9allocator4plan*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_12shoal_keeper8protocol4Task*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_12shoal_master*
+    .text._RINvXNvNtNtCs*_12shoal_offers9allocator4plans_1__NtB?_8New*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtB?_6string6StringENtB?_7Visitor9visit_seqQNtNtNtCs*_10serde_json*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_12shoal_client*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_12shoal_master4peer*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id6Raft*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id7Offer*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api5agent*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api7session*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource5Range*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8Resource*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtNtCs*_12shoal_offers*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8ResourceENtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8ResourceENtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtNtCs*_12shoal_offers9allocator4plan*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorTNtNtCs*_9shoal_api2id9Request*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v114framework_info*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v19scheduler*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v111Framework*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v113Framework*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v17Filters*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v17Offer*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtB?_5proto2v114framework_info*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call15Update*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call7DeclineEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call9Subscribe*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneNtNtB?_7element4Text*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json4readINtB?_3OneNtNtB?_7element6Double*
-    .text._RINvXs0_NtNtCs*_11shoal_mesos4json9generated*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtB??_6string*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6option*
+    .text._RINvXs0_NtNtCs*_11shoal_mesos*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_4take*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger5table4Iter*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8Into*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_9enumerate*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_9enumerate9EnumerateINtNtNtB?_5slice4iter4Itery*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_config3key*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_16shoal_membership*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvNtNtCs*_11shoal_mesos*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api2id*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXs_NtCs*_12shoal_config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXse_NtCs*_12shoal_config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXsm_NtCs*_12shoal_config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api2id10Executor*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5offer*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCNvNtCs*_11shoal_mesos*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtB?_3net*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_5tokio*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterReENCNvMs_NtCs*_10shoal_peer*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterReENCNvMs_NtCs*_16shoal_serve_core*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4Iterj*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtB??_6string*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_quorum*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterINtNtB??_4sync*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api2id7Task*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4Itery*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map6Values*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3set4IterTNtNtCs*_9shoal_api*
-    .text._RINvXs0_NvXNvNtCs*_12shoal_offers*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3set4IterNtNtCs*_9shoal_api2id11Container*
     .text._RINvXs1B_NtNtCs*_11shoal_mesos*
     .text._RINvXs1B_NtNtCs*_16shoal_membership*
     .text._RINvXs1_Cs*_8poly*
     .text._RINvXs1_NtCs*_5prost*
+    .text._RINvXs1_NtNtCs*_10serde_json*
     .text._RINvXs1_NtNtCs*_11shoal_mesos*
     .text._RINvXs1e_NtNtNtCs*_3std*
     .text._RINvXs1o_NtNtCs*_10serde_core*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtB?_4Iter*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB?_3vec*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_mesos*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Node*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Agent*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Task*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id*
-    .text._RINvXs2_NtNtCs*_10shoal_node4peer*
-    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_4ListINtNtB?_7element6ObjectNtNtNtB?_5proto2v17OfferIdEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_4ListINtNtB?_7element6ObjectNtNtNtNtB?_5proto2v114framework_info10CapabilityEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_4ListNtNtB?_7element4TextENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id7TaskKeyRNtNtB??_7session*
+    .text._RINvXs2_NtCs*_10shoal_peer5frameNtB?_9HandshakeNtNtCs*_5prost7message7Message11merge_fieldQNtNtCs*_5bytes5bytes5BytesEB?_*
+    .text._RINvXs2_NtNtCs*_10serde_json5value*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneNtNtB?_7element4Text*
     .text._RINvXs2_NtNtCs*_11shoal_mesos4json9generated*
     .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterINtNtNtNtCs*_5hyper*
-    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterNtNtCs*_11shoal_agent*
     .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterTNtNtCs*_16shoal_membership*
-    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterTNtNtCs*_9shoal_api*
-    .text._RINvXs2h_NtNtCs*_11shoal_mesos5proto2v1NtB?_13FrameworkInfoNtNtCs*_5prost7message7Message10encode_raw*
-    .text._RINvXs37_NtNtCs*_11shoal_mesos*
-    .text._RINvXs3_NtNtCs*_11shoal_mesos4json7elementINtB?_5NamedNtNtNtNtNtB?_5proto2v114framework_info*
-    .text._RINvXs3_NtNtCs*_11shoal_mesos4json7elementINtB?_5NamedNtNtNtNtNtB?_5proto2v19scheduler*
-    .text._RINvXs3_NtNtCs*_8postcard2de*
-    .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api*
-    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3Arce*
+    .text._RINvXs2h_NtNtCs*_11shoal_mesos5proto2v1NtB?_13FrameworkInfoNtNtCs*_5prost7message7Message10encode_rawINtNtCs*_5alloc3vec3VechEEB?_*
+    .text._RINvXs38_NtNtCs*_11shoal_mesos*
+    .text._RINvXs39_NtNtCs*_11shoal_mesos*
+    .text._RINvXs3_NtCs*_5prost*
+    .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_12shoal_master*
+    .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_12shoal_offers*
+    .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_17shoal_agent_shell*
+    .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_18shoal_master_shell*
+    .text._RINvXs3b_NtNtCs*_11shoal_mesos*
+    .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api4call*
+    .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api7session*
+    .text._RINvXs3p_NtNtCs*_10serde_core*
+    .text._RINvXs3q_NtNtCs*_11shoal_mesos*
+    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard*
     .text._RINvXs4_Cs*_8chacha*
     .text._RINvXs4_NtCs*_10serde_json6numberNtB?_6NumberNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQNtNvXs_NtB?_5value*
-    .text._RINvXs4_NtNtCs*_10serde_json5value*
+    .text._RINvXs4_NtNtCs*_10serde_json5value3ser*
+    .text._RINvXs4_NtNtCs*_11shoal_mesos4json7elementINtB?_6ObjectNtNtNtB?_5proto2v17Offer*
+    .text._RINvXs4_NtNtCs*_11shoal_mesos4json7elementINtB?_6ObjectNtNtNtNtB?_5proto2v114framework_info*
     .text._RINvXs4_NtNtCs*_11shoal_mesos4json9generated*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_node*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_host*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api3job*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_10raft_proto*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterRNtNtNtCs*_11shoal_agent*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_3std*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTReNtNtB?_6string*
     .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer18deserialize_string*
-    .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer18deserialize_structNtNvXNvNtNtCs*_10shoal_node3cli*
+    .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer18deserialize_structNtNvXNvNtCs*_12shoal_client6client*
     .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters4take4TakeNtNtNtB?_3str4iter5CharsEECs*_11shoal_mesos*
+    .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters6filter*
     .text._RINvXs5_NtNtCs*_11shoal_mesos*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes5bytes5BytesECs*_12shoal_offers*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api5agent*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldm*
-    .text._RINvXs6_NtNtCs*_11shoal_mesos4json4readINtB?_5WholeNtNtNtNtB?_5proto2v19scheduler4CallENtNtCs*_10serde_core2de7Visitor9visit_mapINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_4core*
-    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_5alloc*
+    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes*
+    .text._RINvXs6_NtNtCs*_10serde_core2de5implsNtNtCs*_5alloc6string6StringNtB?_11Deserialize11deserializeINtNtCs*_10serde_json2de6MapKeyNtNtB??_4read9Slice*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_5alloc*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5alloc*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api*
     .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldNtNtCs*_9shoal_api*
-    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
-    .text._RINvXs7_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call15Update*
-    .text._RINvXs7_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call7Decline*
-    .text._RINvXs7_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call9Subscribe*
-    .text._RINvXs9_NtCs*_10serde_json*
+    .text._RINvXs8_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB?_E9from_iterINtNtNtB?_8adapters3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_16shoal_membership*
+    .text._RINvXs8_NtCs*_9shoal_api*
+    .text._RINvXs8_NtNtCs*_11shoal_mesos4json4readINtB?_5WholeNtNtNtNtB?_5proto2v19scheduler*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtCs*_4core*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element5NamedNtNtNtNtNtB??_5proto2v114framework_info*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element6ObjectNtNtNtB??_5proto2v111Framework*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element6ObjectNtNtNtB??_5proto2v113Framework*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element6ObjectNtNtNtB??_5proto2v17Filters*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneNtNtB??_7element6Double*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read4ListINtNtB??_7element6ObjectNtNtNtB??_5proto2v17Offer*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read4ListINtNtB??_7element6ObjectNtNtNtNtB??_5proto2v114framework_info*
+    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read4ListNtNtB??_7element*
     .text._RINvXs9_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes*
     .text._RINvXs9_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api5agent*
     .text._RINvXsB_NtNtCs*_16shoal_membership*
     .text._RINvXsH_NtNtCs*_16shoal_membership*
-    .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_10shoal_node*
+    .text._RINvXsL_NtNtCs*_10serde_core*
     .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
-    .text._RINvXs_NtCs*_9shoal_api4text*
+    .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXs_NtCs*_9shoal_api4textINtB?_4TextNCINvB?_8resource*
     .text._RINvXs_NtNtCs*_11shoal_mesos4json9generated*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structo*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_struct*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structo*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainIB?_INtNtNtB?_5slice*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtNtCs*_5alloc*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_7flatten*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtNtCs*_3std*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtB?_5slice*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copied*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtNtB?_5slice*
     .text._RINvXs_NtNtNtCs*_4rand*
-    .text._RINvXs_NvXsy_NtNtCs*_10serde_core*
+    .text._RINvXs_NvXsy_NtNtCs*_10serde_core2de5implsNtNtCs*_4core4time8DurationNtB?_11Deserialize11deserializeNtB?_15DurationVisitorNtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXsb_NtNtCs*_5alloc*
     .text._RINvXsd_NtNtCs*_11shoal_mesos*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters10filter_map*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB?_4Iter*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6cloned*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters7flatten*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id11ContainerIdEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id11Framework*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtB??_8adapters*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB?_3vec*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api9framework*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_10shoal_node*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_17shoal_agent_shell*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_13shoal_builtin*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api11maintenance*
@@ -1191,45 +1483,49 @@ SECTIONS {
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTNtNtCs*_9shoal_api*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTyNtNtCs*_9shoal_api*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTyy*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetReEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRuEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRyEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetmEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratormE9from_iterINtNtNtB??_8adapters6copied*
     .text._RINvXse_NtCs*_10prometheus*
     .text._RINvXse_NtCs*_10serde_json3serNtB?_15PrettyFormatterNtB?_9Formatter10end_object*
-    .text._RINvXse_NtCs*_10serde_json3serNtB?_15PrettyFormatterNtB?_9Formatter9end_array*
     .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_12shoal_quorum*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id*
+    .text._RINvXse_NtNtCs*_11shoal_mesos*
     .text._RINvXsg_NtCs*_12shoal_quorum*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_master4peer*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api5agent*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_keeper*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id6Node*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id7Offer*
     .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api8resource*
     .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtNtCs*_12shoal_offers*
     .text._RINvXsj_NtNtCs*_16shoal_membership*
-    .text._RINvXsk_NtNtCs*_10serde_core3ser5implsINtNtCs*_4core6result6ResultNtNtCs*_12shoal_offers*
     .text._RINvXsl_NtNtCs*_10serde_core3ser5implsNtNtCs*_4core4time8DurationNtB?_9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
     .text._RINvXsl_NtNtCs*_10serde_core3ser5implsNtNtCs*_4core4time8DurationNtB?_9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXss_NtCs*_9hashbrown*
+    .text._RINvXsy_NtNtCs*_10serde_core*
     .text._RINvXsz_NtCs*_12shoal_quorum*
-    .text._RINvYINtNtCs*_10serde_json2de9MapAccessNtNtB?_4read9Slice*
-    .text._RINvYINtNtNtCs*_4core3str*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
+    .text._RINvYINtNtNtCs*_4core3str4iter5SplitNtB?_12IsWhitespaceENtNtNtNtB?_4iter6traits8iterator8Iterator8try_folduNCINvNvB??_4find5checkReQNtB?_10IsNotEmptyE0INtNtNtB?_3ops12control_flow11ControlFlowB??_EECs*_10shoal_host*
+    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtB?_6string*
     .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_master*
     .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_9shoal_api*
     .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtCs*_9shoal_api*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc4sync3Arce*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc4sync*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtNtNtCs*_5alloc*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_12shoal_offers7command*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_4core*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_5bytes*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_5bytes5bytes5BytesECs*_12shoal_offers*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_9shoal_api2id*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementm*
-    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map3MapIB?_INtNtCs*_12shoal_ledger*
-    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
-    .text._RINvYINtNtNtNtCs*_5alloc11collections9vec_deque*
+    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RINvYINtNtNtNtCs*_5alloc11collections*
+    .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
+    .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_18shoal_master_shell*
+    .text._RINvYNtNtCs*_10shoal_peer5frame9Handshake*
     .text._RINvYNtNtCs*_11rand_chacha*
     .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtB?_5ValueEECs*_10shoal_node*
-    .text._RINvYNtNtNtCs*_10shoal_node4peer*
+    .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtB?_5ValueEECs*_18shoal_serve_native*
+    .text._RINvYNtNtNtCs*_10serde_json5value3ser12SerializeMapNtNtCs*_10serde_core3ser12SerializeMap15serialize_entryNtNtCs*_5alloc6string6StringNtB?_5ValueECs*_10shoal_node*
     .text._RINvYNtNtNtCs*_16shoal_membership4talk4wire11Event*
     .text._RINvYNtNtNtCs*_16shoal_membership7message*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc*
@@ -1238,31 +1534,36 @@ SECTIONS {
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRjECs*_5tokio*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRyECs*_10prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_onem*
-    .text._RINvYQINtNtCs*_10serde_json3ser10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core*
-    .text._RINvYQINtNtNtCs*_8postcard2de*
+    .text._RINvYNtNtNtCs*_6base*
+    .text._RINvYQINtNtCs*_10serde_json3ser10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core3ser10Serializer11collect_seq*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api5agent*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtNtCs*_12shoal_offers*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtNtNtCs*_5alloc*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api8resource5Range*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api8resource8ResourceECs*_12shoal_offers*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_master*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7service*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecTNtNtCs*_9shoal_api*
     .text._RINvYQNtNtCs*_12shoal_ledger4form4FormNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtNtNtCs*_5alloc*
     .text._RINvYQNtNtCs*_12shoal_ledger4form4FormNtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api*
     .text._RINvYQQNtNtCs*_16shoal_membership*
     .text._RNCINvCs*_20signal_hook_registry*
-    .text._RNCINvMNtNtCs*_4core*
-    .text._RNCINvMNtNtCs*_5tokio*
-    .text._RNCINvMNtNtNtCs*_5tokio*
+    .text._RNCINvMNtNtCs*_4core3net*
+    .text._RNCINvMNtNtCs*_5tokio7runtime7builder*
+    .text._RNCINvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream7connectTRetEE0Cs*_17shoal_agent_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtB?_14reentrant_lock*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_4core*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc4sync3ArcNtNtCs*_10shoal_node*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc4sync3ArcNtNtCs*_10shoal_auth*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10prometheus*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10shoal_node*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10shoal_auth*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_gossip_shell*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_master_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_9shoal_api*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_10shoal_node*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_15shoal_telemetry*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_17shoal_agent_shell*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_18shoal_master_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_5tokio*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_6rustix*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCNvMNtB?_9lazy_lock*
@@ -1272,131 +1573,140 @@ SECTIONS {
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvNtB?_2rt*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvNtNtNtNtCs*_4rand*
     .text._RNCINvMs2_NtCs*_9once_cell*
+    .text._RNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node*
     .text._RNCINvNtCs*_3std*
     .text._RNCINvNtNtCs*_5tokio*
-    .text._RNCINvNtNtNtCs*_4core4iter8adapters3map8map_fold*
-    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenNtNtCs*_3std2fs7ReadDiruINtNtNtB?_3ops12control_flow11ControlFlowNtNtB??_4path*
-    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenNtNtCs*_3std2fs7ReadDiruINtNtNtB?_3ops12control_flow11ControlFlowNtNtCs*_5alloc6string6StringENCINvB?_15try_flatten_oneINtNtB?_6result6ResultNtB??_8DirEntryNtNtNtB??_2io5error5ErrorEuB??_NCINvNtB?_10filter_map*
-    .text._RNCNCNvNtNtCs*_10shoal_node3api*
-    .text._RNCNCNvNtNtCs*_10shoal_node4peer*
-    .text._RNCNCNvNtNtCs*_10shoal_node5drive*
+    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenINtNtNtB?_3str*
+    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenNtNtCs*_3std2fs7ReadDiruINtNtNtB?_3ops12control_flow11ControlFlowNtNtCs*_5alloc*
+    .text._RNCNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node*
+    .text._RNCNCNvNtCs*_10shoal_peer8listener5serve00Cs*_10shoal_node*
+    .text._RNCNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
     .text._RNCNvMNtCs*_10shoal_node3dev*
     .text._RNCNvMNtCs*_10shoal_node4node*
-    .text._RNCNvMNtCs*_10shoal_node6gossip*
-    .text._RNCNvMNtCs*_10shoal_node6scaler*
-    .text._RNCNvMNtCs*_10shoal_node8executor*
+    .text._RNCNvMNtCs*_10shoal_node6reload*
     .text._RNCNvMNtCs*_12shoal_offers*
-    .text._RNCNvMNtNtCs*_10shoal_node3api5shoal*
-    .text._RNCNvMNtNtCs*_10shoal_node3dev*
-    .text._RNCNvMNtNtCs*_10shoal_node6config*
-    .text._RNCNvMNtNtCs*_10shoal_node8executor4wireNtB?_5Wires4dial*
-    .text._RNCNvMNtNtCs*_10shoal_node8executor6keeper*
-    .text._RNCNvMNtNtCs*_10shoal_node8executor6window*
+    .text._RNCNvMNtCs*_17shoal_agent_shell*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request*
+    .text._RNCNvMNtCs*_18shoal_serve_native*
+    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
+    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime6window*
     .text._RNCNvMNtNtCs*_5tokio4sync*
     .text._RNCNvMNtNtNtCs*_5tokio*
-    .text._RNCNvMs0_NtNtCs*_10shoal_node4peer*
-    .text._RNCNvMs0_NtNtCs*_10shoal_node5drive*
-    .text._RNCNvMs0_NtNtCs*_10shoal_node6gossip*
+    .text._RNCNvMs0_NtCs*_10shoal_peer*
+    .text._RNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RNCNvMs0_NtNtCs*_18shoal_master_shell*
     .text._RNCNvMs0_NtNtNtCs*_5tokio*
-    .text._RNCNvMs1_NtNtNtCs*_3std4sync4mpmc4list*
-    .text._RNCNvMs1_NtNtNtCs*_5tokio*
+    .text._RNCNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE4send0Cs*_10shoal_node*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE6closed*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
     .text._RNCNvMs2_NtNtCs*_5tokio*
-    .text._RNCNvMs4_NtNtCs*_10shoal_node*
-    .text._RNCNvMs5_NtNtCs*_10shoal_node*
+    .text._RNCNvMs4_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_18shoal_master_shell*
+    .text._RNCNvMs5_NtCs*_10shoal_peer*
     .text._RNCNvMs5_NtNtNtCs*_5tokio*
-    .text._RNCNvMs_NtCs*_10shoal_node*
+    .text._RNCNvMs_NtCs*_10shoal_host*
     .text._RNCNvMs_NtCs*_12shoal_quorum*
-    .text._RNCNvMs_NtNtCs*_10shoal_node5drive*
-    .text._RNCNvMs_NtNtCs*_10shoal_node6gossip*
-    .text._RNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB?_6Driver3run*
-    .text._RNCNvMs_NtNtCs*_10shoal_node8executor6keeper*
+    .text._RNCNvMs_NtNtCs*_10shoal_http*
+    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run*
+    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RNCNvMs_NtNtCs*_18shoal_master_shell*
     .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Order*
-    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_10shoal_node*
-    .text._RNCNvMsb_NtNtCs*_5tokio*
-    .text._RNCNvNtCs*_10shoal_node3api8dispatch*
-    .text._RNCNvNtCs*_10shoal_node3dev3runs_0B?_*
+    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_17shoal_agent_shell*
+    .text._RNCNvNtCs*_10shoal_disk*
+    .text._RNCNvNtCs*_10shoal_http4body*
     .text._RNCNvNtCs*_10shoal_node4node*
-    .text._RNCNvNtCs*_10shoal_node4tags*
-    .text._RNCNvNtCs*_10shoal_node6scaler*
-    .text._RNCNvNtCs*_10shoal_node7masters*
-    .text._RNCNvNtCs*_10shoal_node7metrics*
-    .text._RNCNvNtCs*_10shoal_node7outputs*
-    .text._RNCNvNtCs*_10shoal_node8handlers*
+    .text._RNCNvNtCs*_10shoal_node8dispatch8dispatch*
+    .text._RNCNvNtCs*_10shoal_peer8listener5serve0Cs*_10shoal_node*
+    .text._RNCNvNtCs*_10shoal_peer9handshake4dial*
     .text._RNCNvNtCs*_12shoal_keeper*
+    .text._RNCNvNtCs*_16shoal_serve_core7listing*
+    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler*
+    .text._RNCNvNtCs*_18shoal_gossip_shell*
+    .text._RNCNvNtCs*_18shoal_master_shell*
+    .text._RNCNvNtCs*_18shoal_serve_native10autoscaler*
+    .text._RNCNvNtCs*_18shoal_serve_native7members*
     .text._RNCNvNtCs*_5tokio*
-    .text._RNCNvNtNtCs*_10shoal_node3api4body*
-    .text._RNCNvNtNtCs*_10shoal_node3api6server*
-    .text._RNCNvNtNtCs*_10shoal_node3api7listing*
-    .text._RNCNvNtNtCs*_10shoal_node3api7members*
-    .text._RNCNvNtNtCs*_10shoal_node3api9scheduler*
-    .text._RNCNvNtNtCs*_10shoal_node3cli6direct*
-    .text._RNCNvNtNtCs*_10shoal_node4peer*
-    .text._RNCNvNtNtCs*_10shoal_node5drive*
-    .text._RNCNvNtNtCs*_10shoal_node6gossip6memory*
-    .text._RNCNvNtNtCs*_10shoal_node6gossip7streams*
-    .text._RNCNvNtNtCs*_10shoal_node6notify7courier*
-    .text._RNCNvNtNtCs*_10shoal_node7keyring4back*
-    .text._RNCNvNtNtCs*_10shoal_node7keyring7cluster5serve*
-    .text._RNCNvNtNtCs*_10shoal_node8executor4wire*
-    .text._RNCNvNtNtCs*_10shoal_node8executor5drive*
-    .text._RNCNvNtNtCs*_10shoal_node8executor6keeper*
-    .text._RNCNvNtNtCs*_10shoal_node8executor7sandbox*
-    .text._RNCNvNtNtNtCs*_10shoal_node3api5agent7relayed*
+    .text._RNCNvNtNtCs*_10shoal_node8commands*
+    .text._RNCNvNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime7sandbox*
+    .text._RNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
+    .text._RNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
+    .text._RNCNvNtNtCs*_18shoal_gossip_shell7keyring4back*
+    .text._RNCNvNtNtCs*_18shoal_gossip_shell7keyring7cluster5serve*
+    .text._RNCNvNtNtCs*_18shoal_master_shell*
     .text._RNCNvNtNtNtCs*_3std*
     .text._RNCNvNtNtNtNtCs*_3std*
     .text._RNCNvXs3_NtNtCs*_8arc_swap*
+    .text._RNSINvNtNtNtCs*_12clap_builder*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
-    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtCs*_10shoal_node*
+    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
-    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_10shoal_node5drive*
+    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
+    .text._RNvCs*_12shoal_config7checked*
     .text._RNvCs*_12shoal_keeper*
     .text._RNvCs*_20signal_hook_registry*
     .text._RNvCs*_5shoal*
     .text._RNvCs*_8httparse*
     .text._RNvCs*_9crc*
-    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio*
+    .text._RNvMCs*_12shoal_imagesNtB?_6Images5prune*
+    .text._RNvMCs*_12shoal_imagesNtB?_6Images5sweep*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardINtNtB?_7oneshot*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_10shoal_node*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_10shoal_peer*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_18shoal_gossip_shell*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_18shoal_master_shell*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtNtCs*_16shoal_membership*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardTNtNtCs*_9shoal_api*
     .text._RNvMNtCs*_10prometheus*
     .text._RNvMNtCs*_10shoal_disk3log*
     .text._RNvMNtCs*_10shoal_disk6record*
     .text._RNvMNtCs*_10shoal_disk8snapshot*
-    .text._RNvMNtCs*_10shoal_node3api*
+    .text._RNvMNtCs*_10shoal_host4stop*
+    .text._RNvMNtCs*_10shoal_host7cgroups*
+    .text._RNvMNtCs*_10shoal_host7machine*
+    .text._RNvMNtCs*_10shoal_http*
     .text._RNvMNtCs*_10shoal_node3dev*
     .text._RNvMNtCs*_10shoal_node4node*
-    .text._RNvMNtCs*_10shoal_node4stop*
-    .text._RNvMNtCs*_10shoal_node6gossipNtB?_6Gossip10happenings*
-    .text._RNvMNtCs*_10shoal_node6gossipNtB?_6Gossip2me*
-    .text._RNvMNtCs*_10shoal_node6gossipNtB?_6Gossip5times*
-    .text._RNvMNtCs*_10shoal_node6imagesNtB?_6Images3new*
-    .text._RNvMNtCs*_10shoal_node6imagesNtB?_6Images5prune*
-    .text._RNvMNtCs*_10shoal_node6imagesNtB?_6Images5sweep*
-    .text._RNvMNtCs*_10shoal_node7cgroups*
-    .text._RNvMNtCs*_10shoal_node7keyring*
-    .text._RNvMNtCs*_10shoal_node7machine*
-    .text._RNvMNtCs*_10shoal_node8executor*
+    .text._RNvMNtCs*_10shoal_node6reloadNtB?_8Reloader3new*
+    .text._RNvMNtCs*_10shoal_peer*
     .text._RNvMNtCs*_11shoal_agent5timer*
     .text._RNvMNtCs*_11shoal_agent6frames*
-    .text._RNvMNtCs*_11shoal_agent6recordNtB?_6Record6encode*
+    .text._RNvMNtCs*_11shoal_agent6record*
     .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent11end_if_over*
     .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent3new*
     .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent4step*
     .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent6output*
     .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent6record*
     .text._RNvMNtCs*_11shoal_mesos4call*
-    .text._RNvMNtCs*_11shoal_mesos5event*
     .text._RNvMNtCs*_11shoal_mesos6master*
+    .text._RNvMNtCs*_12shoal_config*
+    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table10is_running*
+    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table10signal_all*
     .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table2of*
     .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table4reap*
     .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table7records*
     .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table7shorten*
+    .text._RNvMNtCs*_12shoal_keeper6aroundNtB?_6Around3new*
     .text._RNvMNtCs*_12shoal_keeper6client*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups14dissolve_spare*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4make*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4next*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4tidy*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups5leave*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups8make_one*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups9take_back*
-    .text._RNvMNtCs*_12shoal_keeper6server*
+    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server3run*
+    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server4reap*
+    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server5force*
+    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server5start*
     .text._RNvMNtCs*_12shoal_keeper7journal*
     .text._RNvMNtCs*_12shoal_keeper7process*
     .text._RNvMNtCs*_12shoal_keeper8handover*
@@ -1405,16 +1715,24 @@ SECTIONS {
     .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api*
     .text._RNvMNtCs*_12shoal_master10frameworksNtNtB?_6master6Master13stream_closed*
     .text._RNvMNtCs*_12shoal_master10frameworksNtNtB?_6master6Master6notify*
-    .text._RNvMNtCs*_12shoal_master4lazy*
-    .text._RNvMNtCs*_12shoal_master4lead*
     .text._RNvMNtCs*_12shoal_master5queue*
     .text._RNvMNtCs*_12shoal_master5reads*
     .text._RNvMNtCs*_12shoal_master5state*
     .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master14session_closed*
     .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master15session_changed*
     .text._RNvMNtCs*_12shoal_master6guests*
-    .text._RNvMNtCs*_12shoal_master6leases*
-    .text._RNvMNtCs*_12shoal_master6master*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master10keep_house*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master10share_book*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master11poll_output*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master13next_deadline*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master19submit_at_any_level*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master3new*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master4step*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master6submit*
+    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master7own_row*
+    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members6status*
+    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members8level_of*
+    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members8look_for*
     .text._RNvMNtCs*_12shoal_master7narrate*
     .text._RNvMNtCs*_12shoal_master7propose*
     .text._RNvMNtCs*_12shoal_master7streams*
@@ -1426,7 +1744,6 @@ SECTIONS {
     .text._RNvMNtCs*_12shoal_offers11maintenanceNtNtB?_5state6Offers10machine_of*
     .text._RNvMNtCs*_12shoal_offers11maintenanceNtNtB?_5state6Offers9must_wait*
     .text._RNvMNtCs*_12shoal_offers12subscription*
-    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers10hold_after*
     .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers10last_epoch*
     .text._RNvMNtCs*_12shoal_offers5quota*
     .text._RNvMNtCs*_12shoal_offers6orders*
@@ -1455,64 +1772,35 @@ SECTIONS {
     .text._RNvMNtCs*_12shoal_quorum9bootstrap*
     .text._RNvMNtCs*_12tracing_core*
     .text._RNvMNtCs*_16chacha*
-    .text._RNvMNtCs*_16shoal_membership4join*
-    .text._RNvMNtCs*_16shoal_membership4jury*
-    .text._RNvMNtCs*_16shoal_membership4news*
-    .text._RNvMNtCs*_16shoal_membership4pull*
-    .text._RNvMNtCs*_16shoal_membership4send*
-    .text._RNvMNtCs*_16shoal_membership4sync*
-    .text._RNvMNtCs*_16shoal_membership5table*
-    .text._RNvMNtCs*_16shoal_membership6timing*
-    .text._RNvMNtCs*_16shoal_membership7hearsay*
-    .text._RNvMNtCs*_16shoal_membership7machine*
-    .text._RNvMNtCs*_16shoal_membership7receive*
-    .text._RNvMNtCs*_16shoal_membership8schedule*
-    .text._RNvMNtCs*_16shoal_membership9strangers*
+    .text._RNvMNtCs*_16shoal_membership*
+    .text._RNvMNtCs*_16shoal_serve_core5state*
+    .text._RNvMNtCs*_17shoal_agent_shell*
+    .text._RNvMNtCs*_17shoal_serve_mesos*
+    .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip10happenings*
+    .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip2me*
+    .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip5times*
+    .text._RNvMNtCs*_18shoal_gossip_shell7keyring*
+    .text._RNvMNtCs*_18shoal_master_shell*
+    .text._RNvMNtCs*_18shoal_serve_native*
     .text._RNvMNtCs*_20signal_hook_registry*
     .text._RNvMNtCs*_4core4time*
     .text._RNvMNtCs*_4foca*
     .text._RNvMNtCs*_4http*
     .text._RNvMNtCs*_4raft*
     .text._RNvMNtCs*_5alloc6stringNtB?_6String*
-    .text._RNvMNtCs*_5bytes*
+    .text._RNvMNtCs*_5bytes5bytesNtB?_5Bytes*
     .text._RNvMNtCs*_5tokio*
     .text._RNvMNtCs*_6rustix*
     .text._RNvMNtCs*_9shoal_api11maintenance*
     .text._RNvMNtCs*_9shoal_api13resource_text*
     .text._RNvMNtCs*_9shoal_api5agent*
+    .text._RNvMNtCs*_9shoal_api5level*
     .text._RNvMNtNtCs*_10prometheus*
-    .text._RNvMNtNtCs*_10shoal_node3api2v1NtB?_7Heading*
-    .text._RNvMNtNtCs*_10shoal_node3api5board*
-    .text._RNvMNtNtCs*_10shoal_node3api5facts*
-    .text._RNvMNtNtCs*_10shoal_node3api5route*
-    .text._RNvMNtNtCs*_10shoal_node3api5shoal*
-    .text._RNvMNtNtCs*_10shoal_node3api6server*
-    .text._RNvMNtNtCs*_10shoal_node3log6filter*
-    .text._RNvMNtNtCs*_10shoal_node3log8loudnessNtB?_3Log7install*
-    .text._RNvMNtNtCs*_10shoal_node4peer*
-    .text._RNvMNtNtCs*_10shoal_node5drive*
-    .text._RNvMNtNtCs*_10shoal_node6config6layers*
-    .text._RNvMNtNtCs*_10shoal_node6config6reloadNtB?_8Reloader3new*
-    .text._RNvMNtNtCs*_10shoal_node6gossip13introductions*
-    .text._RNvMNtNtCs*_10shoal_node6gossip3net*
-    .text._RNvMNtNtCs*_10shoal_node6gossip4tags*
-    .text._RNvMNtNtCs*_10shoal_node6gossip5seeds*
-    .text._RNvMNtNtCs*_10shoal_node6gossip6counts*
-    .text._RNvMNtNtCs*_10shoal_node6gossip6memory*
-    .text._RNvMNtNtCs*_10shoal_node7metrics5tasks*
-    .text._RNvMNtNtCs*_10shoal_node7metrics7process*
-    .text._RNvMNtNtCs*_10shoal_node8executor3log*
-    .text._RNvMNtNtCs*_10shoal_node8executor4gpus*
-    .text._RNvMNtNtCs*_10shoal_node8executor4wire*
-    .text._RNvMNtNtCs*_10shoal_node8executor5store*
-    .text._RNvMNtNtCs*_10shoal_node8executor6keeper*
-    .text._RNvMNtNtCs*_10shoal_node8executor6windowNtB?_6Window3new*
-    .text._RNvMNtNtCs*_10shoal_node8executor7networkNtB?_8Networks2of*
-    .text._RNvMNtNtCs*_10shoal_node8executor7networkNtB?_8Networks5sweep*
-    .text._RNvMNtNtCs*_10shoal_node8executor7networkNtB?_8Networks6others*
-    .text._RNvMNtNtCs*_10shoal_node8executor7sandboxNtB?_9Sandboxes5sweep*
-    .text._RNvMNtNtCs*_10shoal_node8handlers8coalesce*
+    .text._RNvMNtNtCs*_10shoal_http*
+    .text._RNvMNtNtCs*_10shoal_node3dev*
     .text._RNvMNtNtCs*_12clap_builder6parser*
+    .text._RNvMNtNtCs*_12shoal_config*
+    .text._RNvMNtNtCs*_12shoal_images4root*
     .text._RNvMNtNtCs*_12shoal_offers9allocator11constraints*
     .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters5apply*
     .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters6refuse*
@@ -1524,10 +1812,37 @@ SECTIONS {
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum8transfer*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum9successor*
     .text._RNvMNtNtCs*_12tracing_core*
+    .text._RNvMNtNtCs*_15shoal_telemetry3log6filter*
+    .text._RNvMNtNtCs*_15shoal_telemetry3log8loudnessNtB?_3Log3new*
+    .text._RNvMNtNtCs*_15shoal_telemetry3log8loudnessNtB?_3Log7install*
     .text._RNvMNtNtCs*_16shoal_membership4talk10broadcasts*
     .text._RNvMNtNtCs*_16shoal_membership4talk5query*
-    .text._RNvMNtNtCs*_18tracing_subscriber5layer7contextINtB?_7ContextNtNtNtB?_8registry7sharded8RegistryE11event_scope*
-    .text._RNvMNtNtCs*_3std3net*
+    .text._RNvMNtNtCs*_16shoal_serve_core*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4gpus*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires3new*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4send*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6windowNtB?_6Window3new*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7networkNtB?_8Networks2of*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7networkNtB?_8Networks5sweep*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7networkNtB?_8Networks6others*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes3new*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes5sweep*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime9isolationNtB?_9Isolation2of*
+    .text._RNvMNtNtCs*_17shoal_agent_shell8settings7storage*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip13introductions*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip4tags*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip5seeds*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip6counts*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell8handlers8coalesce*
+    .text._RNvMNtNtCs*_18shoal_master_shell5drive*
+    .text._RNvMNtNtCs*_18shoal_master_shell6events5tallyNtB?_5Tally4take*
+    .text._RNvMNtNtCs*_18shoal_serve_native2v17upgrade*
+    .text._RNvMNtNtCs*_3std*
     .text._RNvMNtNtCs*_4core3net*
     .text._RNvMNtNtCs*_4http3uri*
     .text._RNvMNtNtCs*_4raft*
@@ -1537,37 +1852,54 @@ SECTIONS {
     .text._RNvMNtNtCs*_5tokio*
     .text._RNvMNtNtCs*_8poly13057backend4avx*
     .text._RNvMNtNtCs*_9crc*
-    .text._RNvMNtNtNtCs*_10shoal_node3api6server5seats*
-    .text._RNvMNtNtNtCs*_10shoal_node3api7chronos*
-    .text._RNvMNtNtNtCs*_10shoal_node3api8marathon5route*
     .text._RNvMNtNtNtCs*_12clap_builder*
     .text._RNvMNtNtNtCs*_3mio*
-    .text._RNvMNtNtNtCs*_3std*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE12maybe_notify*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE14poll_read_body*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE14poll_read_head*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node3api6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE20poll_read_keep_alive*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtNtCs*_10shoal_node4peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE18write_body_and_end*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtNtCs*_10shoal_node4peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtNtCs*_10shoal_node4peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtNtCs*_10shoal_node4peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h18dispatchINtB?_10DispatcherINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtNtCs*_10shoal_node*
+    .text._RNvMNtNtNtCs*_3std4sync4mpmc5wakerNtB?_5Waker6notify*
+    .text._RNvMNtNtNtCs*_3std4sync4mpmc7context*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE12maybe_notify*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE14poll_read_body*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE14poll_read_head*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE20poll_read_keep_alive*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE18write_body_and_end*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h18dispatchINtB?_10DispatcherINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connectionNCNvNtCs*_10shoal_node*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp6socket*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9Tcp*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp8listener*
     .text._RNvMNtNtNtCs*_5tokio3net4unix*
-    .text._RNvMNtNtNtCs*_5tokio4sync*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_10shoal_peer*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_11shoal_agent*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE10find_blockCs*_18shoal_gossip_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE4push*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE5close*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_9shoal_api*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_16shoal_membership*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxTNtNtCs*_9shoal_api*
+    .text._RNvMNtNtNtCs*_5tokio4sync5watch*
     .text._RNvMNtNtNtCs*_5tokio4util*
     .text._RNvMNtNtNtCs*_5tokio7runtime2io*
-    .text._RNvMNtNtNtCs*_5tokio7runtime4task*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_10shoal_peer*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_18shoal_master_shell*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_10shoal_node*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_10shoal_peer*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_17shoal_agent_shell*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_18shoal_gossip_shell*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_18shoal_master_shell*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task5state*
     .text._RNvMNtNtNtCs*_5tokio7runtime4time*
     .text._RNvMNtNtNtCs*_5tokio7runtime7context*
     .text._RNvMNtNtNtCs*_5tokio7runtime7metrics*
     .text._RNvMNtNtNtCs*_5tokio7runtime9scheduler*
-    .text._RNvMNtNtNtNtCs*_10shoal_node3api5shoal6events5tallyNtB?_5Tally4take*
     .text._RNvMNtNtNtNtCs*_3std3sys3pal*
     .text._RNvMNtNtNtNtCs*_3std3sys4sync*
     .text._RNvMNtNtNtNtCs*_3std3sys7process*
@@ -1575,110 +1907,119 @@ SECTIONS {
     .text._RNvMNtNtNtNtNtCs*_3std*
     .text._RNvMs0_NtCs*_10prometheus*
     .text._RNvMs0_NtCs*_10shoal_disk*
+    .text._RNvMs0_NtCs*_12shoal_config8settingsNtB?_8Settings2of*
+    .text._RNvMs0_NtCs*_12shoal_images6layersNtB?_6Layers3new*
+    .text._RNvMs0_NtCs*_12shoal_images6layersNtB?_6Layers4tidy*
+    .text._RNvMs0_NtCs*_12shoal_keeper*
     .text._RNvMs0_NtCs*_12shoal_master*
     .text._RNvMs0_NtCs*_12shoal_quorum*
     .text._RNvMs0_NtCs*_16shoal_membership*
+    .text._RNvMs0_NtCs*_18shoal_master_shell*
     .text._RNvMs0_NtCs*_18tracing_subscriber6reload*
     .text._RNvMs0_NtCs*_20signal_hook_registry*
     .text._RNvMs0_NtCs*_4raft*
     .text._RNvMs0_NtCs*_9shoal_api*
-    .text._RNvMs0_NtNtCs*_10shoal_node4peer*
-    .text._RNvMs0_NtNtCs*_10shoal_node6config8settingsNtB?_8Settings2of*
-    .text._RNvMs0_NtNtCs*_10shoal_node6gossip*
-    .text._RNvMs0_NtNtCs*_10shoal_node6images6layersNtB?_6Layers4tidy*
-    .text._RNvMs0_NtNtCs*_10shoal_node7metrics*
-    .text._RNvMs0_NtNtCs*_10shoal_node8executor7prepare*
-    .text._RNvMs0_NtNtCs*_10shoal_node8executor7storageNtB?_9Caretaker3new*
-    .text._RNvMs0_NtNtCs*_10shoal_node8executor7storageNtB?_9Caretaker5sweep*
-    .text._RNvMs0_NtNtCs*_10shoal_node8executor9isolation*
+    .text._RNvMs0_NtNtCs*_10shoal_http*
     .text._RNvMs0_NtNtCs*_12clap_builder*
-    .text._RNvMs0_NtNtCs*_12shoal_offers*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator6agents*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7ranking*
+    .text._RNvMs0_NtNtCs*_15shoal_telemetry*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7prepare*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker3new*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker5sweep*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell8settings*
+    .text._RNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtCs*_18shoal_master_shell6events7conductNtB?_10Frameworks4take*
     .text._RNvMs0_NtNtCs*_18tracing_subscriber*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_reserve*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15insert_occupied*
-    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_one*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_10shoal_node*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_18shoal_serve_native*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_5hyper*
+    .text._RNvMs0_NtNtCs*_5alloc*
     .text._RNvMs0_NtNtCs*_5tokio*
     .text._RNvMs0_NtNtCs*_8arc_swap*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_10shoal_disk*
-    .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_10shoal_node*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_12shoal_ledger*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_12shoal_master*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_12shoal_offers*
-    .text._RNvMs0_NtNtNtCs*_10shoal_node3api6server4pace*
+    .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_18shoal_master_shell*
     .text._RNvMs0_NtNtNtCs*_3std*
     .text._RNvMs0_NtNtNtCs*_5alloc11collections*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxINtNtB?_7oneshot*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_10shoal_node*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_10shoal_peer*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_11shoal_agent*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_10shoal_http*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_10shoal_node*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_10shoal_peer*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_18shoal_master_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_9shoal_api*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_10shoal_node4peer*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_10shoal_node5drive*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_10shoal_node6gossip*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_10shoal_node8executor*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_16shoal_membership*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_master_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxTNtNtCs*_9shoal_api*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4task*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime2io*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_11deploymentsB??_11deployments00E00E00ENtNtB??_8schedule16BlockingScheduleE15try_read_output*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node3api6basics*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node6gossip6memory*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CellNCNvMs0_NtCs*_10shoal_peer*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_11deploymentsB??_11deployments00E00E00ENtNtB??_8schedule16BlockingScheduleE15try_read_output*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core6basics*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_10shoal_node8executor7storageNtB??_9Caretaker5sweep*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB??_6Driver14sweep_networkss*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_10shoal_node3api6server5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_10shoal_node4peer8listener5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_10shoal_node5drive7inbound5serve00INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_10shoal_node5drive7inbound5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_10shoal_node8executorNtB??_8Executor14compare_clocks0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_10shoal_node6config6reloadNtB??_8Reloader5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_10shoal_node8executor4wireNtB??_5Wires4dial0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_10shoal_node8executor4wireNtB??_5Wires4dial0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_10shoal_node4peer4linkNtB??_8LinkTask3run0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_10shoal_node4peer4linkNtB??_8LinkTask3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_10shoal_node6gossip7streamsNtB??_7Streams4open0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_10shoal_node6gossip7streamsNtB??_7Streams4take0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_10shoal_node6gossip5driveNtB??_5Drive3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB??_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB??_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node4node10show_agent0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node4node5serves_0NCNvNtB??_8dispatch6handle0E0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node4node5serves_0NCNvNtB??_8dispatch6handle0E00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtCs*_10shoal_peer8listener5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtCs*_10shoal_peer8listener5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_10shoal_node6reloadNtB??_8Reloader5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB??_5Wires4dial*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtCs*_10shoal_peer*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver3run*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node4node12show_members0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node6scaler3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node7masters5watch0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node7outputs3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node8handlers5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node3api6server5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node3api9scheduler5carry0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node4peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node5drive4feed3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node5drive7inbound5links0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node5drive7inbound5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node5drive7inbound9write_all0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node5drive8founding6listen0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node6notify7courier3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node7keyring4back6follow0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node7keyring7cluster5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_10shoal_node8executor6keeper3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_10shoal_node3api5agent7relayed5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_mesos9scheduler5carry0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_master_shell7outputs3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native10autoscaler3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7metrics5agent10show_agent0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7runtime*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell7keyring4back6follow0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell7keyring7cluster5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5links*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5serve*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound9write_all*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive8founding6listen0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime9scheduler*
     .text._RNvMs0_NtNtNtNtCs*_3std*
     .text._RNvMs0_NtNtNtNtCs*_5tokio*
     .text._RNvMs16_NtCs*_3std*
     .text._RNvMs1_Cs*_8chacha*
     .text._RNvMs1_Cs*_8clap_lex*
-    .text._RNvMs1_NtCs*_10shoal_node11rate_limits*
-    .text._RNvMs1_NtCs*_10shoal_node9authorize*
+    .text._RNvMs1_NtCs*_10shoal_auth*
     .text._RNvMs1_NtCs*_11shoal_agent*
     .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtCs*_9shoal_api5agent*
     .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtCs*_9shoal_api9framework*
+    .text._RNvMs1_NtCs*_12shoal_ledger5entry*
     .text._RNvMs1_NtCs*_12shoal_ledger8outcomes*
+    .text._RNvMs1_NtCs*_12shoal_master*
     .text._RNvMs1_NtCs*_16shoal_membership*
     .text._RNvMs1_NtCs*_4ring*
-    .text._RNvMs1_NtCs*_5alloc3vec*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapINtNtCs*_5alloc*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc6string*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapReB?_NtNtNtCs*_3std*
@@ -1686,43 +2027,47 @@ SECTIONS {
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapy*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapyu*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources3add*
-    .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources3has*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources6scalar*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources7add_one*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources7lasting*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources8contains*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources8subtract*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources9revocable*
-    .text._RNvMs1_NtNtCs*_10shoal_node8executor6nestedNtB?_10Containers4find*
-    .text._RNvMs1_NtNtCs*_10shoal_node8executor7prepareNtB?_8Preparer3new*
-    .text._RNvMs1_NtNtCs*_3std6thread9lifecycleINtB?_9JoinInneru*
+    .text._RNvMs1_NtNtCs*_17shoal_agent_shell7runtime6nestedNtB?_10Containers4find*
+    .text._RNvMs1_NtNtCs*_17shoal_agent_shell7runtime7prepareNtB?_8Preparer3new*
+    .text._RNvMs1_NtNtCs*_3std*
     .text._RNvMs1_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_9shoal_api*
     .text._RNvMs1_NtNtCs*_5tokio*
+    .text._RNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Event*
     .text._RNvMs1_NtNtNtCs*_5tokio*
     .text._RNvMs1_NtNtNtNtCs*_5tokio*
+    .text._RNvMs2G_NtCs*_9shoal_api*
+    .text._RNvMs2_NtCs*_10shoal_auth*
     .text._RNvMs2_NtCs*_10shoal_disk*
+    .text._RNvMs2_NtCs*_12shoal_config*
     .text._RNvMs2_NtCs*_13shoal_builtin8servicesNtB?_8Services12wants_offers*
     .text._RNvMs2_NtCs*_13shoal_builtin8servicesNtB?_8Services8next_due*
     .text._RNvMs2_NtCs*_16shoal_membership*
     .text._RNvMs2_NtCs*_18metrics_prometheus*
     .text._RNvMs2_NtCs*_3std2fs*
     .text._RNvMs2_NtCs*_7metrics*
-    .text._RNvMs2_NtNtCs*_10shoal_node6config*
+    .text._RNvMs2_NtNtCs*_17shoal_agent_shell8settings*
     .text._RNvMs2_NtNtCs*_3std4sync*
-    .text._RNvMs2_NtNtCs*_5tokio*
+    .text._RNvMs2_NtNtCs*_5tokio4util11linked_list*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_5alloc*
     .text._RNvMs2_NtNtNtCs*_5tokio*
     .text._RNvMs2_NtNtNtNtCs*_5tokio*
     .text._RNvMs2_NtNtNtNtCs*_6memchr*
-    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_number*
-    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE13parse_integer*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_numberCs*_11shoal_mesos*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_numberCs*_12shoal_client*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE13parse_integerCs*_11shoal_mesos*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE13parse_integerCs*_12shoal_client*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_map*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_seq*
     .text._RNvMs3_NtCs*_10serde_json4read*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived11agent_added*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived11offer_added*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived13agent_removed*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived13offer_removed*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived13reserved_less*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived13reserved_more*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived15framework_added*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived17framework_removed*
@@ -1735,7 +2080,6 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_4sync*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_5boxed*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_10serde_json*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id9Request*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id*
@@ -1751,11 +2095,13 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10prometheus*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10serde_json*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_disk*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_node*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_agent4port*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12clap_builder*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_client*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_config*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_keeper*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_ledger*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_master*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_offers6effect*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_offers7derived*
@@ -1763,7 +2109,6 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12tracing_core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_13shoal_builtin4jobs*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_16shoal_membership*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_4raft*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_5bytes*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8protobuf*
@@ -1772,7 +2117,6 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api11maintenance*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api2id*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api3job*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api4call*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api4task*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api4time*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api5agent*
@@ -1784,22 +2128,15 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api8resource*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api9operation*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10raft_proto*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10serde_core*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_node3cli*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_node5bench*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_node6config*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_node6notify*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_node8handlers*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_11shoal_agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12clap_builder*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_offers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_16shoal_membership*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_18tracing_subscriber*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_8protobuf*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_10shoal_node*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_12clap_builder*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_3std*
@@ -1811,7 +2148,6 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRINtNtCs*_9addr*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_12clap_builder*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRShE8grow_one*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecReE8grow_one*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtB?_4sync*
@@ -1829,11 +2165,10 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id7Offer*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id9Request*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api3run*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api4time*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api7service*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api5level*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_10raft_proto*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_12clap_builder*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_12shoal_offers*
@@ -1845,11 +2180,8 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRem*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTTNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTdNtNtB?_6string*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTdd*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTjINtNtNtNtB?_11collections*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTjNtNtB?_6string*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTlNtCs*_20signal_hook_registry*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTmj*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTuINtNtCs*_12shoal_ledger*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTyINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTyNtNtNtCs*_4raft*
@@ -1888,11 +2220,13 @@ SECTIONS {
     .text._RNvMs3u_NtCs*_9shoal_api*
     .text._RNvMs4_Cs*_8httparse*
     .text._RNvMs4_NtCs*_12clap_builder*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Node*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7Agent*
     .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api3run*
     .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
     .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6Sortedy*
-    .text._RNvMs4_NtCs*_12shoal_offers*
+    .text._RNvMs4_NtCs*_12shoal_offers7derived*
     .text._RNvMs4_NtCs*_12tracing_core*
     .text._RNvMs4_NtCs*_4raft*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growB?_*
@@ -1900,10 +2234,15 @@ SECTIONS {
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10raft_proto*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10serde_json*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_disk*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_host*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_http*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_node*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_peer*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_agent*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_mesos*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12clap_builder*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_client*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_config*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_keeper*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_ledger*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_master*
@@ -1911,8 +2250,14 @@ SECTIONS {
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_quorum*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12tracing_core*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_13shoal_builtin*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_15shoal_telemetry*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_16shoal_membership*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_serve_mesos*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18metrics_prometheus*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_gossip_shell*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_master_shell*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_serve_native*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18tracing_subscriber*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_20signal_hook_registry*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_3std*
@@ -1924,36 +2269,34 @@ SECTIONS {
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner14grow_amortized*
     .text._RNvMs4_NtNtCs*_18tracing_subscriber*
     .text._RNvMs4_NtNtCs*_5tokio*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_11deploymentsB??_11deployments00E00E00ENtNtB??_8schedule16BlockingScheduleE9set_stage*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtNtCs*_10shoal_node3api7listing7writtenNCNCINvMNtB??_5shoalNtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node3api6basics*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_10shoal_node6gossip*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_10shoal_node8executor7storageNtB??_9Caretaker5sweep*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_10shoal_node8executor5driveNtB??_6Driver14sweep_networkss*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_10shoal_node3api*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_10shoal_node4peer*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_10shoal_node5drive*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_11deploymentsB??_11deployments00E00E00ENtNtB??_8schedule16BlockingScheduleE9set_stage*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core6basics*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvNtCs*_10shoal_http*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCINvNtCs*_10shoal_http*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtCs*_10shoal_peer*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_10shoal_node*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_10shoal_node6config*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_10shoal_node8executor*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtNtCs*_10shoal_node6gossip*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtNtCs*_10shoal_node8executor5drive*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtCs*_10shoal_peer*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node4node*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node6scaler*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node7masters*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node7outputs*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node8handlers*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node3api*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node4peer*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node5drive*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node6gossip6memory*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node6notify*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node7keyring*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_10shoal_node8executor*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_10shoal_node3api5agent7relayed*
-    .text._RNvMs4_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryRNtNtCs*_9shoal_api*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_peer*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_17shoal_serve_mesos*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_gossip_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_master_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_serve_native*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_master_shell*
     .text._RNvMs5_NtCs*_10prometheus*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin4jobs7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin4jobs7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE4find*
@@ -1970,14 +2313,9 @@ SECTIONS {
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE6insert*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE7get_mut*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtCs*_12shoal_master7charter4Life*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtCs*_12shoal_master7charter4MarkEE6insert*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtCs*_12shoal_master*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdNtB?_7Agent*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6RaftIdINtNtB?_5table6HashedNtNtCs*_12shoal_master6config10MasterInfoEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6RaftIdINtNtB?_5table6HashedNtNtCs*_12shoal_master6config10MasterInfoEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6RaftIdINtNtB?_5table6HashedNtNtCs*_12shoal_master6config10MasterInfoEE6insert*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6RaftIdINtNtB?_5table6HashedNtNtCs*_12shoal_master7charter4MarkEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6RaftIdINtNtB?_5table6HashedNtNtCs*_12shoal_master7charter4MarkEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE6remove*
@@ -1985,10 +2323,8 @@ SECTIONS {
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE6insert*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE7get_mut*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9DownAgentEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9DownAgentEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9DownAgentEE6remove*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9GoneAgentEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9OrdersRowEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9OrdersRowEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_5alloc*
@@ -2003,14 +2339,13 @@ SECTIONS {
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id9Request*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api3job8JobRunIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin4jobs3row4MarkEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin8services3row4MarkEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api11maintenance*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEEINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row12OperationRowEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_4Role*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_7Offer*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api4time7InstantNtNtB?_2id*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6Sortedu*
-    .text._RNvMs5_NtCs*_12shoal_master7charterNtB?_7Charter*
+    .text._RNvMs5_NtCs*_12shoal_master7charter*
     .text._RNvMs5_NtCs*_16shoal_membership*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE11send_append*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE12append_entry*
@@ -2034,59 +2369,49 @@ SECTIONS {
     .text._RNvMs5_NtNtCs*_3std*
     .text._RNvMs5_NtNtCs*_5tokio*
     .text._RNvMs5_NtNtNtCs*_5hyper*
-    .text._RNvMs5_NtNtNtCs*_5tokio7runtime*
+    .text._RNvMs5_NtNtNtCs*_5tokio*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Node*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_4core*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryReINtNtB?_3vec3VecNtNtCs*_9shoal_api*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryRen*
     .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api*
     .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
     .text._RNvMs6_NtCs*_5alloc*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxINtNtB?_7oneshot*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_node6gossip*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_11shoal_agent*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_10shoal_node4peer*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_10shoal_node5drive*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_10shoal_node6gossip*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_10shoal_node8executor*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxTNtNtCs*_9shoal_api*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryINtNtB?_4sync3ArceEB??_E12insert_entry*
+    .text._RNvMs6_NtNtNtCs*_5tokio*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryINtNtB?_4sync*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryB??_*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_10shoal_node*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_18shoal_serve_native*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_11shoal_agent4port*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_16shoal_membership*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_quorum5input*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_3std*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtNtNtCs*_10shoal_node*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdReE12insert_entry*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6RaftIdINtNtNtNtCs*_5tokio*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6Node*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6RaftIdNtNtB??_4time*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6RaftIdTINtNtB?_3vec*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id8Stream*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id9Request*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReINtNtB?_3vec*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReNtNtNtCs*_10shoal_node*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryyINtNtB?_4sync*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReNtNtNtCs*_12shoal_config*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryy*
     .text._RNvMs6_NtNtNtNtCs*_6memchr*
     .text._RNvMs7_Cs*_8hashring*
     .text._RNvMs7_NtNtNtNtCs*_3std*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_11shoal_agent*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_12shoal_master*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_16shoal_membership*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtNtNtCs*_10shoal_node*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_12shoal_quorum*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id8Stream*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id9Request*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryTNtNtCs*_9shoal_api*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryy*
     .text._RNvMs8_NtCs*_3std*
-    .text._RNvMs8_NtNtNtCs*_5hyper*
     .text._RNvMs8_NtNtNtCs*_5tokio*
+    .text._RNvMs9_NtNtCs*_11shoal_mesos*
     .text._RNvMs9_NtNtCs*_4core*
     .text._RNvMs9_NtNtCs*_5alloc*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
@@ -2098,9 +2423,7 @@ SECTIONS {
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtNtB?_11collections*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id4Name*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api4time7Instant*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
@@ -2112,9 +2435,7 @@ SECTIONS {
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtNtB?_11collections*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Offer*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id4Name*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api4time*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
@@ -2124,53 +2445,67 @@ SECTIONS {
     .text._RNvMsF_NtCs*_5alloc*
     .text._RNvMsH_Cs*_8smol_str*
     .text._RNvMsP_NtNtCs*_4http*
-    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_12shoal_master*
     .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_3std*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMsY_NtCs*_3std*
     .text._RNvMs_Cs*_4foca*
-    .text._RNvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E7collect*
-    .text._RNvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicU64E7collect*
     .text._RNvMs_NtCs*_10shoal_disk6writer*
     .text._RNvMs_NtCs*_10shoal_disk9directory*
-    .text._RNvMs_NtCs*_10shoal_node5roles*
-    .text._RNvMs_NtCs*_10shoal_node6config*
-    .text._RNvMs_NtCs*_10shoal_node7keyringNtB?_4Keys3ids*
-    .text._RNvMs_NtCs*_10shoal_node7keyringNtB?_4Keys7secrecy*
+    .text._RNvMs_NtCs*_10shoal_host*
+    .text._RNvMs_NtCs*_10shoal_http*
+    .text._RNvMs_NtCs*_10shoal_peer10connectionNtB?_10Connection15on_this_runtime*
+    .text._RNvMs_NtCs*_10shoal_peer4link*
     .text._RNvMs_NtCs*_11shoal_agent4book*
     .text._RNvMs_NtCs*_11shoal_agent4view*
     .text._RNvMs_NtCs*_11shoal_agent5clock*
     .text._RNvMs_NtCs*_11shoal_agent5localNtNtB?_7machine5Agent12look_at_jobs*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent14attempt_failed*
-    .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent14session_closed*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent5obeys*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent7dial_to*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent8welcomed*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent9tell_room*
     .text._RNvMs_NtCs*_11shoal_agent9executorsNtNtB?_7machine5Agent21acknowledge_executors*
+    .text._RNvMs_NtCs*_12metrics_util*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3ask*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3get*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3new*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client4call*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client7request*
+    .text._RNvMs_NtCs*_12shoal_config*
+    .text._RNvMs_NtCs*_12shoal_images7sources*
     .text._RNvMs_NtCs*_12shoal_ledger4form*
-    .text._RNvMs_NtCs*_12shoal_ledger5entry*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_13shoal_builtin4runs7CounterNtB?_5CountE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12Framework*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18Completed*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes6SenderE12hash_changed*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes6SenderE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes6SenderE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4LifeE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4LifeE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE6remove*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master7charter4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs7SlotRowE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs6RunRowE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id6NodeIdyENtNtB?_8outcomes4KeptE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id6NodeIdyENtNtB?_8outcomes4KeptE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter5ClockE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter5ClockE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter8IdentityE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter8IdentityE6insert*
     .text._RNvMs_NtCs*_12shoal_master4lazy*
     .text._RNvMs_NtCs*_12shoal_master4lead*
     .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State10apply_next*
     .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State3new*
+    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State4hash*
     .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State6origin*
+    .text._RNvMs_NtCs*_12shoal_master6format*
     .text._RNvMs_NtCs*_12shoal_master6hashes*
-    .text._RNvMs_NtCs*_12shoal_master7members*
-    .text._RNvMs_NtCs*_12shoal_master7narrate*
     .text._RNvMs_NtCs*_12shoal_offers5applyNtNtB?_5state6Offers5apply*
     .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers12check_stream*
     .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers15pending_updates*
@@ -2184,7 +2519,6 @@ SECTIONS {
     .text._RNvMs_NtCs*_12shoal_offers6module*
     .text._RNvMs_NtCs*_12shoal_offers7operateNtNtB?_5state6Offers18pending_operations*
     .text._RNvMs_NtCs*_12shoal_quorum6quorum*
-    .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs10is_waiting*
     .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs8next_due*
     .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs9next_late*
     .text._RNvMs_NtCs*_16shoal_membership10coordinate*
@@ -2194,6 +2528,7 @@ SECTIONS {
     .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table3new*
     .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table6digest*
     .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table6insert*
+    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table6stands*
     .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table7observe*
     .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table8set_meta*
     .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table9choose_up*
@@ -2202,12 +2537,18 @@ SECTIONS {
     .text._RNvMs_NtCs*_16shoal_membership7message*
     .text._RNvMs_NtCs*_16shoal_membership8doorstep*
     .text._RNvMs_NtCs*_16shoal_membership8entering*
+    .text._RNvMs_NtCs*_16shoal_membership9suspicion*
+    .text._RNvMs_NtCs*_16shoal_serve_core8counters*
+    .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys3ids*
+    .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys7secrecy*
+    .text._RNvMs_NtCs*_18shoal_master_shell*
     .text._RNvMs_NtCs*_4foca*
     .text._RNvMs_NtCs*_4raft6config*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE10applied_to*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE10last_index*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE11commit_info*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE12maybe_append*
+    .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE12maybe_commit*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE13is_up_to_date*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE13maybe_persist*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE4term*
@@ -2217,32 +2558,7 @@ SECTIONS {
     .text._RNvMs_NtCs*_4raft9read_only*
     .text._RNvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_5bytes*
     .text._RNvMs_NtCs*_5bytes*
-    .text._RNvMs_NtNtCs*_10shoal_node3api4body*
-    .text._RNvMs_NtNtCs*_10shoal_node3api8counters*
-    .text._RNvMs_NtNtCs*_10shoal_node3cli6clientNtB?_6Client3ask*
-    .text._RNvMs_NtNtCs*_10shoal_node3cli6clientNtB?_6Client3get*
-    .text._RNvMs_NtNtCs*_10shoal_node3cli6clientNtB?_6Client3new*
-    .text._RNvMs_NtNtCs*_10shoal_node3cli6clientNtB?_6Client4call*
-    .text._RNvMs_NtNtCs*_10shoal_node3cli6clientNtB?_6Client7request*
-    .text._RNvMs_NtNtCs*_10shoal_node4peer10connectionNtB?_10Connection15on_this_runtime*
-    .text._RNvMs_NtNtCs*_10shoal_node4peer4link*
-    .text._RNvMs_NtNtCs*_10shoal_node5drive*
-    .text._RNvMs_NtNtCs*_10shoal_node6gossip4tagsNtB?_7TagBook4told*
-    .text._RNvMs_NtNtCs*_10shoal_node6gossip5drive*
-    .text._RNvMs_NtNtCs*_10shoal_node6gossip6counts*
-    .text._RNvMs_NtNtCs*_10shoal_node6images*
-    .text._RNvMs_NtNtCs*_10shoal_node7metrics*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor4gpusNtB?_4Gpus4keep*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor5drive*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor5store*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor6dockerNtB?_6Docker2of*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor6tokens*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor7networkNtB?_6Leases4lead*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor7networkNtB?_6Leases4read*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor7networkNtB?_6Leases6settle*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor7networkNtB?_6Leases9addresses*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor7prepare*
-    .text._RNvMs_NtNtCs*_10shoal_node8executor9isolationNtB?_9Isolation2of*
+    .text._RNvMs_NtNtCs*_10shoal_http*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser12add_defaults*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser15parse_opt_value*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser15push_arg_values*
@@ -2264,26 +2580,50 @@ SECTIONS {
     .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas8set_used*
     .text._RNvMs_NtNtCs*_12shoal_offers9allocator8minimums*
     .text._RNvMs_NtNtCs*_13shoal_builtin8services10preemptionNtB?_8Services8pressing*
-    .text._RNvMs_NtNtCs*_3std*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime11controllers*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4gpusNtB?_4Gpus2of*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4gpusNtB?_4Gpus4keep*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11hear_keeper*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11keeper_news*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver14sweep_networks*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4more*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4show*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5event*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver6stored*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver7perform*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6dockerNtB?_6Docker2of*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6tokens*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases4lead*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases4read*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases6settle*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases9addresses*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7prepare*
+    .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip4tagsNtB?_7TagBook4told*
+    .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
+    .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip6counts*
+    .text._RNvMs_NtNtCs*_18shoal_master_shell5drive*
+    .text._RNvMs_NtNtCs*_18shoal_master_shell6events4ringNtB?_4Ring3put*
+    .text._RNvMs_NtNtCs*_18shoal_master_shell6events4ringNtB?_4Ring4note*
+    .text._RNvMs_NtNtCs*_3std6thread*
     .text._RNvMs_NtNtCs*_4http6header*
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer14check_and_copy*
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer5apply*
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer6simple*
-    .text._RNvMs_NtNtCs*_5alloc*
+    .text._RNvMs_NtNtCs*_5alloc3ffi*
     .text._RNvMs_NtNtCs*_5hyper4body4chan*
-    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4http8response8ResponseNtNtNtCs*_10shoal_node3api*
-    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtNtCs*_10shoal_node*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetu*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4http8response8ResponseNtNtCs*_10shoal_http*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtCs*_12shoal_master*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtNtCs*_18shoal_master_shell*
     .text._RNvMs_NtNtCs*_5tokio7runtime*
-    .text._RNvMs_NtNtNtCs*_10shoal_node3api6server*
     .text._RNvMs_NtNtNtCs*_3std2io8buffered9bufwriterINtB?_9BufWriterNtNtB?_5stdio*
-    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk*
-    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_10shoal_node*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtNtCs*_10shoal_node4peer10connection6StreamEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE21consume_leading_lines*
+    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Order*
+    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE21consume_leading_lines*
     .text._RNvMs_NtNtNtCs*_5tokio7runtime*
-    .text._RNvMs_NtNtNtNtCs*_10shoal_node3api5shoal6events4ringNtB?_4Ring3put*
-    .text._RNvMs_NtNtNtNtCs*_10shoal_node3api5shoal6events4ringNtB?_4Ring4note*
     .text._RNvMs_NtNtNtNtCs*_3std3sys*
     .text._RNvMs_NtNtNtNtCs*_5tokio*
     .text._RNvMsa_NtCs*_4core3fmtNtB?_9Formatter12pad_integral*
@@ -2292,25 +2632,23 @@ SECTIONS {
     .text._RNvMsa_NtCs*_4core3fmtNtB?_9Formatter3pad*
     .text._RNvMsa_NtCs*_4core3fmtNtB?_9Formatter9write_str*
     .text._RNvMsa_NtCs*_9hashbrown*
-    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_10shoal_node6gossip*
+    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell6gossip11user_events9HappeningE8recv_refB??_*
+    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell6gossip11user_events9HappeningE8recv_refCs*_10shoal_node*
     .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtB?_7oneshot*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_node6gossip*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_11shoal_agent*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE4recvCs*_10shoal_http*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE9recv_many*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_9shoal_api*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node4peer*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node5drive*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node6gossip*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node8executor*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_16shoal_membership*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtCs*_9shoal_api*
     .text._RNvMsa_NtNtNtNtCs*_3std*
     .text._RNvMsb_NtNtCs*_4http*
     .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleE10difference*
     .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleE9is_subsetCs*_12shoal_offers*
     .text._RNvMsf_NtCs*_10prometheus*
-    .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE4nextCs*_10shoal_node*
+    .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE4nextCs*_10shoal_host*
     .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE4nextCs*_5hyper*
     .text._RNvMsf_NtNtCs*_5tokio*
     .text._RNvMsf_NtNtNtCs*_4core*
@@ -2318,46 +2656,51 @@ SECTIONS {
     .text._RNvMsh_NtNtCs*_5tokio*
     .text._RNvMsi_NtNtNtCs*_3std3sys*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E6insertCs*_10shoal_node*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E6insertCs*_18shoal_gossip_shell*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE6insertCs*_10prometheus*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_10shoal_node*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_12shoal_client*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_18shoal_serve_native*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_quorum*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtNtNtCs*_10shoal_node*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7updates*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core3net7ip_addr6IpAddrE6insertCs*_10shoal_node*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id9Request*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtB?_7set_val*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Node*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Agent*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id4Name*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
     .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api6member*
     .text._RNvMsk_NtNtNtCs*_4core*
     .text._RNvMsl_NtCs*_3std*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcANtNtNtCs*_10shoal_node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcANtNtCs*_16shoal_serve_core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDG0_INtNtNtCs*_4core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDINtNtNtCs*_4core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtCs*_4slog*
@@ -2393,16 +2736,15 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std4sync*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std6thread9lifecycle6Packetu*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_4core3ops*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5mutex*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4http*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_10shoal_node*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_12shoal_master*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_10shoal_node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5Inneru*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot6Senderu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync9broadcast*
@@ -2410,99 +2752,110 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanINtNtB?_7oneshot*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_10shoal_node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_10shoal_peer*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_11shoal_agent*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_18shoal_gossip_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_5bytes*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_9shoal_api*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_10shoal_node*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_16shoal_membership*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanTNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtNtCs*_5tokio*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_10shoal_node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_12shoal_images*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtB?_6string*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_10shoal_peer*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_master*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_16shoal_serve_core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_3std*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_4core*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api4time*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api5agent*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api5offer*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api6member*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api9framework*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_node3api*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_node3cli*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_node4peer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_node5drive*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_node6config*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_node8executor*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_http*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_17shoal_serve_mesos*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_4core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_5hyper*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_5tokio*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_10shoal_node*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_13clap_complete*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_12shoal_master*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_5bytes*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_9shoal_api*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtNtCs*_10shoal_node*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSTyNtNtNtCs*_10shoal_node*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcb*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcd*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSTyNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arce*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arch*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcj*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcm*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcs*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arct*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcu*
-    .text._RNvMsp_NtCs*_5alloc*
-    .text._RNvMsp_NtNtCs*_10shoal_node*
+    .text._RNvMsp_NtCs*_12shoal_config*
     .text._RNvMsq_NtCs*_5alloc*
     .text._RNvMsr_NtCs*_3std*
     .text._RNvMsu_NtNtCs*_4core*
-    .text._RNvMsy_NtNtCs*_4http*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_next*
+    .text._RNvMsu_NtNtNtCs*_5alloc*
+    .text._RNvMsy_NtNtCs*_4http6header3mapINtB?_11VacantEntryNtNtB?_5value11HeaderValueE10try_insertCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec3VecReEIB??_mEE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_12shoal_config*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_16shoal_membership*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_18shoal_gossip_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtCs*_4core*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceETNtNtCs*_9shoal_api*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_next*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_11shoal_mesos*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_16shoal_membership*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits5Queue*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_11shoal_mesos5proto2v112Offer*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionTmy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_images*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10prometheus*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_18shoal_master_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_9shoal_cli*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_11shoal_mesos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_11shoal_mesos5proto2v15value6ScalarE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler17offer_constraints15RoleConstraintsE10dying_nextB??_*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtCs*_10serde_json*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTyy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6Stringd*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6Stringm*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringdE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent4port*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent5timer*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent6record*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent7callers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_mesos6nested*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input3Ask*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtB??_8sessions*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_quorum5input*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_16shoal_membership2io*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_5bytes*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api11maintenance7MachineB??_E10dying_next*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11Container*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell6events7conduct7ConductE10dying_nextB??_*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota5Quota*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota7AmountsE10dying_nextCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4Rolej*
@@ -2513,44 +2866,46 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership5table*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership6replay*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtNtCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdReE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdINtNtNtNtCs*_5tokio*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_10shoal_peer*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_quorum*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtNtCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdTINtNtB?_3vec*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdTNtB??_5Index*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6Task*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdTNtNtB??_4time*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7Agent*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyB??_E10dying_next*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4port*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7lending*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7process*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7updates*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9executors*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_17shoal_agent_shell7runtime*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeym*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id9Request*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id8Stream*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdTdNtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdNtNtCs*_13shoal_builtin*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdINtNtB?_3vec3VecINtNtB?_4sync3ArceEEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdTNtNtB??_4time9TimestampRNtNtNtCs*_13shoal_builtin8services3row10VersionRowEE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk10user_event9UserEventNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk10user_event9UserEventNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk5query*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_18shoal_gossip_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin4jobs*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin4runs*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin8services*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api11maintenance*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3vec3VecRNtNtCs*_12shoal_offers3row13CompletedTaskEE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id6Node*
@@ -2566,69 +2921,58 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReTjj*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtCs*_12shoal_config*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRuNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRyNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Task*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api4time*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_16shoal_membership*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTyy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterl*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermINtNtB?_3vec3VecNtNtNtCs*_12shoal_offers9allocator7filters5GroupEE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterlNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermINtNtB?_3vec3VecNtNtNtCs*_12shoal_offers9allocator7filters5GroupEE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtCs*_9shoal_api*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator11constraints6ClientE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator6bitset6BitsetE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator11constraints6ClientE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtNtCs*_3std*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItero*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_master5files*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_master9proposals*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_3std*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtNtCs*_13shoal_builtin*
     .text._RNvNtCs*_10prometheus*
     .text._RNvNtCs*_10raft_proto*
+    .text._RNvNtCs*_10shoal_auth8key_text*
     .text._RNvNtCs*_10shoal_disk4file*
     .text._RNvNtCs*_10shoal_disk8recovery*
     .text._RNvNtCs*_10shoal_disk8snapshot*
     .text._RNvNtCs*_10shoal_disk9directory*
-    .text._RNvNtCs*_10shoal_node11descriptors*
-    .text._RNvNtCs*_10shoal_node3api9no_master*
-    .text._RNvNtCs*_10shoal_node3cli*
+    .text._RNvNtCs*_10shoal_host10io_runtime*
+    .text._RNvNtCs*_10shoal_host11descriptors*
+    .text._RNvNtCs*_10shoal_host4stop*
+    .text._RNvNtCs*_10shoal_host5clock*
+    .text._RNvNtCs*_10shoal_host7address*
+    .text._RNvNtCs*_10shoal_host7cgroups7mounted*
+    .text._RNvNtCs*_10shoal_host7program*
+    .text._RNvNtCs*_10shoal_http4gzip11is_accepted*
+    .text._RNvNtCs*_10shoal_http5query*
+    .text._RNvNtCs*_10shoal_http5reply4json*
+    .text._RNvNtCs*_10shoal_http5reply6pieces*
+    .text._RNvNtCs*_10shoal_http6server*
     .text._RNvNtCs*_10shoal_node3dev*
-    .text._RNvNtCs*_10shoal_node3log*
     .text._RNvNtCs*_10shoal_node4node*
-    .text._RNvNtCs*_10shoal_node4peer*
-    .text._RNvNtCs*_10shoal_node4tags*
-    .text._RNvNtCs*_10shoal_node5clock*
-    .text._RNvNtCs*_10shoal_node6config13read_channels*
-    .text._RNvNtCs*_10shoal_node6config16read_credentials*
-    .text._RNvNtCs*_10shoal_node6config6detect*
-    .text._RNvNtCs*_10shoal_node6config6listen*
-    .text._RNvNtCs*_10shoal_node6config6tuning*
-    .text._RNvNtCs*_10shoal_node6config7checked*
-    .text._RNvNtCs*_10shoal_node6gossip*
-    .text._RNvNtCs*_10shoal_node7cgroups11hierarchies*
-    .text._RNvNtCs*_10shoal_node7cgroups7mounted*
-    .text._RNvNtCs*_10shoal_node7keyring*
-    .text._RNvNtCs*_10shoal_node7masters*
-    .text._RNvNtCs*_10shoal_node7metrics*
-    .text._RNvNtCs*_10shoal_node7program*
-    .text._RNvNtCs*_10shoal_node8handlers*
+    .text._RNvNtCs*_10shoal_node5facts*
+    .text._RNvNtCs*_10shoal_node8commands*
+    .text._RNvNtCs*_10shoal_peer*
     .text._RNvNtCs*_11rand_chacha*
     .text._RNvNtCs*_11shoal_mesos4call*
     .text._RNvNtCs*_11shoal_mesos5bytes*
-    .text._RNvNtCs*_11shoal_mesos5event10attributes*
     .text._RNvNtCs*_11shoal_mesos5event3url*
     .text._RNvNtCs*_11shoal_mesos5event5event*
     .text._RNvNtCs*_11shoal_mesos5event5offer*
@@ -2642,6 +2986,13 @@ SECTIONS {
     .text._RNvNtCs*_11shoal_mesos9resources7to_wire*
     .text._RNvNtCs*_11xxhash_rust4xxh317xxh*
     .text._RNvNtCs*_12metrics_util*
+    .text._RNvNtCs*_12shoal_client6client10failure_of*
+    .text._RNvNtCs*_12shoal_client6client10parse_json*
+    .text._RNvNtCs*_12shoal_config3key*
+    .text._RNvNtCs*_12shoal_config4gpus*
+    .text._RNvNtCs*_12shoal_config4node*
+    .text._RNvNtCs*_12shoal_config5check*
+    .text._RNvNtCs*_12shoal_images4root5sweep*
     .text._RNvNtCs*_12shoal_keeper6groups6settle*
     .text._RNvNtCs*_12shoal_keeper6groups7try_out*
     .text._RNvNtCs*_12shoal_keeper6groups9write_all*
@@ -2652,7 +3003,6 @@ SECTIONS {
     .text._RNvNtCs*_12shoal_keeper7program*
     .text._RNvNtCs*_12shoal_master10everywhere*
     .text._RNvNtCs*_12shoal_master7narrate*
-    .text._RNvNtCs*_12shoal_master8built_in*
     .text._RNvNtCs*_12shoal_offers12subscription*
     .text._RNvNtCs*_12shoal_offers5merge13check_amounts*
     .text._RNvNtCs*_12shoal_offers5query*
@@ -2665,7 +3015,25 @@ SECTIONS {
     .text._RNvNtCs*_12shoal_quorum4wire7message*
     .text._RNvNtCs*_12shoal_quorum5entry*
     .text._RNvNtCs*_12shoal_quorum9bootstrap*
+    .text._RNvNtCs*_15shoal_telemetry*
     .text._RNvNtCs*_16shoal_membership*
+    .text._RNvNtCs*_16shoal_serve_core13authorization9framework*
+    .text._RNvNtCs*_16shoal_serve_core4page14refuse_foreign*
+    .text._RNvNtCs*_16shoal_serve_core5route*
+    .text._RNvNtCs*_16shoal_serve_core6access*
+    .text._RNvNtCs*_16shoal_serve_core6basics12metrics_form*
+    .text._RNvNtCs*_16shoal_serve_core6basics12show_cluster*
+    .text._RNvNtCs*_17shoal_serve_mesos2v14text*
+    .text._RNvNtCs*_17shoal_serve_mesos9scheduler12named_stream*
+    .text._RNvNtCs*_17shoal_serve_mesos9scheduler4note*
+    .text._RNvNtCs*_17shoal_serve_mesos9scheduler8streamed*
+    .text._RNvNtCs*_18shoal_gossip_shell4tags*
+    .text._RNvNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvNtCs*_18shoal_gossip_shell7keyring*
+    .text._RNvNtCs*_18shoal_gossip_shell7masters*
+    .text._RNvNtCs*_18shoal_gossip_shell8handlers*
+    .text._RNvNtCs*_18shoal_serve_native2v17listing*
+    .text._RNvNtCs*_18shoal_serve_native2v17put_age*
     .text._RNvNtCs*_3std2fs*
     .text._RNvNtCs*_3std2rt*
     .text._RNvNtCs*_3std3env*
@@ -2690,61 +3058,16 @@ SECTIONS {
     .text._RNvNtCs*_9shoal_api13resource_text*
     .text._RNvNtCs*_9shoal_api2id*
     .text._RNvNtCs*_9shoal_api8resource*
+    .text._RNvNtCs*_9shoal_cli6output10print_text*
+    .text._RNvNtCs*_9shoal_cli7upgrade5parse*
     .text._RNvNtNtCs*_10prometheus*
-    .text._RNvNtNtCs*_10shoal_node3api2v14text*
-    .text._RNvNtNtCs*_10shoal_node3api4door*
-    .text._RNvNtNtCs*_10shoal_node3api4gzip11is_accepted*
-    .text._RNvNtNtCs*_10shoal_node3api4page*
-    .text._RNvNtNtCs*_10shoal_node3api5facts*
-    .text._RNvNtNtCs*_10shoal_node3api5query*
-    .text._RNvNtNtCs*_10shoal_node3api5reply4json*
-    .text._RNvNtNtCs*_10shoal_node3api5reply6pieces*
-    .text._RNvNtNtCs*_10shoal_node3api5route*
-    .text._RNvNtNtCs*_10shoal_node3api5shoal*
-    .text._RNvNtNtCs*_10shoal_node3api6basics12metrics_form*
-    .text._RNvNtNtCs*_10shoal_node3api6basics12show_cluster*
-    .text._RNvNtNtCs*_10shoal_node3api6server*
-    .text._RNvNtNtCs*_10shoal_node3api7permits9framework*
-    .text._RNvNtNtCs*_10shoal_node3api9scheduler4note*
-    .text._RNvNtNtCs*_10shoal_node3api9scheduler8streamed*
-    .text._RNvNtNtCs*_10shoal_node3api9scheduler9addresses*
-    .text._RNvNtNtCs*_10shoal_node3cli4node*
-    .text._RNvNtNtCs*_10shoal_node3cli5flags*
-    .text._RNvNtNtCs*_10shoal_node3cli6client10failure_of*
-    .text._RNvNtNtCs*_10shoal_node3cli6client10parse_json*
-    .text._RNvNtNtCs*_10shoal_node3cli6direct*
-    .text._RNvNtNtCs*_10shoal_node3cli6output10print_text*
-    .text._RNvNtNtCs*_10shoal_node3dev*
-    .text._RNvNtNtCs*_10shoal_node3log*
-    .text._RNvNtNtCs*_10shoal_node4peer*
-    .text._RNvNtNtCs*_10shoal_node5drive*
-    .text._RNvNtNtCs*_10shoal_node6config3key*
-    .text._RNvNtNtCs*_10shoal_node6config4file5split*
-    .text._RNvNtNtCs*_10shoal_node6config4gpus*
-    .text._RNvNtNtCs*_10shoal_node6config5check*
-    .text._RNvNtNtCs*_10shoal_node6config5flags*
-    .text._RNvNtNtCs*_10shoal_node6notify7courier*
-    .text._RNvNtNtCs*_10shoal_node7keyring4file10read_given*
-    .text._RNvNtNtCs*_10shoal_node7keyring4file4load*
-    .text._RNvNtNtCs*_10shoal_node7keyring4file4read*
-    .text._RNvNtNtCs*_10shoal_node7keyring4file5store*
-    .text._RNvNtNtCs*_10shoal_node7keyring4text*
-    .text._RNvNtNtCs*_10shoal_node7metrics*
-    .text._RNvNtNtCs*_10shoal_node8executor3log*
-    .text._RNvNtNtCs*_10shoal_node8executor5apart*
-    .text._RNvNtNtCs*_10shoal_node8executor5means*
-    .text._RNvNtNtCs*_10shoal_node8executor5store*
-    .text._RNvNtNtCs*_10shoal_node8executor5usage7measure*
-    .text._RNvNtNtCs*_10shoal_node8executor6keeper6encode*
-    .text._RNvNtNtCs*_10shoal_node8executor7network*
-    .text._RNvNtNtCs*_10shoal_node8executor7sandbox*
-    .text._RNvNtNtCs*_10shoal_node8executor7storage*
-    .text._RNvNtNtCs*_10shoal_node8executor9isolation4find*
-    .text._RNvNtNtCs*_10shoal_node8executor9isolation6parent*
+    .text._RNvNtNtCs*_10shoal_node3dev6folder*
+    .text._RNvNtNtCs*_10shoal_node3dev6layout*
+    .text._RNvNtNtCs*_10shoal_node3dev7orphans*
+    .text._RNvNtNtCs*_10shoal_node8commands4node*
+    .text._RNvNtNtCs*_10shoal_node8commands6direct*
     .text._RNvNtNtCs*_10std_detect*
     .text._RNvNtNtCs*_11shoal_agent5image4keep*
-    .text._RNvNtNtCs*_11shoal_mesos4call11constraints4read*
-    .text._RNvNtNtCs*_11shoal_mesos4call8validate*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework10subscriber*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework12with_options*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework4read*
@@ -2752,6 +3075,30 @@ SECTIONS {
     .text._RNvNtNtCs*_11shoal_mesos8operator5roles4role*
     .text._RNvNtNtCs*_12clap_builder6parser*
     .text._RNvNtNtCs*_12shoal_quorum*
+    .text._RNvNtNtCs*_15shoal_telemetry*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers4find*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers5quota*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers6parent*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime3log*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime5apart*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime5usage*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime6keeper6encode*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime7network*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime9isolators*
+    .text._RNvNtNtCs*_18shoal_gossip_shell6gossip4tags*
+    .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file10read_given*
+    .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file4load*
+    .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file4read*
+    .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file5store*
+    .text._RNvNtNtCs*_18shoal_master_shell5drive*
+    .text._RNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
+    .text._RNvNtNtCs*_18shoal_serve_native2v15lists5agent*
+    .text._RNvNtNtCs*_18shoal_serve_native2v16agents*
+    .text._RNvNtNtCs*_18shoal_serve_native2v16quorum*
+    .text._RNvNtNtCs*_18shoal_serve_native2v17upgrade*
+    .text._RNvNtNtCs*_18shoal_serve_native7members4list*
+    .text._RNvNtNtCs*_3std3sys2fs10remove_dir*
     .text._RNvNtNtCs*_3std3sys2fs11remove_file*
     .text._RNvNtNtCs*_3std3sys2fs12canonicalize*
     .text._RNvNtNtCs*_3std3sys2fs6rename*
@@ -2764,16 +3111,11 @@ SECTIONS {
     .text._RNvNtNtCs*_4ring3cpu*
     .text._RNvNtNtCs*_4ring6digest*
     .text._RNvNtNtCs*_5hyper*
-    .text._RNvNtNtCs*_5prost*
     .text._RNvNtNtCs*_5tokio*
     .text._RNvNtNtCs*_6rustix*
     .text._RNvNtNtCs*_8httparse*
     .text._RNvNtNtCs*_9crc32fast11specialized9pclmulqdq9calculate*
-    .text._RNvNtNtNtCs*_10shoal_node3api5shoal5lists5agent*
-    .text._RNvNtNtNtCs*_10shoal_node3api5shoal6agents*
-    .text._RNvNtNtNtCs*_10shoal_node3api5shoal6quorum*
-    .text._RNvNtNtNtCs*_10shoal_node3api7members4list*
-    .text._RNvNtNtNtCs*_10shoal_node8executor6nested4kept*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime6nested4kept*
     .text._RNvNtNtNtCs*_3std3sys*
     .text._RNvNtNtNtCs*_4core3num*
     .text._RNvNtNtNtCs*_4core7unicode*
@@ -2802,34 +3144,43 @@ SECTIONS {
     .text._RNvNvXs_Cs*_8smol_str*
     .text._RNvNvXsh_NtNtNtCs*_8poly*
     .text._RNvXNtCs*_10shoal_disk*
+    .text._RNvXNtCs*_12shoal_config14event_handlers*
+    .text._RNvXNtCs*_12shoal_config14resource_names*
+    .text._RNvXNtCs*_12shoal_config4gpus*
+    .text._RNvXNtCs*_12shoal_config4zone*
+    .text._RNvXNtCs*_12shoal_config6images*
+    .text._RNvXNtCs*_12shoal_config7network*
+    .text._RNvXNtCs*_12shoal_config8settings*
+    .text._RNvXNtCs*_12shoal_ledger5tableINtB?_6HashedNtNtCs*_12shoal_offers*
     .text._RNvXNtCs*_12shoal_offers4view*
     .text._RNvXNtCs*_12shoal_offers5state*
     .text._RNvXNtCs*_12shoal_offers6moduleNtNtB?_5state6OffersNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXNtCs*_13shoal_builtin4jobsNtB?_4Jobs*
-    .text._RNvXNtCs*_4core3any*
+    .text._RNvXNtCs*_17shoal_serve_mesos*
+    .text._RNvXNtCs*_4core3anyNtNtCs*_3std*
+    .text._RNvXNtCs*_4core3anyNtNtCs*_5alloc*
+    .text._RNvXNtCs*_4core3anyNtNtNtB?_3net*
     .text._RNvXNtCs*_4core3anyb*
     .text._RNvXNtCs*_4core3anyh*
     .text._RNvXNtCs*_4core3fmtQNtNtCs*_5alloc*
     .text._RNvXNtCs*_4foca*
     .text._RNvXNtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc*
     .text._RNvXNtCs*_9shoal_api*
-    .text._RNvXNtNtCs*_10shoal_node6config14resource_names*
-    .text._RNvXNtNtCs*_10shoal_node6config5flags*
-    .text._RNvXNtNtCs*_10shoal_node6config6images*
-    .text._RNvXNtNtCs*_10shoal_node6config8settings*
+    .text._RNvXNtNtCs*_10shoal_node3dev*
     .text._RNvXNtNtCs*_11shoal_mesos4json*
+    .text._RNvXNtNtCs*_12shoal_config8settings5flags*
     .text._RNvXNtNtCs*_18metrics_prometheus*
     .text._RNvXNtNtCs*_18tracing_subscriber*
     .text._RNvXNtNtCs*_3std6thread*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtB?_3zip*
-    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXs1_NtNtCs*_10shoal_node*
-    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXse_NtNtCs*_10shoal_node*
-    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXsm_NtNtCs*_10shoal_node*
+    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol5Group*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterTINtNtCs*_5alloc*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtCs*_5alloc*
     .text._RNvXNtNtCs*_4core6future6futureQINtNtNtCs*_5tokio*
     .text._RNvXNtNtCs*_4core6future6futureQINtNtNtNtCs*_5tokio*
+    .text._RNvXNtNtCs*_5alloc11collections*
     .text._RNvXNtNtCs*_5alloc3vec11spec_extend*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtCs*_4core*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_4take*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNvMs5_NtCs*_10prometheus*
@@ -2837,14 +3188,12 @@ SECTIONS {
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtB??_10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_11shoal_agent4port*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id11Container*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id4RoleEINtB?_12SpecFromIterB?_INtNtNtCs*_4core4iter8adapters12GenericShuntINtNtB??_3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string6StringENCNvNtNtCs*_11shoal_mesos*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id6Node*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_IB??_IB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_12Spec*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6copied*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvB??_7lasting*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNvMs0_B?_B?_12is_revocable*
@@ -2854,12 +3203,9 @@ SECTIONS {
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtB?_6string*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecReEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTINtNtB?_4sync3ArceEB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter6FilterIB??_NtNtCs*_3std*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id4RoleNtNtB?_5quota*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id4RoleTNtNtB?_5quota*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6NodeIdNtNtB?_6member*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_17forget_answers_of*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_17forget_answers_on*
@@ -2875,24 +3221,28 @@ SECTIONS {
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3Vecm*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_10take_while*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtCs*_4foca*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtNtB??_5slice4iter4IterNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_INtNtNtB??_3str*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtB??_3zip*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10prometheus*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10serde_json5value5ValueEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10serde_json5value5ValueEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_IB??_INtNtNtB??_5slice*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_host*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_ledger5entry*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master6config10MasterInfoEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_3map3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id6RaftIdB??_ENCNvMs5_NtB??_7charterNtB??_7Charter7masters0EEE9from_iterB??_*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master6config*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master9proposals*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_offers5query7Desired*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_quorum*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11Container*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6RaftIdEINtB?_18Spec*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
@@ -2901,19 +3251,23 @@ SECTIONS {
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api3job8JobRunIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent8Host*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6notice*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api9operation*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_10shoal_node8handlers*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_mesos5proto2v19Attribute*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12clap_builder7builder*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_offers*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net11socket_addr*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_10serde_json*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_16shoal_membership*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtCs*_12tracing_core*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_16shoal_membership*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_3std*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB??_5Epoch*
@@ -2923,6 +3277,7 @@ SECTIONS {
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api4time*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtB?_6string*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReRNtNtNtNtCs*_3std*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTjNtNtNtNtCs*_6rustix*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecmEINtB?_18SpecFromIterNestedmINtNtNtNtCs*_4core4iter8adapters7flatten*
@@ -2930,49 +3285,48 @@ SECTIONS {
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXNtNtCs*_5tokio6signal*
     .text._RNvXNtNtNtCs*_18tracing_subscriber*
-    .text._RNvXNtNtNtCs*_3std*
+    .text._RNvXNtNtNtCs*_3std6thread*
     .text._RNvXNtNtNtCs*_4core3fmt*
     .text._RNvXNtNtNtCs*_4core4iter*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceETNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent6record*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent7callers*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input3Ask*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_5tokio*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_mesos6nested*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_5bytes*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4Rolej*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdRNtNtB??_6member*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTmNtNtB??_4time*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Task*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtB??_4time*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdmENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeym*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core3net*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Task*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id8Stream*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api3job*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9operation*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_offers9allocator7filters3KeyNtNtCs*_9shoal_api4time7InstantENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk10user_event*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query10Query*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query8QueryKeyNtNtB??_9answering*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query8QueryKeyNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_3std*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
@@ -2982,76 +3336,59 @@ SECTIONS {
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id7Task*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api3job*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReINtNtB?_3vec*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRed*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtCs*_12shoal_config*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRen*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id4Role*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time7InstantNtNtNtCs*_12shoal_offers9allocator7filters3KeyENtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time7Instanty*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTRNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTReB??_B??_EyENtNtNtCs*_4core*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTly*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTmy*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_16shoal_membership*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTtNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyy*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmINtNtB?_3vec*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_12shoal_offers9allocator11constraints*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_12shoal_offers9allocator5share7ScalarsENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmRINtNtB?_4sync*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmjENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmy*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtCs*_10shoal_host*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtB?_7set_val*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_3std*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtCs*_12shoal_master*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections9vec_deque*
-    .text._RNvXNtNtNtCs*_5hyper*
+    .text._RNvXNtNtNtCs*_5hyper5proto*
     .text._RNvXNtNtNtCs*_5tokio2io4util10read_exact*
-    .text._RNvXNtNtNtCs*_5tokio2io4util8read_buf*
-    .text._RNvXNtNtNtCs*_5tokio2io4util9write_all*
-    .text._RNvXNtNtNtNtCs*_10shoal_node3api*
+    .text._RNvXNtNtNtCs*_5tokio2io4util8read_bufINtB?_7ReadBufNtNtNtNtB?_3net3tcp*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net3tcp*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net4unix*
     .text._RNvXs0_NtCs*_10prometheus*
-    .text._RNvXs0_NtCs*_10shoal_node5roles*
-    .text._RNvXs0_NtCs*_12shoal_ledger*
+    .text._RNvXs0_NtCs*_10shoal_host*
+    .text._RNvXs0_NtCs*_12shoal_config6images*
+    .text._RNvXs0_NtCs*_12shoal_config7network*
+    .text._RNvXs0_NtCs*_12shoal_ledger4form*
+    .text._RNvXs0_NtCs*_12shoal_ledger8outcomes*
+    .text._RNvXs0_NtCs*_12shoal_master6formatNtB?_6FormatNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs0_NtCs*_12shoal_quorum*
     .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6Concath*
     .text._RNvXs0_NtCs*_5bytes*
     .text._RNvXs0_NtNtCs*_10prometheus*
     .text._RNvXs0_NtNtCs*_10raft_proto*
-    .text._RNvXs0_NtNtCs*_10shoal_node6config3key*
-    .text._RNvXs0_NtNtCs*_10shoal_node6config6images*
-    .text._RNvXs0_NtNtCs*_11shoal_mesos4json*
+    .text._RNvXs0_NtNtCs*_11shoal_mesos*
     .text._RNvXs0_NtNtCs*_18metrics_prometheus*
     .text._RNvXs0_NtNtCs*_18tracing_subscriber3fmt*
     .text._RNvXs0_NtNtCs*_18tracing_subscriber8registry7shardedNtB?_8RegistryNtNtCs*_12tracing_core10subscriber10Subscriber12current_span*
-    .text._RNvXs0_NtNtCs*_3std6thread9lifecycleINtB?_6Packetu*
-    .text._RNvXs0_NtNtCs*_4core3str*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_5tokio4task8join_setINtB??_7JoinSetu*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_10shoal_node6gossip*
+    .text._RNvXs0_NtNtCs*_3std6thread*
+    .text._RNvXs0_NtNtCs*_4core3net*
+    .text._RNvXs0_NtNtCs*_4core5array*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtCs*_10shoal_node*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs0_NtCs*_10shoal_peer*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_node3dev*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_10shoal_node8commands*
     .text._RNvXs0_NtNtCs*_5hyper*
-    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetINtNtCs*_5alloc*
     .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api*
-    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetu*
     .text._RNvXs0_NtNtNtCs*_18tracing_subscriber*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_4take*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB??_INtNtNtB?_5slice*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB?_NtNtCs*_3std*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_10take_while*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_7flatten*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlatMap*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenINtNtB?_6result*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapNtNtNtB?_3str4iter5LinesNCNvNtCs*_10shoal_node*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtB?_10take_while*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id4Role*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
@@ -3061,18 +3398,20 @@ SECTIONS {
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10take_while*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6copied*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_IB?_INtNtNtB?_5slice*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTree*
-    .text._RNvXs0_NtNtNtCs*_5tokio*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime7context*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMNtNtNtB?_9scheduler*
     .text._RNvXs0_NvNtNtCs*_5tokio*
     .text._RNvXs13_NtCs*_12tracing_core*
+    .text._RNvXs14_NtCs*_12shoal_config*
     .text._RNvXs14_NtCs*_9shoal_api*
-    .text._RNvXs14_NtNtCs*_10shoal_node*
     .text._RNvXs17_NtCs*_12tracing_core*
     .text._RNvXs18_NtNtCs*_10raft_proto*
-    .text._RNvXs19_NtNtCs*_10shoal_node6config*
+    .text._RNvXs19_NtCs*_12shoal_config*
     .text._RNvXs1B_NtNtCs*_16shoal_membership*
-    .text._RNvXs1H_NtCs*_5alloc*
     .text._RNvXs1H_NtCs*_9shoal_api*
+    .text._RNvXs1J_NtCs*_9shoal_api*
     .text._RNvXs1P_NtCs*_12tracing_core*
     .text._RNvXs1U_NtCs*_9shoal_api*
     .text._RNvXs1W_NtCs*_9shoal_api*
@@ -3080,55 +3419,54 @@ SECTIONS {
     .text._RNvXs1_Cs*_16chacha*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_5gauge*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicF64EENtNtB?_7metrics*
-    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector4desc*
-    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector7collectCs*_10shoal_node*
+    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector7collectCs*_15shoal_telemetry*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecNtNtB?_9histogram*
-    .text._RNvXs1_NtCs*_10serde_json*
+    .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_18shoal_gossip_shell*
+    .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
+    .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQNtNvXs_NtB?_5value*
     .text._RNvXs1_NtCs*_10shoal_disk*
+    .text._RNvXs1_NtCs*_10shoal_host*
+    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeTNtNtCs*_9shoal_api*
     .text._RNvXs1_NtCs*_13shoal_builtin4jobsNtB?_4JobsNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs1_NtCs*_13shoal_builtin8services*
     .text._RNvXs1_NtCs*_18metrics_prometheus6metric*
     .text._RNvXs1_NtCs*_18metrics_prometheus8recorder*
     .text._RNvXs1_NtCs*_9shoal_api13resource_text*
     .text._RNvXs1_NtNtCs*_10hyper_util*
-    .text._RNvXs1_NtNtCs*_10shoal_node3cli8progress*
-    .text._RNvXs1_NtNtCs*_10shoal_node6config*
+    .text._RNvXs1_NtNtCs*_10shoal_http*
     .text._RNvXs1_NtNtCs*_11shoal_mesos*
     .text._RNvXs1_NtNtCs*_4core3num*
-    .text._RNvXs1_NtNtCs*_5hyper*
-    .text._RNvXs1_NtNtCs*_5tokio*
-    .text._RNvXs1_NtNtNtCs*_10shoal_node3api6server*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtCs*_5alloc*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNvNtNtNtNtB?_4iter6traits8iterator8Iterator3any5checkReNCNvNtNtCs*_10shoal_node*
+    .text._RNvXs1_NtNtCs*_5hyper4body*
+    .text._RNvXs1_NtNtCs*_5tokio4sync*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtB??_4path*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtCs*_5alloc6string6StringENCINvNtB?_10filter_map*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNvNtNtNtNtB?_4iter6traits8iterator8Iterator8position*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMNtCs*_12shoal_keeper*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_master*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_quorum*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvXs_NtNtCs*_10shoal_node*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNvNtCs*_10shoal_node*
-    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_10filter_map*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtCs*_10shoal_host*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvXs_NtNtCs*_15shoal_telemetry*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_5chain5ChainIB?_INtNtNtB?_7sources*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_10filter_map*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice*
-    .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node*
+    .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
     .text._RNvXs1b_NtCs*_3std*
     .text._RNvXs1c_NtCs*_5alloc*
     .text._RNvXs1c_NtNtCs*_11shoal_mesos*
     .text._RNvXs1g_NtCs*_4core3fmtRDNtB?_5Debug*
     .text._RNvXs1g_NtCs*_4core3fmtReNtB?_5Debug*
+    .text._RNvXs1h_NtCs*_12shoal_config*
     .text._RNvXs1h_NtCs*_9shoal_api*
-    .text._RNvXs1h_NtNtCs*_10shoal_node6config*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_5alloc*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id10Executor*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id10Generation*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id4Name*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id4Role*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Node*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Task*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id9Cluster*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id9Principal*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api5agent*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api5level*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api8resource*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtB?_3net*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_3std*
@@ -3138,129 +3476,135 @@ SECTIONS {
     .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync*
     .text._RNvXs1u_NtCs*_9shoal_api*
     .text._RNvXs1z_NtNtNtCs*_5alloc*
-    .text._RNvXs2I_NtNtCs*_11shoal_mesos*
     .text._RNvXs2J_NtNtCs*_11shoal_mesos*
     .text._RNvXs2K_NtNtCs*_11shoal_mesos*
+    .text._RNvXs2L_NtNtCs*_11shoal_mesos*
+    .text._RNvXs2_NtCs*_10shoal_peer*
     .text._RNvXs2_NtCs*_12nu_ansi_term*
     .text._RNvXs2_NtCs*_13shoal_builtin*
     .text._RNvXs2_NtCs*_18metrics_prometheus*
     .text._RNvXs2_NtCs*_8httpdate*
-    .text._RNvXs2_NtCs*_9shoal_api8resource*
-    .text._RNvXs2_NtNtCs*_10hyper_util*
-    .text._RNvXs2_NtNtCs*_10shoal_node4peer*
+    .text._RNvXs2_NtCs*_9shoal_api*
+    .text._RNvXs2_NtNtCs*_10hyper_util2rt5tokioINtB?_7TokioIoINtNtNtCs*_10shoal_http*
     .text._RNvXs2_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs2_NtNtCs*_16shoal_membership*
+    .text._RNvXs2_NtNtCs*_17shoal_agent_shell8settings*
     .text._RNvXs2_NtNtCs*_3std*
     .text._RNvXs2_NtNtCs*_4core3num*
     .text._RNvXs2_NtNtCs*_4core3str*
-    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api5terms*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api5terms11ReservationINtB?_14SlicePartialEqB?_E17equal_same_lengthB?_*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api8resource8ResourceINtB?_14SlicePartialEqB?_E17equal_same_lengthB?_*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtNtCs*_12shoal_offers*
-    .text._RNvXs2_NtNtCs*_5tokio4sync*
+    .text._RNvXs2_NtNtCs*_5tokio4sync7oneshot*
+    .text._RNvXs2_NtNtNtCs*_5alloc*
     .text._RNvXs2_NtNtNtCs*_5tokio*
     .text._RNvXs2_NtNtNtCs*_8poly*
-    .text._RNvXs2h_NtNtCs*_11shoal_mesos*
+    .text._RNvXs2h_NtNtCs*_11shoal_mesos5proto*
     .text._RNvXs2v_NtCs*_9shoal_api*
-    .text._RNvXs37_NtNtCs*_11shoal_mesos*
     .text._RNvXs38_NtNtCs*_11shoal_mesos4json*
+    .text._RNvXs39_NtNtCs*_11shoal_mesos*
+    .text._RNvXs3_NtCs*_10shoal_peer*
     .text._RNvXs3_NtCs*_13shoal_builtin8servicesNtB?_8ServicesNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs3_NtCs*_18metrics_prometheus*
     .text._RNvXs3_NtCs*_4core4bstr*
-    .text._RNvXs3_NtCs*_5bytes*
     .text._RNvXs3_NtCs*_7metrics*
     .text._RNvXs3_NtCs*_9once_cell*
-    .text._RNvXs3_NtNtCs*_10shoal_node4peer*
-    .text._RNvXs3_NtNtCs*_10shoal_node6config*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10prometheus*
-    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_12shoal_keeper*
+    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_15shoal_telemetry*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_18metrics_prometheus*
-    .text._RNvXs3_NtNtCs*_5tokio2io*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropB?_*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp8listener*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3uds*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys*
     .text._RNvXs3_NtNtCs*_5tokio4sync15batch_semaphore*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_10shoal_node*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4http*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_10shoal_node*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4http8response8ResponseNtNtCs*_10shoal_http*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_12shoal_master*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_18shoal_master_shell*
     .text._RNvXs3_NtNtNtCs*_3std2io8buffered9bufreaderINtB?_9BufReaderNtNtNtB?_3net*
     .text._RNvXs3_NtNtNtCs*_4core3fmt3num*
-    .text._RNvXs3_NtNtNtCs*_5hyper5proto*
-    .text._RNvXs3_NtNtNtCs*_5hyper6server4conn5http1INtB?_21UpgradeableConnectionINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtNtCs*_10shoal_node*
+    .text._RNvXs3_NtNtNtCs*_5hyper*
     .text._RNvXs3_NtNtNtNtCs*_5tokio*
-    .text._RNvXs3p_NtNtCs*_11shoal_mesos*
+    .text._RNvXs3q_NtNtCs*_11shoal_mesos*
     .text._RNvXs4_NtCs*_12nu_ansi_term*
-    .text._RNvXs4_NtCs*_12shoal_master7charterNtB?_7Charter*
+    .text._RNvXs4_NtCs*_12shoal_ledger5table*
+    .text._RNvXs4_NtCs*_12shoal_master*
     .text._RNvXs4_NtCs*_12shoal_offers*
-    .text._RNvXs4_NtNtCs*_10shoal_node6config7network*
     .text._RNvXs4_NtNtCs*_11shoal_mesos*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber*
     .text._RNvXs4_NtNtCs*_3std3net*
-    .text._RNvXs4_NtNtCs*_3std4sync*
+    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtCs*_10shoal_disk*
+    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs4_NtNtCs*_4core3net*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_5alloc*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtCs*_9shoal_api*
-    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleu*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6Resultj*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6Resultu*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_5alloc3vec3VecNtNtNtCs*_4core*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleNtNtCs*_5alloc*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_4core*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleu*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandley*
     .text._RNvXs5_NtCs*_10serde_json*
     .text._RNvXs5_NtCs*_11shoal_agent*
-    .text._RNvXs5_NtNtCs*_10shoal_node6config*
     .text._RNvXs5_NtNtCs*_11shoal_mesos*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainINtNtB?_4sync*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainINtNtB?_5boxed*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_5bytes*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_9shoal_api*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTNtNtCs*_9shoal_api2id*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTTNtNtCs*_9shoal_api*
     .text._RNvXs5_NtNtCs*_5tokio4util17idle_notified_setINtB?_9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleu*
     .text._RNvXs5_NtNtNtCs*_5tokio*
-    .text._RNvXs5q_NtNtCs*_11shoal_mesos*
-    .text._RNvXs60_NtNtCs*_11shoal_mesos*
-    .text._RNvXs6_NtCs*_12shoal_master7charterNtB?_7CharterNtNtCs*_12shoal_ledger6module6Module4hash*
+    .text._RNvXs5r_NtNtCs*_11shoal_mesos*
+    .text._RNvXs61_NtNtCs*_11shoal_mesos4json*
+    .text._RNvXs6_NtNtCs*_10serde_json*
+    .text._RNvXs6_NtNtCs*_10shoal_node8commands*
     .text._RNvXs6_NtNtCs*_4core3fmt3numj*
     .text._RNvXs6_NtNtCs*_4core3net*
+    .text._RNvXs6_NtNtCs*_5tokio4sync*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopINtNtNtB?_4sync*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_10shoal_node*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_18shoal_gossip_shell*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8Receiverb*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_4core*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_10shoal_node*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_16shoal_membership*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implu*
-    .text._RNvXs6_NtNtNtCs*_5hyper*
-    .text._RNvXs6_NtNtNtCs*_5tokio*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync*
+    .text._RNvXs6_NtNtNtCs*_5hyper5proto2h18dispatchINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http*
+    .text._RNvXs6_NtNtNtCs*_5tokio7runtime*
     .text._RNvXs7_NtCs*_12shoal_ledger6sorted*
     .text._RNvXs7_NtCs*_12shoal_offers7derived*
     .text._RNvXs7_NtCs*_3std*
     .text._RNvXs7_NtCs*_4core3fmtNtB?_9Arguments*
     .text._RNvXs7_NtCs*_4foca*
+    .text._RNvXs7_NtNtCs*_10shoal_node*
     .text._RNvXs7_NtNtCs*_3std*
     .text._RNvXs7_NtNtCs*_4core3fmt*
     .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeNtNtCs*_9shoal_api2id*
     .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTNtNtCs*_9shoal_api*
-    .text._RNvXs8_NtNtCs*_10shoal_node3api*
-    .text._RNvXs8_NtNtCs*_10shoal_node8executor*
     .text._RNvXs8_NtNtCs*_11shoal_mesos*
+    .text._RNvXs8_NtNtCs*_16shoal_serve_core*
+    .text._RNvXs8_NtNtCs*_17shoal_agent_shell7runtime*
     .text._RNvXs8_NtNtCs*_4core3fmt*
     .text._RNvXs8_NtNtNtCs*_4core*
     .text._RNvXs8_NtNtNtCs*_5tokio*
-    .text._RNvXs9_NtNtCs*_10shoal_node6config*
     .text._RNvXs9_NtNtCs*_11shoal_mesos*
     .text._RNvXs9_NtNtNtCs*_4core3fmt*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxINtNtB?_7oneshot*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_node6gossip*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_peer*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_11shoal_agent*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_12shoal_client*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_18shoal_gossip_shell*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_10shoal_node*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_11shoal_mesos*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_16shoal_membership*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxTNtNtCs*_9shoal_api*
     .text._RNvXsC_NtCs*_12tracing_core*
     .text._RNvXsC_NtCs*_9hashbrown*
-    .text._RNvXsC_NtNtCs*_12clap_builder7builder*
+    .text._RNvXsC_NtNtCs*_12clap_builder*
     .text._RNvXsC_NtNtCs*_4core*
     .text._RNvXsD_NtNtCs*_4http*
     .text._RNvXsE_NtCs*_5bytes*
@@ -3271,131 +3615,119 @@ SECTIONS {
     .text._RNvXsG_NtNtCs*_11shoal_mesos*
     .text._RNvXsH_NtNtCs*_4http*
     .text._RNvXsH_NtNtNtCs*_12clap_builder*
-    .text._RNvXsI_NtNtCs*_11shoal_mesos*
-    .text._RNvXsK_NtCs*_9shoal_api*
     .text._RNvXsK_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v18ResourceNtB?_7Message3put*
     .text._RNvXsK_NtNtCs*_4core*
     .text._RNvXsL_NtNtCs*_11shoal_mesos*
+    .text._RNvXsM_NtCs*_9shoal_api*
     .text._RNvXsM_NtNtNtCs*_5alloc*
     .text._RNvXsR_NtCs*_9shoal_api2idNtB?_5Index*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfINtNtB?_4sync*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id6Node*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfTNtNtCs*_9shoal_api*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfy*
+    .text._RNvXsV_NtCs*_12shoal_config*
     .text._RNvXsV_NtCs*_5alloc*
-    .text._RNvXsV_NtNtCs*_10shoal_node6config*
     .text._RNvXsW_NtCs*_3std*
     .text._RNvXsX_NtCs*_10prometheus*
+    .text._RNvXsX_NtCs*_12shoal_config*
     .text._RNvXsX_NtNtCs*_4core3fmt*
     .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_12shoal_offers*
+    .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_15shoal_telemetry*
     .text._RNvXsY_NtCs*_5alloc*
     .text._RNvXsZ_NtCs*_5alloc*
     .text._RNvXs_NtCs*_10prometheus*
     .text._RNvXs_NtCs*_10serde_json*
+    .text._RNvXs_NtCs*_10shoal_http5replyNtB?_9Reply*
     .text._RNvXs_NtCs*_12rand_xoshiro*
+    .text._RNvXs_NtCs*_12shoal_config10given_tags*
+    .text._RNvXs_NtCs*_12shoal_config6docker*
+    .text._RNvXs_NtCs*_12shoal_config6images*
+    .text._RNvXs_NtCs*_12shoal_config7network*
+    .text._RNvXs_NtCs*_12shoal_config9isolation*
+    .text._RNvXs_NtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api*
     .text._RNvXs_NtCs*_12shoal_quorum*
     .text._RNvXs_NtCs*_16shoal_membership*
+    .text._RNvXs_NtCs*_16shoal_serve_core*
     .text._RNvXs_NtCs*_8httpdate*
     .text._RNvXs_NtCs*_9shoal_api5agent*
     .text._RNvXs_NtNtCs*_10serde_json5value5indexe*
-    .text._RNvXs_NtNtCs*_10shoal_node3api5reply*
-    .text._RNvXs_NtNtCs*_10shoal_node3api9scheduler*
-    .text._RNvXs_NtNtCs*_10shoal_node6config10given_tags*
-    .text._RNvXs_NtNtCs*_10shoal_node6config4gpus*
-    .text._RNvXs_NtNtCs*_10shoal_node6config4zone*
-    .text._RNvXs_NtNtCs*_10shoal_node6config5flags*
-    .text._RNvXs_NtNtCs*_10shoal_node6config6docker*
-    .text._RNvXs_NtNtCs*_10shoal_node6config6images*
-    .text._RNvXs_NtNtCs*_10shoal_node6config7network*
-    .text._RNvXs_NtNtCs*_10shoal_node6gossip*
-    .text._RNvXs_NtNtCs*_10shoal_node7metrics*
-    .text._RNvXs_NtNtCs*_10shoal_node8executor6window*
-    .text._RNvXs_NtNtCs*_10shoal_node8handlers4spec*
+    .text._RNvXs_NtNtCs*_10shoal_node3dev*
     .text._RNvXs_NtNtCs*_11shoal_mesos4json*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber12downcast_raw*
+    .text._RNvXs_NtNtCs*_12shoal_config8settings*
+    .text._RNvXs_NtNtCs*_15shoal_telemetry7metrics*
+    .text._RNvXs_NtNtCs*_17shoal_agent_shell7runtime6window*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber14max_level_hint*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber17register_callsite*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber7enabled*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedNtNtNtCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtCs*_15shoal_telemetry*
     .text._RNvXs_NtNtCs*_4core3str*
-    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMs_NtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node3api*
+    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtNtCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCINvNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNCNvMNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNvNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4ring*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtCs*_5tokio*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_11shoal_agent*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_master*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_16shoal_membership*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_5bytes*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_10raft_proto*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_5bytes5bytes5BytesENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_5bytes5bytes5BytesENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtNtCs*_5tokio*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTINtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_12shoal_quorum*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
     .text._RNvXs_NtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecINtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtB?_6string6StringEINtNtB?_14spec_from_iter12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtB?_6string*
     .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtCs*_10serde_json*
     .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecTINtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecTNtNtCs*_11shoal_mesos*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtCs*_4core*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterB??_ENCNvXNtCs*_12shoal_config*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtCs*_16shoal_membership*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNvMsf_NtCs*_10prometheus*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10prometheus*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_node8handlers*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_agent*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_config*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_keeper*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_quorum*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_16shoal_membership*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11FrameworkIdEINtB?_18Spec*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5terms*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_10raft_proto*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_mesos5proto2v18Resource*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_mesos5proto*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_16shoal_membership*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_3std*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTIB?_ReEIB?_mEEEINtB?_18Spec*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringB??_EEINtB?_18Spec*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_7metrics*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtCs*_7metrics*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtNtCs*_4core*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3Vecy*
-    .text._RNvXs_NtNtCs*_5bytes3buf*
+    .text._RNvXs_NtNtCs*_5bytes3buf5chainINtB?_5ChainIB?_NtNtNtNtCs*_5hyper*
     .text._RNvXs_NtNtCs*_5hyper6common*
     .text._RNvXs_NtNtCs*_5tokio4time5sleep*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCINvNtNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMNtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtCs*_10shoal_node6gossip*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtCs*_10shoal_node8executor*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs0_NtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs5_NtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs_NtCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs5_NtCs*_10shoal_peer*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs_NtCs*_10shoal_host*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMsb_NtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtNtCs*_10shoal_node3api*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtNtCs*_10shoal_node4peer*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_http*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_peer9handshake11first_frame*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_peer9handshake4open0ENtNtNtCs*_4core6future6future6Future4pollB?_*
     .text._RNvXs_NtNtCs*_5tokio7runtime*
     .text._RNvXs_NtNtCs*_6base*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerINtNtB?_7flavors*
-    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger*
+    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_12shoal_master*
+    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_12shoal_offers*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors*
     .text._RNvXs_NtNtNtCs*_18tracing_subscriber*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_3map*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtB?_7flatten*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMap*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvB??_7lasting*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNvMs0_B??_B??_12is_revocable*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtNtCs*_5alloc*
@@ -3407,79 +3739,73 @@ SECTIONS {
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id6Task*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_4core*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterRNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtNtCs*_5hyper*
+    .text._RNvXs_NtNtNtCs*_5hyper5proto2h16encode*
     .text._RNvXs_NtNtNtCs*_5tokio*
     .text._RNvXs_NvMs_NtNtCs*_5alloc*
-    .text._RNvXsa_NtCs*_12shoal_ledger4hash*
     .text._RNvXsa_NtCs*_3std2fs*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtB?_4sync*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id4Name*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_12shoal_config*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_config*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_images*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node6config*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node6images*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node6notify*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node8handlers*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_12clap_builder*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9Attribute*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_17shoal_agent_shell8settings*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtB?_6string*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_12shoal_ledger*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_7Offer*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Offer*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id4Name*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id6Node*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTlNtCs*_20signal_hook_registry*
-    .text._RNvXsa_NtNtCs*_10shoal_node6config*
     .text._RNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB?_6format13DefaultFieldsNtB??_6FormatNvNtNtCs*_3std2io5stdio6stderrEINtNtB?_5layer5LayerB??_E12downcast_raw*
     .text._RNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB?_6format13DefaultFieldsNtB??_6FormatNvNtNtCs*_3std2io5stdio6stderrEINtNtB?_5layer5LayerB??_E8on_event*
     .text._RNvXsa_NtNtCs*_4core3net*
-    .text._RNvXsa_NtNtNtCs*_5hyper*
+    .text._RNvXsa_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtB??_3buf8buf_impl3Buf15chunks_vectoredCs*_10shoal_node*
     .text._RNvXsb_NtCs*_4core3fmtNtB?_9Formatter*
-    .text._RNvXsb_NtNtCs*_10shoal_node6config*
     .text._RNvXsb_NtNtCs*_18tracing_subscriber*
     .text._RNvXsb_NtNtNtCs*_3std*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtB?_7oneshot*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_node6gossip*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_11shoal_agent*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer10connection10ConnectionNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer10connection6Stream*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer4link*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_peer*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_9shoal_api*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node4peer*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node5drive*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node6gossip*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_10shoal_node8executor*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_16shoal_membership*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_master_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtCs*_9shoal_api*
     .text._RNvXsc_NtCs*_10prometheus9histogram*
     .text._RNvXsc_NtCs*_18metrics_prometheus6metricINtB?_11DescribableINtNtB?_6bundle6EitherINtNtCs*_10prometheus*
     .text._RNvXsc_NtCs*_18metrics_prometheus6metricINtB?_11DescribableINtNtB?_6bundle6EitherNtNtCs*_10prometheus*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParserh*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParserm*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParsers*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParsert*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_15Bool*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_17String*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_18Path*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_19OsString*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvMNtNtCs*_10shoal_node*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvMsc_NtNtCs*_10shoal_node*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli12inside_flags*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli13members_flags*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli4jobs*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli5flags11environment*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli5flags11index_range*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli5flags11quorum_size*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli5flags7seconds*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli5flags9resources*
-    .text._RNvXsc_NtNtCs*_5tokio*
+    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvMNtNtCs*_17shoal_agent_shell*
+    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvMsc_NtCs*_12shoal_config*
+    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtCs*_9shoal_cli5flags11quorum_size*
+    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node*
+    .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api*
     .text._RNvXsc_NtNtNtCs*_3std*
     .text._RNvXsd_NtCs*_10prometheus*
     .text._RNvXsd_NtCs*_12shoal_master*
@@ -3487,15 +3813,16 @@ SECTIONS {
     .text._RNvXsd_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v113FrameworkInfoNtB?_7Message5field*
     .text._RNvXsd_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v113FrameworkInfoNtB?_7Message7missing*
     .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core6result6ResultNtNtNtB??_3net*
-    .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node3cli5flags11quorum_size*
+    .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserNvNtCs*_9shoal_cli5flags11quorum_size*
     .text._RNvXsd_NtNtNtCs*_4core3fmt*
     .text._RNvXsd_NtNtNtCs*_5tokio*
-    .text._RNvXse_NtCs*_9shoal_api2id*
-    .text._RNvXse_NtNtCs*_10shoal_node6config*
+    .text._RNvXse_NtCs*_12shoal_config*
+    .text._RNvXse_NtCs*_9shoal_api*
     .text._RNvXse_NtNtCs*_4core3fmt*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtB?_3Vec*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtNtB?_4sync*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10prometheus*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_node7cgroups*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_host*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_11shoal_agent*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_ledger*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master*
@@ -3504,77 +3831,81 @@ SECTIONS {
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api5agent*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_10raft_proto*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_12clap_builder*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_16shoal_membership*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtB?_6string*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_12shoal_master*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtB?_6string6StringNtNtCs*_10serde_json*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_16shoal_membership*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_7metrics*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_3std*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id4Role*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id5Index*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api3job*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api4time*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTRNtNtCs*_9shoal_api*
     .text._RNvXse_NtNtCs*_5tokio*
     .text._RNvXse_NtNtNtCs*_4core*
     .text._RNvXsf_NtCs*_4core3fmtb*
-    .text._RNvXsf_NtNtCs*_12clap_builder7builder*
+    .text._RNvXsf_NtCs*_9shoal_api6member*
+    .text._RNvXsf_NtNtCs*_12clap_builder*
     .text._RNvXsf_NtNtCs*_5tokio*
-    .text._RNvXsf_NtNtNtCs*_5alloc*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTINtNtCs*_5alloc*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringB?_EENtNtNtCs*_4core*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTjINtNtNtCs*_3std*
-    .text._RNvXsg_NtNtCs*_10shoal_node*
     .text._RNvXsh_Cs*_4slog*
+    .text._RNvXsh_NtCs*_12shoal_config*
     .text._RNvXsh_NtCs*_12tracing_core*
     .text._RNvXsh_NtCs*_4core3fmte*
-    .text._RNvXsh_NtNtCs*_10shoal_node*
     .text._RNvXsh_NtNtCs*_5tokio*
     .text._RNvXsi_NtCs*_3std*
+    .text._RNvXsi_NtCs*_4foca*
     .text._RNvXsi_NtNtCs*_3std2io5stdioNtB?_10StdoutLockNtB?_5Write9write_all*
-    .text._RNvXsi_NtNtCs*_3std4sync*
-    .text._RNvXsi_NtNtNtCs*_4core3fmt*
-    .text._RNvXsi_NtNtNtCs*_4core4iter*
+    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtCs*_10shoal_disk*
+    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXsi_NtNtNtCs*_4core*
+    .text._RNvXsj_NtCs*_12shoal_config*
     .text._RNvXsj_NtCs*_3std*
-    .text._RNvXsj_NtNtCs*_10shoal_node6config*
     .text._RNvXsj_NtNtNtCs*_4core*
+    .text._RNvXsk_NtCs*_12shoal_config*
     .text._RNvXsk_NtCs*_7metrics*
-    .text._RNvXsk_NtNtCs*_10shoal_node*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_master*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_offers*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_16shoal_serve_core*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6Node*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7Task*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTINtNtCs*_4core*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTNtNtCs*_9shoal_api*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4Itery*
+    .text._RNvXsl_NtCs*_12shoal_config*
     .text._RNvXsl_NtCs*_12tracing_core*
-    .text._RNvXsl_NtNtCs*_10shoal_node*
     .text._RNvXsl_NtNtCs*_12clap_builder*
     .text._RNvXsl_NtNtCs*_18tracing_subscriber*
+    .text._RNvXsm_NtCs*_12shoal_config*
     .text._RNvXsm_NtCs*_8protobuf*
-    .text._RNvXsm_NtNtCs*_10shoal_node6config*
     .text._RNvXsm_NtNtCs*_4core*
     .text._RNvXsm_NtNtNtCs*_5alloc*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_4sync*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function5FnMutu*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function6FnOnceu*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_agent*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_keeper*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_ledger*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master4lazy*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master4peer*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master5event*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_5bytes*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_7metrics*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api10constraint15Role*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api10constraint15RoleConstraintsENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance7Machine*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api4task12Shared*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent*
@@ -3582,14 +3913,16 @@ SECTIONS {
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api6member*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api7session*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10raft_proto*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node3api*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node6config*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10shoal_node8executor*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_images*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEB?_EENtNtNtCs*_4core*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceENtNtNtCs*_5regex*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_16shoal_membership*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Task*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api3job*
@@ -3599,14 +3932,14 @@ SECTIONS {
     .text._RNvXsr_NtCs*_4http*
     .text._RNvXsr_NtNtCs*_4http*
     .text._RNvXsr_NtNtNtCs*_5alloc*
+    .text._RNvXss_NtNtCs*_4core*
     .text._RNvXst_NtCs*_12tracing_core*
-    .text._RNvXst_NtNtCs*_4core*
     .text._RNvXsu_Cs*_4itoay*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_node*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_auth*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_host*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_3std*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_5alloc*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_10shoal_node*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_3std*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_4core*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtCs*_9shoal_api*
@@ -3617,11 +3950,12 @@ SECTIONS {
     .text._RNvXsv_NtNtCs*_11shoal_mesos*
     .text._RNvXsy_NtCs*_9shoal_api*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4Role*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10prometheus*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api*
+    .text._RNvYINtNtCs*_12shoal_ledger*
     .text._RNvYINtNtNtCs*_18tracing_subscriber*
     .text._RNvYINtNtNtCs*_6cipher*
     .text._RNvYNCNKNvNtCs*_11shoal_mesos*
@@ -3630,26 +3964,25 @@ SECTIONS {
     .text._RNvYNCNKNvNtNtCs*_5hyper*
     .text._RNvYNCNKNvNtNtCs*_5tokio*
     .text._RNvYNCNKNvNvMNtNtCs*_3std*
-    .text._RNvYNCNKNvNvNtNtNtCs*_10shoal_node*
-    .text._RNvYNCNvMNtCs*_12shoal_offers*
+    .text._RNvYNCNKNvNvNtNtCs*_10shoal_http*
+    .text._RNvYNCNKNvNvXsa_NtNtCs*_18tracing_subscriber*
+    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSs13_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsY_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsd_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsf_0INtNtNtCs*_4core*
     .text._RNvYNCNvNtCs*_9shoal_api*
-    .text._RNvYNCNvNtNtCs*_10shoal_node3api5route4OURSsY_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtNtCs*_10shoal_node3api5route4OURSsd_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtNtCs*_10shoal_node3api5route4OURSsf_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtNtCs*_10shoal_node3log*
-    .text._RNvYNCNvNtNtCs*_10shoal_node6config*
-    .text._RNvYNCNvNtNtCs*_10shoal_node6gossip*
+    .text._RNvYNCNvNtNtCs*_12shoal_config*
+    .text._RNvYNCNvNtNtCs*_15shoal_telemetry*
+    .text._RNvYNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RNvYNCNvNtNtNtNtCs*_3std*
+    .text._RNvYNCNvXNtCs*_12shoal_config*
     .text._RNvYNtNtCs*_12shoal_ledger*
-    .text._RNvYNtNtCs*_14http_body_util*
+    .text._RNvYNtNtCs*_12shoal_master*
     .text._RNvYNtNtCs*_3std*
     .text._RNvYNtNtCs*_9siphasher*
     .text._RNvYNtNtNtCs*_16shoal_membership4talk4wire11Event*
     .text._RNvYNtNtNtCs*_18tracing_subscriber*
-    .text._RNvYNtNtNtCs*_3std3net*
-    .text._RNvYNtNtNtCs*_4http*
     .text._RNvYNtNvXs_NtCs*_10serde_json*
-    .text._RNvYNtNvXsf_NtNtCs*_5alloc*
     .text.__floattidf*
     .text.__popcountdi*
     .text.__pthread_atfork*
