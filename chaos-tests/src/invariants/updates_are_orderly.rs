@@ -228,10 +228,10 @@ mod tests {
 
     #[test]
     fn an_end_that_nobody_ordered_is_found() {
-        let now = Moment {
-            time: Instant::from_nanos(1_000_000_000),
-            wall: Timestamp::from_nanos(1_700_000_000_000_000_000),
-        };
+        let now = Moment::new(
+            Instant::from_nanos(1_000_000_000),
+            Timestamp::from_nanos(1_700_000_000_000_000_000),
+        );
         let (mut services, all) = serving(now);
         let mut watch = UpdatesAreOrderly::default();
         assert_eq!(watch.look(Index(1), now.time, &services), Ok(()));

@@ -116,10 +116,10 @@ fn measure(flags: &ServicesFlags, cluster: &Cluster) -> Result<(Vec<f64>, f64), 
 /// How long it takes to look at every service once, and at one.
 fn reconcile(count: u32) -> Result<(f64, f64), Failure> {
     let mut services = Services::default();
-    let mut now = Moment {
-        time: LedgerTime::from_nanos(1_000_000_000),
-        wall: Timestamp::from_nanos(1_700_000_000_000_000_000),
-    };
+    let mut now = Moment::new(
+        LedgerTime::from_nanos(1_000_000_000),
+        Timestamp::from_nanos(1_700_000_000_000_000_000),
+    );
     let definition = app(INSTANCES);
     let definition = definition.as_object().expect("it is an object");
     let changes = (0..count).map(|number| {

@@ -97,6 +97,8 @@ impl Join<'_> {
         Moment {
             time: self.header.time,
             wall: self.header.wall,
+            level: self.header.level(),
+            plants: self.state.plants,
         }
     }
 

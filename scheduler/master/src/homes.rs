@@ -200,10 +200,7 @@ mod tests {
                     number: 0,
                 },
                 index: 0,
-                now: Moment {
-                    time: Instant::from_nanos(1),
-                    wall: Timestamp::from_nanos(1),
-                },
+                now: Moment::new(Instant::from_nanos(1), Timestamp::from_nanos(1)),
             };
             ledger.agent = ledger.open(1);
             let name = uuid(HOME.service, HOME.number);

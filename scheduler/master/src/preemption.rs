@@ -17,10 +17,7 @@ impl Master {
     /// Has instances end for one of higher priority that waits for a place.
     pub(crate) fn make_room(&mut self) {
         let Some(lead) = &self.lead else { return };
-        let now = Moment {
-            time: lead.ledger_time(self.now),
-            wall: self.wall,
-        };
+        let now = Moment::new(lead.ledger_time(self.now), self.wall);
         let state = &self.state;
         let agent = |id| state.offers.agent(id).map(|row| &*row.info);
         let may_have = |spec: &ServiceSpec| is_within_quota(&state.offers, spec);

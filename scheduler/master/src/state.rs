@@ -183,7 +183,7 @@ pub struct State {
     pub jobs: Jobs,
     format: Format,
     outcomes: Outcomes,
-    plants: Plants,
+    pub(crate) plants: Plants,
     /// Where outcomes are encoded.
     scratch: Vec<u8>,
     /// The memory that the next ones share.

@@ -82,10 +82,7 @@ impl World {
     fn new() -> World {
         World {
             jobs: Jobs::default(),
-            now: Moment {
-                time: Instant::ZERO,
-                wall: at("2026-01-01T00:00:00Z"),
-            },
+            now: Moment::new(Instant::ZERO, at("2026-01-01T00:00:00Z")),
         }
     }
 

@@ -34,8 +34,8 @@ use serde::{Deserialize, Serialize};
 use shoal_api::network::Joined;
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::{
-    AgentId, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot, TaskState,
-    Timestamp,
+    AgentId, FormatLevel, InstanceId, Instant, Plants, Role, ServiceId, ServiceRefusal,
+    ServiceSpec, Slot, TaskState, Timestamp,
 };
 use shoal_ledger::{
     Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
@@ -319,6 +319,22 @@ pub struct Moment {
     pub time: Instant,
     /// For records.
     pub wall: Timestamp,
+    /// The format level of the ledger, which selects the apply rules.
+    pub level: FormatLevel,
+    /// The injected bug, if this is a simulation that has one.
+    pub plants: Plants,
+}
+
+impl Moment {
+    /// A moment at the newest format level, without injected bugs.
+    pub fn new(time: Instant, wall: Timestamp) -> Moment {
+        Moment {
+            time,
+            wall,
+            level: FormatLevel::NEWEST,
+            plants: Plants::NONE,
+        }
+    }
 }
 
 /// Of all sections of this module.

@@ -102,10 +102,10 @@ impl World {
         });
         World {
             services: Services::default(),
-            now: Moment {
-                time: Instant::from_nanos(1_000_000_000),
-                wall: Timestamp::from_nanos(1_700_000_000_000_000_000),
-            },
+            now: Moment::new(
+                Instant::from_nanos(1_000_000_000),
+                Timestamp::from_nanos(1_700_000_000_000_000_000),
+            ),
             agents: agents.collect(),
             told: Vec::new(),
             most: 0,
