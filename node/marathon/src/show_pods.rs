@@ -257,10 +257,7 @@ mod tests {
         let app = App::read_named_pod(pod.as_object().unwrap()).unwrap();
         let (id, mut services, mut out) = (app.id.clone(), Services::default(), Vec::new());
         let (now, has_home) = (
-            Moment {
-                time: Instant::ZERO,
-                wall: Timestamp::from_nanos(1_000_000_000),
-            },
+            Moment::new(Instant::ZERO, Timestamp::from_nanos(1_000_000_000)),
             app.spec.is_resident(),
         );
         let change = ServicesCommand::Change {

@@ -347,10 +347,7 @@ fn with_location(mut reply: Reply, path: &str) -> Reply {
 
 /// Now, as a command would be applied.
 fn moment(view: &View) -> Moment {
-    Moment {
-        time: view.time,
-        wall: clock::calendar(),
-    }
+    Moment::new(view.time, clock::calendar())
 }
 
 fn id_of(path: &str) -> Result<ServiceId, Box<Reply>> {
