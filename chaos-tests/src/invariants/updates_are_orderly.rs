@@ -39,9 +39,12 @@ impl UpdatesAreOrderly {
             };
             let was: Instances<'_> = before.instances_of(row.number).collect();
             let is: Instances<'_> = services.instances_of(row.number).collect();
-            self.enough_serve(id, &row.goal, (&was, &is), time)?;
+            self.enough_serve(id, (services, row), (&was, &is), time)?;
             if replaces(&old.goal) && replaces(&row.goal) {
-                not_too_many(id, &row.goal, (&was, &is))?;
+                let (_, most) = services.update_bounds(row);
+                // A migration may start one extra instance.
+                let is_migrating = is.keys().any(|id| services.is_migrating(*id));
+                not_too_many(id, most.saturating_add(is_migrating.into()), (&was, &is))?;
             }
         }
         Ok(())
@@ -51,11 +54,19 @@ impl UpdatesAreOrderly {
     fn enough_serve(
         &self,
         service: &ServiceId,
-        goal: &Goal,
+        (services, row): (&Services, &ServiceRow),
         (was, is): (&Instances<'_>, &Instances<'_>),
         time: Instant,
     ) -> Result<(), String> {
-        let (least, _) = goal.bounds();
+        let (goal, (least, _)) = (&row.goal, services.update_bounds(row));
+        // An instance that returns after it was replaced stops at once: its index is served.
+        let is_duplicate = |id: InstanceId, one: &InstanceRow| {
+            let index = services.index_of(id).filter(|_| !services.is_migrating(id));
+            is.iter().any(|(other, twin)| {
+                let is_twin = index.is_some() && services.index_of(*other) == index;
+                is_twin && twin.configured == one.configured && stays(twin)
+            })
+        };
         let (mut left, mut ended) = (0, None);
         for (id, before) in was {
             let Some(now) = is.get(id) else {
@@ -66,7 +77,7 @@ impl UpdatesAreOrderly {
             let (served, serves) = (serves(before, goal, time), serves(now, goal, time));
             match (stays(before), stays(now)) {
                 (true, false) if self.unwanted.contains(id) => return Ok(()),
-                (true, false) if served && serves => ended = Some(id),
+                (true, false) if served && serves && !is_duplicate(*id, now) => ended = Some(id),
                 (_, true) => left += u32::from(served || serves),
                 (_, false) => {}
             }
@@ -114,10 +125,9 @@ fn serves(instance: &InstanceRow, goal: &Goal, time: Instant) -> bool {
 /// unasked.
 fn not_too_many(
     service: &ServiceId,
-    goal: &Goal,
+    most: u32,
     (was, is): (&Instances<'_>, &Instances<'_>),
 ) -> Result<(), String> {
-    let (_, most) = goal.bounds();
     let is_lost = |one: &InstanceRow| one.placed().is_some_and(|placed| placed.lost.is_some());
     let there = is.iter().filter(|(id, one)| {
         let was_lost = was.get(*id).is_some_and(|one| is_lost(one));
@@ -198,7 +208,9 @@ mod tests {
             groups: Vec::new(),
             others: Others::Respect,
         };
-        services.apply(now, change, &mut out).unwrap();
+        services
+            .apply(now.without_agents(), change, &mut out)
+            .unwrap();
         let number = services.service(&service).unwrap().number;
         let all: Vec<InstanceId> = services.instances_of(number).map(|(id, _)| id).collect();
         let (message, host) = (Arc::from(""), Arc::from("10.0.0.1"));
@@ -221,7 +233,7 @@ mod tests {
                 networks: &[],
             };
             assert!(services.observe(*instance, &seen, now, &mut out));
-            services.settle(number, now, &mut out);
+            services.settle(number, now.without_agents(), &mut out);
         }
         (services, all)
     }
@@ -242,7 +254,9 @@ mod tests {
             instances: instances.to_vec(),
             scale: Scale::Keep,
         };
-        services.apply(now, kill, &mut Vec::new()).unwrap();
+        services
+            .apply(now.without_agents(), kill, &mut Vec::new())
+            .unwrap();
         assert_eq!(told.look(Index(2), now.time, &services), Ok(()));
         let broken = watch.look(Index(2), now.time, &services).unwrap_err();
         assert!(broken.contains("1 are left"), "{broken}");

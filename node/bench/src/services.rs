@@ -139,7 +139,9 @@ fn reconcile(count: u32) -> Result<(f64, f64), Failure> {
     };
     let refused = |refusal: shoal_api::ServiceRefusal| failed(refusal.to_string());
     let mut out = Vec::new();
-    services.apply(now, command, &mut out).map_err(refused)?;
+    services
+        .apply(now.without_agents(), command, &mut out)
+        .map_err(refused)?;
     let all: Vec<(ServiceId, u64)> = services
         .services()
         .map(|(id, row)| (id.clone(), row.number))
@@ -171,7 +173,7 @@ fn reconcile(count: u32) -> Result<(f64, f64), Failure> {
         let pause = Duration::from_secs(5);
         now.time = now.time + pause;
         let begun = Instant::now();
-        let told = services.apply(now, ServicesCommand::Tick, &mut Vec::new());
+        let told = services.apply(now.without_agents(), ServicesCommand::Tick, &mut Vec::new());
         told.map(|_| milliseconds(begun.elapsed()))
     };
     let (last, others) = first.split_last().expect("there is a service");
@@ -191,6 +193,6 @@ fn hear(services: &mut Services, id: &ServiceId, one: InstanceId, state: TaskSta
     };
     let mut out = Vec::new();
     if services.observe(one, &seen, now, &mut out) {
-        services.settle(one.service, now, &mut out);
+        services.settle(one.service, now.without_agents(), &mut out);
     }
 }

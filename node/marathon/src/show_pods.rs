@@ -269,7 +269,9 @@ mod tests {
             groups: Vec::new(),
             others: Others::Respect,
         };
-        services.apply(now, change, &mut out).unwrap();
+        services
+            .apply(now.without_agents(), change, &mut out)
+            .unwrap();
         let shown = |services: &Services| {
             let row = services.service(&id).unwrap();
             status(services, (&id, row), now.wall)

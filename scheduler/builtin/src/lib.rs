@@ -4,6 +4,7 @@
 //! answer offers for them. What deliberately does not: agents, other frameworks and the offers' own ledger
 //! module; a built-in scheduler sees offers and answers with accepts, as any framework does.
 
+mod fleet;
 pub mod jobs;
 pub mod limits;
 pub mod plan;
@@ -11,6 +12,7 @@ pub mod runs;
 pub mod services;
 mod spread;
 
+pub use fleet::Fleet;
 pub use jobs::{Jobs, JobsCommand};
 pub use plan::{Placement, Plan, plan};
 pub use runs::{RunRow, Runs, RunsCommand, SlotRow};

@@ -15,6 +15,8 @@ pub const SERVICES: usize = 100_000;
 pub const SERVICE_INSTANCES: u64 = 1_000_000;
 /// Versions of a service that are remembered. Source: Marathon, `zk_max_versions`.
 pub const SERVICE_VERSIONS: usize = 50;
+/// How long a replacement waits for an offer from the GROUP_BY group that the old instance leaves empty.
+pub const BALANCE_WAIT: Duration = Duration::from_secs(10);
 /// Groups of services that there may be. Ours.
 pub const GROUPS: usize = 100_000;
 /// Versions of everything that are remembered, by which groups are made what they were. Source: the same.

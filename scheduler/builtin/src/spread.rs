@@ -9,6 +9,8 @@ use shoal_api::{AgentInfo, Amount, AttributeValue};
 /// Constraints, with the values that the tasks they are of have already.
 pub(crate) struct Spread<'a> {
     rules: Vec<(&'a Constraint, Option<Pattern>, BTreeMap<String, u32>)>,
+    /// Agents that are known to be in another region are not allowed.
+    only_region: Option<&'a str>,
 }
 
 impl<'a> Spread<'a> {
@@ -31,6 +33,7 @@ impl<'a> Spread<'a> {
         });
         let mut spread = Spread {
             rules: rules.collect(),
+            only_region: None,
         };
         if !spread.rules.is_empty() {
             for agent in placed {
@@ -40,17 +43,54 @@ impl<'a> Spread<'a> {
         spread
     }
 
+    /// Restricts tasks to the masters' region, unless a constraint selects agents by location.
+    pub(crate) fn in_region(mut self, home_region: Option<&'a str>) -> Spread<'a> {
+        let mut rules = self.rules.iter();
+        let selects = rules.any(|(constraint, ..)| selects_location(constraint));
+        self.only_region = home_region.filter(|_| !selects);
+        self
+    }
+
     /// One more is there.
     pub(crate) fn add(&mut self, agent: &AgentInfo) {
+        self.count(agent, |_| Some(1));
+    }
+
+    /// Counts a task for every rule but GROUP_BY.
+    pub(crate) fn add_to_limits(&mut self, agent: &AgentInfo) {
+        self.count(agent, |rule| (!is_group_by(rule)).then_some(1));
+    }
+
+    /// Makes the agent's GROUP_BY groups known, so that they are filled before others grow.
+    pub(crate) fn add_empty_group(&mut self, agent: &AgentInfo) {
+        self.count(agent, |rule| is_group_by(rule).then_some(0));
+    }
+
+    fn count(&mut self, agent: &AgentInfo, amount: impl Fn(&Rule) -> Option<u32>) {
         for (constraint, _, counts) in &mut self.rules {
-            if let Some(value) = value_of(&constraint.field, agent) {
-                *counts.entry(value).or_default() += 1;
+            if let Some(amount) = amount(&constraint.rule)
+                && let Some(value) = value_of(&constraint.field, agent)
+            {
+                *counts.entry(value).or_default() += amount;
             }
         }
     }
 
+    /// Whether the agent belongs to a GROUP_BY group that has no task.
+    pub(crate) fn is_in_empty_group(&self, agent: &AgentInfo) -> bool {
+        self.rules.iter().any(|(constraint, _, counts)| {
+            let is_empty = |value: String| counts.get(&value).is_none_or(|count| *count == 0);
+            is_group_by(&constraint.rule)
+                && value_of(&constraint.field, agent).is_some_and(is_empty)
+        })
+    }
+
     /// Whether the next may be there.
     pub(crate) fn allows(&self, agent: &AgentInfo) -> bool {
+        let regions = self.only_region.zip(agent.domain());
+        if regions.is_some_and(|(home, domain)| *home != *domain.region) {
+            return false;
+        }
         self.rules.iter().all(|(constraint, pattern, counts)| {
             let Some(value) = value_of(&constraint.field, agent) else {
                 return matches!(constraint.rule, Rule::Unlike(_));
@@ -76,6 +116,32 @@ impl<'a> Spread<'a> {
             }
         })
     }
+}
+
+fn is_group_by(rule: &Rule) -> bool {
+    matches!(rule, Rule::GroupBy(_))
+}
+
+/// Whether a constraint asks for agents outside the masters' region: it is about the region, or it names a
+/// zone or a host.
+fn selects_location(constraint: &Constraint) -> bool {
+    let names_one = matches!(constraint.rule, Rule::Is(_) | Rule::Cluster(Some(_)));
+    match constraint.field {
+        Field::Region => true,
+        Field::Zone => names_one || matches!(constraint.rule, Rule::Like(_)),
+        Field::Hostname => names_one,
+        Field::Attribute(_) => false,
+    }
+}
+
+/// The GROUP_BY groups of an agent: for each such constraint, its position and the agent's value.
+pub(crate) fn groups_of(
+    constraints: &[Constraint],
+    agent: &AgentInfo,
+) -> impl Iterator<Item = (usize, String)> {
+    let all = constraints.iter().enumerate();
+    let grouping = all.filter(|(_, constraint)| is_group_by(&constraint.rule));
+    grouping.filter_map(|(at, constraint)| Some((at, value_of(&constraint.field, agent)?)))
 }
 
 fn is_same(value: &str, wanted: &str) -> bool {

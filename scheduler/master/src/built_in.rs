@@ -20,7 +20,8 @@ use shoal_builtin::{JobsCommand, ServicesCommand, jobs};
 use shoal_offers::{Effect, OffersCommand};
 
 use crate::event::What;
-use crate::everywhere::{brings_any, sizes};
+use crate::everywhere::brings_any;
+use crate::level1;
 use crate::state::{Join, Outcome};
 
 /// The framework of one-off runs; its offers are answered where the leader is.
@@ -103,16 +104,10 @@ impl Join<'_> {
     }
 
     pub(crate) fn apply_services(&mut self, command: ServicesCommand) -> Outcome {
-        let (now, mut told) = (self.moment(), Vec::new());
-        let counts = brings_any(&command);
-        let outcome = self.state.services.apply(now, command, &mut told);
-        if counts && outcome.is_ok() {
-            // Before its first instance serves, which would be taken for all of them.
-            let resize = ServicesCommand::Resize(sizes(self.state));
-            // There is nothing in it that could be refused.
-            let _ = self.state.services.apply(now, resize, &mut told);
+        if level1::counts_instances(self.header.level()) && brings_any(&command) {
+            return self.apply_and_resize(command);
         }
-        self.follow_up(told);
+        let outcome = self.change_services(|services, now, out| services.apply(now, command, out));
         Outcome::Deployed(outcome)
     }
 
@@ -207,6 +202,8 @@ impl Join<'_> {
                 if let Effect::AgentChanged { agent } | Effect::AgentGone { agent, .. } = effect {
                     let agent = *agent;
                     self.follow_homes(agent);
+                } else if let Effect::SessionChanged { agent } = effect {
+                    self.follow_address(*agent);
                 } else if let Effect::Notice {
                     framework, notice, ..
                 } = effect
@@ -231,9 +228,7 @@ impl Join<'_> {
             let Some(service) = touched.pop_first() else {
                 return;
             };
-            let (now, mut told) = (self.moment(), Vec::new());
-            self.state.services.settle(service, now, &mut told);
-            self.follow_up(told);
+            self.change_services(|services, now, out| services.settle(service, now, out));
         }
     }
 
@@ -378,6 +373,7 @@ impl Join<'_> {
     fn ensure(&mut self, framework: FrameworkId, name: &str, stream: StreamId) {
         if self.state.offers.framework(&framework).is_none() {
             self.subscribe(framework, name, stream);
+            self.enable_regions();
         }
     }
 

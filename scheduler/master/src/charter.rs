@@ -1,10 +1,12 @@
 //! The ledger module of the cluster itself: its identity, its masters, who stands on the ring.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use shoal_api::{ClusterId, Generation, Incarnation, Instant, NodeId, Origin, RaftId};
 use shoal_ledger::{
-    Module, ModuleNumber, Row, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
-    Violation, Writer,
+    Module, ModuleNumber, Proto, Row, SectionId, Snapshot, SnapshotError, StateHash, Table,
+    TableNumber, Violation, Writer,
 };
 
 use crate::config::MasterInfo;
@@ -32,6 +34,8 @@ pub enum CharterCommand {
         /// The master that goes on; all others are removed for ever.
         keep: Option<RaftId>,
     },
+    /// The leader's region, if it has one.
+    RegionSet(Option<Arc<str>>),
 }
 
 /// What applying changed.
@@ -85,6 +89,13 @@ struct Life(Generation);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
 struct Clock(Instant);
 
+/// The region of the masters.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct RegionRow {
+    #[prost(string, tag = "1")]
+    name: String,
+}
+
 impl Row for Clock {}
 impl Row for Identity {}
 impl Row for MasterInfo {}
@@ -110,6 +121,7 @@ pub struct Charter {
     removed: Table<RaftId, Mark>,
     ring: Table<NodeId, Mark>,
     clock: Table<(), Clock>,
+    region: Table<(), Proto<RegionRow>>,
 }
 
 impl Default for Charter {
@@ -121,6 +133,7 @@ impl Default for Charter {
             removed: Table::new(section(4)),
             ring: Table::new(section(5)),
             clock: Table::new(section(6)),
+            region: Table::new(section(7)),
         }
     }
 }
@@ -149,6 +162,11 @@ impl Charter {
     /// Whether that voter id was taken out for ever.
     pub fn is_removed(&self, raft: RaftId) -> bool {
         self.removed.get(&raft).is_some()
+    }
+
+    /// The region of the masters. Always `None` at format level 1.
+    pub fn region(&self) -> Option<&str> {
+        self.region.get(&()).map(|row| row.0.name.as_str())
     }
 
     /// Ledger time.
@@ -194,6 +212,16 @@ impl Charter {
                 }
             }
             CharterCommand::LifeBegan { incarnation, keep } => self.begin_life(incarnation, keep),
+            CharterCommand::RegionSet(region) => {
+                let row = region.map(|name| RegionRow {
+                    name: name.to_string(),
+                });
+                match row {
+                    Some(row) => self.region.insert((), Proto(row)),
+                    None => self.region.remove(&()),
+                };
+                CharterChange::Nothing
+            }
             CharterCommand::RingSet(nodes) => {
                 self.clear_ring();
                 for node in nodes.into_iter().take(MASTERS) {
@@ -264,6 +292,7 @@ impl Module for Charter {
             .with(self.removed.hash())
             .with(self.ring.hash())
             .with(self.clock.hash())
+            .with(self.region.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -273,6 +302,7 @@ impl Module for Charter {
         self.removed.write(VERSION, writer);
         self.ring.write(VERSION, writer);
         self.clock.write(VERSION, writer);
+        self.region.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Charter, SnapshotError> {
@@ -283,6 +313,7 @@ impl Module for Charter {
             removed: Table::read(section(4), VERSION, snapshot)?,
             ring: Table::read(section(5), VERSION, snapshot)?,
             clock: Table::read(section(6), VERSION, snapshot)?,
+            region: Table::read_or_empty(section(7), VERSION, snapshot)?,
         })
     }
 

@@ -1,16 +1,18 @@
-//! Services that are to be on every agent: how many agents that are. The ledger's module of services sees no agents, so
-//! it is told by the leader, and for what is new where the modules meet.
+//! Tells the services module when the agents of a system service have changed.
+//!
+//! At format level 1 a system service is a number of instances, which the leader counts.
 
 use std::collections::BTreeSet;
 
 use shoal_api::service::{ServiceKind, Unreachable};
 use shoal_api::{AgentId, InstanceId};
 use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{Fate, InstanceRow, Wanted, places};
+use shoal_builtin::services::{Fate, InstanceRow, Moment, Wanted, places};
 
+use crate::level1;
 use crate::master::Master;
 use crate::proposals::Decision;
-use crate::state::{LedgerCommand, State};
+use crate::state::{Join, LedgerCommand, Outcome, State};
 
 /// Where an instance is that is to stay.
 fn on((_, row): (InstanceId, &InstanceRow)) -> Option<AgentId> {
@@ -19,7 +21,7 @@ fn on((_, row): (InstanceId, &InstanceRow)) -> Option<AgentId> {
 }
 
 /// Services whose number of instances is not that of the agents which they may be on, each with that.
-pub(crate) fn sizes(state: &State) -> Vec<(u64, u32)> {
+fn sizes(state: &State) -> Vec<(u64, u32)> {
     let (offers, services) = (&state.offers, &state.services);
     let mut everywhere = services.everywhere().peekable();
     if everywhere.peek().is_none() {
@@ -63,17 +65,44 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         | ServicesCommand::EndDelay(_)
         | ServicesCommand::Measured(_)
         | ServicesCommand::MakeRoom(_)
+        | ServicesCommand::SyncAgents(_)
+        | ServicesCommand::ChangeIndexes { .. }
         | ServicesCommand::Tick => false,
     }
 }
 
+impl Join<'_> {
+    /// Level 1: applies a command and counts agents at once, so that a deployment does not take its first
+    /// instance for all of them.
+    pub(crate) fn apply_and_resize(&mut self, command: ServicesCommand) -> Outcome {
+        // Level 1 does not look at agents.
+        let (now, mut consequences) = (self.moment().without_agents(), Vec::new());
+        let outcome = self.state.services.apply(now, command, &mut consequences);
+        if outcome.is_ok() {
+            let resize = ServicesCommand::Resize(sizes(self.state));
+            // A resize is never refused.
+            let _ = self.state.services.apply(now, resize, &mut consequences);
+        }
+        self.follow_up(consequences);
+        Outcome::Deployed(outcome)
+    }
+}
+
 impl Master {
-    /// Tells the ledger how many agents there are for services that are to be on every one.
-    pub(crate) fn count_places(&mut self) {
-        let sizes = sizes(&self.state);
-        if !sizes.is_empty() {
-            let command = LedgerCommand::Services(ServicesCommand::Resize(sizes));
-            self.decide(command, Decision::Other);
+    /// Proposes a command if a system service no longer matches the agents.
+    pub(crate) fn keep_system_services(&mut self) {
+        let Some(lead) = &self.lead else { return };
+        let command = if level1::counts_instances(self.state.level()) {
+            let sizes = sizes(&self.state);
+            (!sizes.is_empty()).then_some(ServicesCommand::Resize(sizes))
+        } else {
+            let fleet = self.state.fleet();
+            let now = Moment::new(lead.ledger_time(self.now), self.wall).with(&fleet);
+            let outdated = self.state.services.outdated_system_services(now);
+            (!outdated.is_empty()).then_some(ServicesCommand::SyncAgents(outdated))
+        };
+        if let Some(command) = command {
+            self.decide(LedgerCommand::Services(command), Decision::Other);
         }
     }
 }

@@ -15,7 +15,7 @@ use shoal_api::{
     AgentId, Dice, FormatLevel, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, StreamId,
     Timestamp,
 };
-use shoal_builtin::services::place;
+use shoal_builtin::services::{Moment, place};
 use shoal_builtin::{JobsCommand, Placement, Plan, ServicesCommand};
 use shoal_ledger::ModuleNumber;
 use shoal_offers::allocator::{Allocator, Explanation, limits};
@@ -217,7 +217,8 @@ impl Master {
             self.ask_inverse();
             self.rescind_hoarded();
             self.keep_ring();
-            self.count_places();
+            self.keep_region();
+            self.keep_system_services();
             self.make_room();
             self.pin_jobs();
         }
@@ -468,8 +469,9 @@ impl Master {
             let framework = services_framework();
             let rows = &self.state.offers;
             let offers = rows.offers_of(&framework).map(|row| &row.offer);
-            let agent = |id| rows.agent(id).map(|row| &*row.info);
-            let plan = place(&self.state.services, time, offers, agent);
+            let fleet = self.state.fleet();
+            let now = Moment::new(time, self.wall).with(&fleet);
+            let plan = place(&self.state.services, now, offers);
             self.answer_offers(&framework, SERVICES_STREAM, plan);
         }
         self.place_jobs();

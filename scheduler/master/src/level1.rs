@@ -14,3 +14,14 @@ pub(crate) fn ignores_trailing_bytes(level: FormatLevel) -> bool {
 pub(crate) fn skips_undecodable_commands(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
+
+/// Whether an instance keeps the address that its agent had at launch.
+pub(crate) fn keeps_stale_addresses(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
+/// Whether services are reconciled as numbers of instances. At later levels instances have indexes, and system
+/// services are reconciled per agent.
+pub(crate) fn counts_instances(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}

@@ -15,6 +15,7 @@ pub mod config;
 pub mod event;
 mod everywhere;
 mod files;
+mod fleet;
 pub mod format;
 mod frameworks;
 mod guests;
@@ -53,6 +54,7 @@ pub use built_in::{is_built_in, jobs_framework, runs_framework, services_framewo
 pub use charter::{Charter, CharterCommand, Identity};
 pub use config::{Config, MasterInfo, RemovalRate, Tuning};
 pub use event::{EntryEvents, Event, KilledBy, OfServices, Ordered, Position, Reported, What};
+pub use fleet::Agents;
 pub use input::{Answer, Ask, Conn, Input, Leadership, Output, Refused, Request, View};
 pub use master::{Master, Stats};
 pub use peer::{Forwarded, LedgerMessage, PeerMessage};

@@ -33,7 +33,7 @@ impl Master {
         let is_known = |agent| offers.agent(agent).is_some();
         let orders = jobs
             .locals()
-            .filter_map(|job| jobs.repin(job, &there, is_known, time));
+            .filter_map(|job| jobs.repin(job, &there, is_known, self.state.charter.region(), time));
         let orders: Vec<PinOrder> = orders.collect();
         for order in orders {
             let command = LedgerCommand::Jobs(JobsCommand::Pin(order));

@@ -19,9 +19,14 @@ impl Master {
         let Some(lead) = &self.lead else { return };
         let now = Moment::new(lead.ledger_time(self.now), self.wall);
         let state = &self.state;
-        let agent = |id| state.offers.agent(id).map(|row| &*row.info);
+        let fleet = state.fleet();
         let may_have = |spec: &ServiceSpec| is_within_quota(&state.offers, spec);
-        let found = make_room(&state.services, now, || crowds(state), agent, may_have);
+        let found = make_room(
+            &state.services,
+            now.with(&fleet),
+            || crowds(state),
+            may_have,
+        );
         if let Some(eviction) = found {
             let command = LedgerCommand::Services(ServicesCommand::MakeRoom(eviction));
             self.decide(command, Decision::Other);
@@ -47,7 +52,7 @@ pub fn is_within_quota(offers: &Offers, spec: &ServiceSpec) -> bool {
 fn crowds(state: &State) -> Vec<Crowd<'_>> {
     let offers = &state.offers;
     let agents = offers.agents();
-    let agents = agents.filter(|(id, row)| row.has_room() && offers.drain_state(*id).is_none());
+    let agents = agents.filter(|(id, row)| row.has_room() && offers.orders(*id).is_none());
     agents.map(|(id, row)| crowd(state, id, row)).collect()
 }
 

@@ -99,6 +99,7 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         | ServicesCommand::Tick
         | ServicesCommand::Measured(..)
         | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
+        ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => FormatLevel(2),
     }
 }
 
@@ -128,5 +129,6 @@ fn of_charter(command: &CharterCommand) -> FormatLevel {
         | CharterCommand::MasterRemoved(..)
         | CharterCommand::RingSet(..)
         | CharterCommand::LifeBegan { .. } => FormatLevel::FIRST,
+        CharterCommand::RegionSet(..) => FormatLevel(2),
     }
 }

@@ -489,6 +489,9 @@ impl Join<'_> {
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
             Some(LedgerCommand::LevelRaised(level)) => {
                 self.state.format.raise(level);
+                if !level1::counts_instances(self.state.level()) {
+                    self.state.services.assign_all_indexes();
+                }
                 Outcome::Charter
             }
             None => Outcome::Malformed,
@@ -661,6 +664,7 @@ impl Join<'_> {
             CharterChange::Masters => self.tell(What::MastersChanged),
             CharterChange::Nothing | CharterChange::Ring => {}
         }
+        self.enable_regions();
         self.applied.charter = change;
         Outcome::Charter
     }

@@ -192,7 +192,7 @@ impl Master {
         let offers = rows.offers_of(&framework).map(|row| &row.offer);
         let (heard, unheard): (Vec<_>, Vec<_>) = offers.partition(|offer| self.hears(offer.agent));
         let agent = |id| rows.agent(id).map(|row| &*row.info);
-        let mut plan = jobs::place(&self.state.jobs, heard, agent);
+        let mut plan = jobs::place(&self.state.jobs, heard, agent, self.state.charter.region());
         plan.declines.extend(unheard.iter().map(|offer| offer.id));
         self.answer_offers(&framework, JOBS_STREAM, plan);
     }

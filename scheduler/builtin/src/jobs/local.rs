@@ -220,6 +220,7 @@ impl Jobs {
         job: u64,
         there: &BTreeMap<AgentId, Candidate<'_>>,
         is_known: impl Fn(AgentId) -> bool,
+        home_region: Option<&str>,
         time: Instant,
     ) -> Option<PinOrder> {
         let (_, row) = self.numbered(job)?;
@@ -236,7 +237,7 @@ impl Jobs {
         let off = self.pins_of(job).filter(gives_up).take(PINS_AT_ONCE);
         let off: Vec<(AgentId, Option<JobRunId>)> =
             off.map(|(agent, pin)| (agent, pin.run)).collect();
-        let spread = Spread::new(&row.spec.task.constraints, []);
+        let spread = Spread::new(&row.spec.task.constraints, []).in_region(home_region);
         // Both are in the order of their agents.
         let mut pins = self.pins_of(job).peekable();
         let mut may_have = |agent: AgentId| {

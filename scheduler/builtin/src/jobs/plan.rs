@@ -23,6 +23,7 @@ pub fn place<'a>(
     jobs: &Jobs,
     offers: impl IntoIterator<Item = &'a Offer>,
     agent: impl Fn(AgentId) -> Option<&'a AgentInfo>,
+    home_region: Option<&str>,
 ) -> Plan<JobRunId> {
     let (mut plan, mut excess) = (Plan::default(), Excess::default());
     let open = offers.into_iter().filter_map(|offer| {
@@ -47,7 +48,7 @@ pub fn place<'a>(
             continue;
         };
         let wanted = &job.spec.task.resources;
-        let spread = Spread::new(&job.spec.task.constraints, []);
+        let spread = Spread::new(&job.spec.task.constraints, []).in_region(home_region);
         let fits = |at: &usize| {
             let (_, agent, free, _) = &open[*at];
             free.contains(wanted) && spread.allows(agent)
@@ -61,7 +62,8 @@ pub fn place<'a>(
             None => (0..open.len()).find(fits),
         };
         let Some(at) = fit else {
-            if run.pin.is_none() && job.spec.task.constraints.is_empty() {
+            let has_room = |(_, _, free, _): &Open<'_>| free.contains(wanted);
+            if run.pin.is_none() && !excess.covers(wanted) && !open.iter().any(has_room) {
                 excess.add(wanted);
             }
             plan.unplaced += 1;

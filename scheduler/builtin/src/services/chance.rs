@@ -39,7 +39,11 @@ impl Slow {
             let instance = InstanceId::parse(&task).unwrap();
             let now = self.world.now;
             if self.world.services.observe(instance, &seen, now, &mut out) {
-                self.world.services.settle(instance.service, now, &mut out);
+                self.world.services.settle(
+                    instance.service,
+                    now.with(&self.world.agents),
+                    &mut out,
+                );
             }
         } else if self.dice.chance(500) {
             for task in self.world.claim() {
@@ -49,7 +53,10 @@ impl Slow {
             self.world.elapse(Duration::from_millis(300));
             let now = self.world.now;
             let tick = ServicesCommand::Tick;
-            self.world.services.apply(now, tick, &mut out).unwrap();
+            self.world
+                .services
+                .apply(now.with(&self.world.agents), tick, &mut out)
+                .unwrap();
         }
         self.follow(out);
     }
@@ -76,7 +83,10 @@ impl Slow {
             others: Others::Respect,
         };
         let (now, mut out) = (self.world.now, Vec::new());
-        let made = self.world.services.apply(now, command, &mut out);
+        let made = self
+            .world
+            .services
+            .apply(now.with(&self.world.agents), command, &mut out);
         self.follow(out);
         made.unwrap().unwrap().deployment
     }
@@ -100,7 +110,10 @@ impl Slow {
                 let how = Steer::Resume;
                 let command = ServicesCommand::Steer { deployment, how };
                 let (now, mut out) = (self.world.now, Vec::new());
-                self.world.services.apply(now, command, &mut out).unwrap();
+                self.world
+                    .services
+                    .apply(now.with(&self.world.agents), command, &mut out)
+                    .unwrap();
                 self.follow(out);
             }
             self.step();

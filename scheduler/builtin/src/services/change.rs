@@ -5,9 +5,10 @@ use std::sync::Arc;
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp};
 
+use super::partial::Reach;
 use super::row::{Action, ActionKind, Due, Named, RootRow};
 use super::{
-    Consequence, Counter, Delay, DeploymentRow, Done, Goal, GroupChange, Moment, Others, Pace,
+    Consequence, Context, Counter, Delay, DeploymentRow, Done, Goal, GroupChange, Others, Pace,
     Scale, ServiceChange, ServiceRow, Services, Story, Turn, VersionRow, Wanted, homes,
 };
 use crate::limits::{
@@ -25,12 +26,30 @@ pub(super) struct Order {
     pub(super) others: Others,
     /// What failed before, if it undoes something.
     pub(super) undoes: Option<Arc<str>>,
+    pub(super) reach: Reach,
+}
+
+impl Order {
+    /// A user's change of all instances.
+    pub(super) fn new(
+        changes: Vec<ServiceChange>,
+        groups: Vec<GroupChange>,
+        others: Others,
+    ) -> Order {
+        Order {
+            changes,
+            groups,
+            others,
+            undoes: None,
+            reach: Reach::All,
+        }
+    }
 }
 
 impl Services {
     pub(super) fn change(
         &mut self,
-        now: Moment,
+        now: Context<'_>,
         order: Order,
         out: &mut Vec<Consequence>,
     ) -> Result<Deployed, ServiceRefusal> {
@@ -39,6 +58,7 @@ impl Services {
             groups,
             others,
             undoes,
+            reach,
         } = order;
         self.count(&mut changes);
         self.check_change(&changes, &groups)?;
@@ -64,6 +84,7 @@ impl Services {
             let layer = layers.get(&change.service).copied().unwrap_or_default();
             self.write_change(version, change, layer, &mut actions, out);
         }
+        self.limit_updates(&before, &reach, undoes.is_some());
         let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();
         let groups = self.write_groups(version, &ids, groups);
         let root = RootRow {
@@ -181,7 +202,7 @@ impl Services {
     }
 
     /// Later than every other version, and no two are the same when they are told.
-    fn new_version(&self, now: Moment) -> Timestamp {
+    fn new_version(&self, now: Context<'_>) -> Timestamp {
         let last = self.root_version().map(Timestamp::as_nanos);
         let last = last.unwrap_or(i64::MIN);
         let wall = now.wall.as_nanos() / MILLISECOND * MILLISECOND;
@@ -336,6 +357,7 @@ impl Services {
         self.services.remove(id);
         self.names.remove(&number);
         self.scales.remove(&number);
+        self.remove_indexes(number);
     }
 
     /// Ends a deployment that is not done: what it changes stays as it is at the moment.
@@ -373,7 +395,7 @@ impl Services {
     /// Ends instances, and takes them off what their services want if these are to have fewer.
     pub(super) fn kill(
         &mut self,
-        now: Moment,
+        now: Context<'_>,
         instances: &[InstanceId],
         scale: Scale,
         out: &mut Vec<Consequence>,
@@ -417,12 +439,7 @@ impl Services {
             true => None,
             // Fewer of what is there are refused by no bound.
             false => {
-                let order = Order {
-                    changes,
-                    groups: Vec::new(),
-                    others: Others::Cancel,
-                    undoes: None,
-                };
+                let order = Order::new(changes, Vec::new(), Others::Cancel);
                 self.change(now, order, out).ok()
             }
         }
@@ -434,8 +451,7 @@ impl Services {
             return;
         };
         let Some(placed) = row.placed() else {
-            self.queue.remove(&id);
-            self.instances.remove(&id);
+            self.remove_instance(id);
             return;
         };
         let grace = self.definition_of(id).and_then(|spec| spec.task.kill_grace);
@@ -461,7 +477,7 @@ impl Services {
     }
 
     /// A deployment has come to its end.
-    pub(super) fn succeed(&mut self, number: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn succeed(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let told = self.deployments.update(&number, |row| {
             row.done = Done::Now;
             (row.began, row.tell(number, Turn::Succeeded))
@@ -504,7 +520,7 @@ impl Services {
     pub(super) fn resize(
         &mut self,
         sizes: Vec<(u64, u32)>,
-        now: Moment,
+        now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
         for (service, count) in sizes {

@@ -4,7 +4,7 @@
 //! Reservations carry the name of their home, so that it is known by what its agent has: who takes that apart makes
 //! room for a new home elsewhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,11 +17,12 @@ use shoal_api::{
 };
 use shoal_ledger::Row;
 
-use super::plan::{Claim, Definition, Open, choose_ports, launch, others_of, with_ports};
+use super::eligible::Eligibility;
+use super::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
 use super::row::Due;
-use super::{Consequence, Moment, ServiceRow, Services};
+use super::{Consequence, Context, Moment, ServiceRow, Services};
+use crate::fleet::Fleet;
 use crate::plan::Plan;
-use crate::spread::Spread;
 
 /// What reservations for a home are labelled with.
 const LABEL: &str = "shoal_home";
@@ -146,50 +147,69 @@ pub(super) fn needs(instance: InstanceId, spec: &ServiceSpec) -> Option<Resource
     Plot::of(instance, spec).map(|plot| plot.plain)
 }
 
-/// Finds places for waiting instances of a service with volumes, `most` at most: at a home that nobody is in, or at a
-/// new one if there is none. Gives back how many have one.
-pub(super) fn place<'a, F: Fn(AgentId) -> Option<&'a AgentInfo>>(
+/// Places at most `most` pending instances of a service with volumes, and returns how many it placed. An instance
+/// returns to the home of its index, or waits for it. Only an index without a home gets a new one.
+pub(super) fn place(
     services: &Services,
     (id, row, definition): (&ServiceId, &ServiceRow, Definition<'_>),
     open: &mut [Open<'_>],
-    agent: &F,
+    now: Context<'_>,
     (most, plan): (usize, &mut Plan<Claim>),
 ) -> usize {
     let spec = definition.spec;
-    let homes = waiting_homes(services, row, agent);
-    let empty = homes.iter().filter_map(|(_, at)| agent(*at));
-    let others = others_of(services, row, agent).chain(empty);
-    let mut spread = Spread::new(&spec.task.constraints, others);
-    let mut near = offered(&homes, open, spec).into_iter();
-    let mut far = homes.len() - near.len();
-    let waiting = services.instances_of(row.number);
-    let waiting = waiting.filter(|(instance, one)| {
-        one.configured == definition.configured && services.queue.contains(instance)
-    });
+    let mut rules = Eligibility::new(services, row, spec, now);
+    let mut homes = waiting_homes(services, row, now.fleet);
+    let offered: BTreeMap<InstanceId, usize> = offered(&homes, open, spec).into_iter().collect();
+    // At format level 1 nothing has an index, and an instance takes any home: an offered one first.
+    homes.sort_by_key(|(home, _)| offered.contains_key(home));
+    let mut by_index: BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> = BTreeMap::new();
+    for (home, agent) in homes {
+        let own = by_index.entry(services.index_of_home(home)).or_default();
+        own.push((home, agent));
+    }
+    let occupied = services.homes_of(row.number);
+    let occupied = occupied.filter(|(_, home)| home.tenant.is_some() && !home.doomed);
+    let occupied = occupied.filter_map(|(home, _)| services.index_of_home(home));
+    let occupied: BTreeSet<u32> = occupied.collect();
+    let (mut returning, mut homeless) = (Vec::new(), Vec::new());
+    for (instance, definition) in services.pending(row, definition) {
+        let service = (id, definition, instance);
+        match by_index.get_mut(&definition.index).and_then(Vec::pop) {
+            Some((home, agent)) => {
+                if let Some(info) = now.fleet.agent(agent) {
+                    rules.add(agent, info);
+                }
+                returning.push((service, Some(home)));
+            }
+            None if definition.index.is_some_and(|own| occupied.contains(&own)) => {
+                plan.unplaced += 1;
+            }
+            None => homeless.push((service, None)),
+        }
+    }
     let mut placed = 0;
-    for (instance, _) in waiting {
+    // A new home takes a whole offer, so returning instances go first.
+    for (service, home) in returning.into_iter().chain(homeless) {
         if placed == most {
             plan.deferred += 1;
             break;
         }
-        let service = (id, definition, instance);
-        let found = if let Some((home, at)) = near.next() {
-            come_back(service, home, &mut open[at])
-        } else if far > 0 {
-            // Its volumes are where nothing is offered so far: it waits for them.
-            far -= 1;
-            None
-        } else {
-            let mut all = open.iter_mut();
-            let found = all.find_map(|one| {
-                let may = one.is_for(spec) && one.placement.launches.is_empty();
-                (may && spread.allows(one.agent)).then(|| settle_in(service, one))?
-            });
-            found.inspect(|agent| spread.add(agent))
+        let is_placed = match home {
+            Some(home) => {
+                let own = offered.get(&home).map(|at| &mut open[*at]);
+                own.and_then(|own| come_back(service, home, own)).is_some()
+            }
+            None => open.iter_mut().any(|one| {
+                let (agent, info) = (one.offer.agent, one.agent);
+                let is_free = one.is_for(spec) && one.placement.launches.is_empty();
+                let may = is_free && rules.allows(service.2, agent, info);
+                let found = may.then(|| settle_in(service, one)).flatten();
+                found.inspect(|info| rules.add(agent, info)).is_some()
+            }),
         };
-        match found {
-            Some(_) => placed += 1,
-            None => plan.unplaced += 1,
+        match is_placed {
+            true => placed += 1,
+            false => plan.unplaced += 1,
         }
     }
     placed
@@ -197,14 +217,15 @@ pub(super) fn place<'a, F: Fn(AgentId) -> Option<&'a AgentInfo>>(
 
 /// The homes that wait for somebody, as far as their agents still have them. An agent that is not known is down with its
 /// machine: nothing is left of the homes of those that never come back.
-pub(super) fn waiting_homes<'a, F: Fn(AgentId) -> Option<&'a AgentInfo>>(
+pub(super) fn waiting_homes(
     services: &Services,
     row: &ServiceRow,
-    agent: &F,
+    fleet: &dyn Fleet,
 ) -> Vec<(InstanceId, AgentId)> {
     let spec = &row.goal.spec;
     let is_there = |(home, at): &(InstanceId, AgentId)| {
-        agent(*at).is_none_or(|info| is_whole(&info.resources, *home, spec))
+        let info = fleet.agent(*at);
+        info.is_none_or(|info| is_whole(&info.resources, *home, spec))
     };
     services.vacant(row.number).filter(is_there).collect()
 }
@@ -290,7 +311,9 @@ impl Services {
     /// Whether the home that a claim names is there for it, or is to be made.
     pub(super) fn can_move_in(&self, claim: &Claim) -> bool {
         let home = claim.home.and_then(|home| self.homes.get(&home));
-        home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
+        let index = claim.home.and_then(|home| self.index_of_home(home));
+        let is_own = index.is_none() || index == self.index_of(claim.instance);
+        is_own && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
     }
 
     pub(super) fn move_in(&mut self, claim: &Claim, agent: AgentId) {
@@ -301,6 +324,9 @@ impl Services {
                 doomed: false,
             };
             self.homes.insert(home, row);
+            if let Some(index) = self.index_of(claim.instance) {
+                self.set_home_index(home, index);
+            }
         }
     }
 
@@ -380,6 +406,7 @@ impl Services {
     /// Nothing is left of a home.
     pub fn wiped(&mut self, home: InstanceId) {
         self.homes.remove(&home);
+        self.indexes.homes.remove(&home);
     }
 
     /// A home could not be taken apart; it is tried again.
@@ -395,7 +422,7 @@ mod tests {
     use shoal_api::offer::Offer;
     use shoal_api::service::Unreachable;
     use shoal_api::{
-        Amount, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role, TaskState,
+        Amount, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role, TaskState,
     };
     use shoal_ledger::Module as _;
 
@@ -451,8 +478,8 @@ mod tests {
     fn run(world: &mut World, machine: &mut (AgentId, AgentInfo)) -> Claim {
         let offer = all_of(machine);
         let (agent, info) = machine;
-        let seen = info.clone();
-        let plan = plan::place(&world.services, world.now.time, [&offer], |_| Some(&seen));
+        let fleet = vec![(*agent, info.clone())];
+        let plan = plan::place(&world.services, world.now.with(&fleet), [&offer]);
         let [placement] = &plan.placements[..] else {
             panic!("{plan:?}");
         };
@@ -481,6 +508,54 @@ mod tests {
         world.services.placed(claim, *agent, &host, now, &mut out);
         world.hear(&Arc::from(spec.id.as_str()), TaskState::Running);
         claim.clone()
+    }
+
+    /// Places the pending instances of `/db` one at a time, and returns the home of each running index.
+    fn homes(world: &mut World, machine: &mut (AgentId, AgentInfo)) -> Vec<(u32, InstanceId)> {
+        world.agents.list = vec![machine.clone()];
+        while world.services.queued() > 0 {
+            run(world, machine);
+        }
+        world.pass(Duration::from_secs(2));
+        let services = &world.services;
+        let all = services.instances_of(1).map(|(id, _)| {
+            let home = services.home_of(id).unwrap();
+            assert_eq!(services.index_of_home(home), services.index_of(id));
+            (services.index_of(id).unwrap_or_default(), home)
+        });
+        all.collect()
+    }
+
+    fn databases(instances: u32, config: u64) -> [(&'static str, ServiceSpec); 1] {
+        let spec = database(config);
+        [("/db", ServiceSpec { instances, ..spec })]
+    }
+
+    #[test]
+    fn an_index_keeps_its_volume_through_scaling_updates_and_the_upgrade() {
+        for level in [FormatLevel::FIRST, FormatLevel::NEWEST] {
+            let (mut world, mut machine) = (World::new(0), machine());
+            world.now.level = level;
+            world.set(&databases(2, 1)).unwrap();
+            let both = homes(&mut world, &mut machine);
+            let kill = ServicesCommand::Kill {
+                instances: vec![both[0].1],
+                scale: Scale::Down,
+            };
+            world.apply(kill).unwrap();
+            world.now.level = FormatLevel::NEWEST;
+            world.services.assign_all_indexes();
+            let kept = homes(&mut world, &mut machine);
+            assert_eq!(kept.len(), 1);
+            assert_eq!(kept[0].1, both[1].1);
+            for (instances, config) in [(1, 2), (1, 3), (0, 3), (1, 3)] {
+                world.set(&databases(instances, config)).unwrap();
+                let found = homes(&mut world, &mut machine);
+                assert_eq!(found, kept[..instances as usize], "{instances} of {config}");
+            }
+            world.set(&databases(2, 3)).unwrap();
+            assert_eq!(homes(&mut world, &mut machine)[1].1, both[0].1);
+        }
     }
 
     #[test]
@@ -524,14 +599,12 @@ mod tests {
         world.hear(&Arc::from(task.as_str()), TaskState::Lost);
         world.pass(Duration::from_secs(2));
         let offer = all_of(&other);
-        let plan = plan::place(&world.services, world.now.time, [&offer], |agent| {
-            (agent == other.0).then_some(&other.1)
-        });
+        let fleet = vec![other.clone()];
+        let now = world.now.with(&fleet);
+        let plan = plan::place(&world.services, now, [&offer]);
         assert_eq!((plan.placements.len(), plan.unplaced), (0, 1));
-        let free = [(&other.1, &other.1.resources)];
-        let found = plan::obstacles(&world.services, &id("/db"), free, |agent| {
-            (agent == other.0).then_some(&other.1)
-        });
+        let free = [(other.0, &other.1.resources)];
+        let found = plan::obstacles(&world.services, &id("/db"), free, now);
         assert_eq!(found, [Some(plan::Obstacle::Scarce("volumes"))]);
         let mut out = Vec::new();
         world.services.lose_homes_on(down.0, &mut out);
@@ -553,7 +626,10 @@ mod tests {
             let kill = ServicesCommand::Kill { instances, scale };
             // What is killed there does not end.
             let mut out = Vec::new();
-            world.services.apply(world.now, kill, &mut out).unwrap();
+            world
+                .services
+                .apply(world.now.with(&world.agents), kill, &mut out)
+                .unwrap();
             world.services.check().unwrap();
             assert_eq!(world.services.wants_offers(world.now.time), wants);
             let wipes = |one: &Consequence| matches!(one, Consequence::Wipe(..));

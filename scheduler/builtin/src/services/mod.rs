@@ -4,24 +4,33 @@
 //! at once by what that makes necessary, the same on every replica. A leader only answers offers for what
 //! waits (`plan`), and says that time has passed (`Tick`).
 
+mod balance;
 #[cfg(test)]
 mod chance;
 mod change;
 mod containers;
+mod context;
+mod eligible;
 mod groups;
 mod health;
 mod homes;
+mod index;
+mod level1;
+mod migrate;
 mod networks;
 mod observe;
+mod partial;
 mod plan;
 mod pods;
 mod ports;
 mod preemption;
 mod reserved;
+mod rolling;
 mod row;
 mod scale;
 mod settle;
 mod steps;
+mod system;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -34,8 +43,8 @@ use serde::{Deserialize, Serialize};
 use shoal_api::network::Joined;
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::{
-    AgentId, FormatLevel, InstanceId, Instant, Plants, Role, ServiceId, ServiceRefusal,
-    ServiceSpec, Slot, TaskState, Timestamp,
+    AgentId, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot, TaskState,
+    Timestamp,
 };
 use shoal_ledger::{
     Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
@@ -44,10 +53,13 @@ use shoal_ledger::{
 
 use change::Order;
 pub use containers::ContainerRow;
+pub use context::{Context, Moment};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
 pub use homes::{HomeRow, kept, volume_id};
+use index::IndexTables;
 pub use observe::Seen;
-pub use plan::{Claim, Obstacle, obstacles, place, places};
+use partial::Reach;
+pub use plan::{Claim, INDEX_VARIABLE, Obstacle, obstacles, place, places};
 pub use ports::PORTS;
 pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
 pub use row::{
@@ -100,6 +112,17 @@ pub enum ServicesCommand {
     Measured(Vec<Measurement>),
     /// End instances for one of higher priority.
     MakeRoom(Eviction),
+    /// Match these system services, by their numbers, to the current agents.
+    SyncAgents(Vec<u64>),
+    /// Update only some instances of a service.
+    ChangeIndexes {
+        /// The new definition.
+        change: ServiceChange,
+        /// What to do about a running deployment of the service.
+        others: Others,
+        /// Inclusive ranges of the indexes to update.
+        indexes: Vec<(u32, u32)>,
+    },
 }
 
 /// What somebody wants of one service.
@@ -312,31 +335,6 @@ impl DeploymentRow {
     }
 }
 
-/// When something happens, by both clocks of an entry.
-#[derive(Clone, Copy, Debug)]
-pub struct Moment {
-    /// For waiting.
-    pub time: Instant,
-    /// For records.
-    pub wall: Timestamp,
-    /// The format level of the ledger, which selects the apply rules.
-    pub level: FormatLevel,
-    /// The injected bug, if this is a simulation that has one.
-    pub plants: Plants,
-}
-
-impl Moment {
-    /// A moment at the newest format level, without injected bugs.
-    pub fn new(time: Instant, wall: Timestamp) -> Moment {
-        Moment {
-            time,
-            wall,
-            level: FormatLevel::NEWEST,
-            plants: Plants::NONE,
-        }
-    }
-}
-
 /// Of all sections of this module.
 const VERSION: u16 = 6;
 
@@ -388,6 +386,7 @@ pub struct Services {
     scales: Table<u64, ScaleRow>,
     health: Table<InstanceId, HealthRow>,
     homes: Table<InstanceId, HomeRow>,
+    indexes: IndexTables,
 }
 
 impl Default for Services {
@@ -406,6 +405,7 @@ impl Default for Services {
             scales: Table::new(section(11)),
             health: Table::new(section(12)),
             homes: Table::new(section(13)),
+            indexes: IndexTables::default(),
         }
     }
 }
@@ -425,6 +425,11 @@ impl Services {
     pub fn service_of(&self, instance: InstanceId) -> Option<(&ServiceId, &ServiceRow)> {
         let Named(id) = self.names.get(&instance.service)?;
         self.services.get(id).map(|row| (id, row))
+    }
+
+    /// The service with that number.
+    pub fn numbered(&self, service: u64) -> Option<&ServiceRow> {
+        self.services.get(&self.names.get(&service)?.0)
     }
 
     /// The services that are to be on every agent, by their numbers.
@@ -550,7 +555,7 @@ impl Services {
     /// [`ServiceRefusal`]; nothing changed.
     pub fn apply(
         &mut self,
-        now: Moment,
+        now: Context<'_>,
         command: ServicesCommand,
         out: &mut Vec<Consequence>,
     ) -> Result<Option<Deployed>, ServiceRefusal> {
@@ -559,14 +564,24 @@ impl Services {
                 changes,
                 groups,
                 others,
+            } => self
+                .change(now, Order::new(changes, groups, others), out)
+                .map(Some),
+            ServicesCommand::ChangeIndexes {
+                change,
+                others,
+                indexes,
             } => {
-                let order = Order {
-                    changes,
-                    groups,
-                    others,
-                    undoes: None,
-                };
+                let mut order = Order::new(vec![change], Vec::new(), others);
+                order.reach = Reach::Only(indexes);
                 self.change(now, order, out).map(Some)
+            }
+            ServicesCommand::SyncAgents(services) => {
+                for service in services {
+                    self.sync_agents(service, now, out);
+                    self.settle(service, now, out);
+                }
+                Ok(None)
             }
             ServicesCommand::Cancel { deployment, how } => self.cancel(now, deployment, how, out),
             ServicesCommand::Steer { deployment, how } => {
@@ -601,7 +616,7 @@ impl Services {
         }
     }
 
-    fn tick(&mut self, now: Moment, out: &mut Vec<Consequence>) {
+    fn tick(&mut self, now: Context<'_>, out: &mut Vec<Consequence>) {
         while let Some((key, _)) = self.due.first()
             && key.0 <= now.time
         {
@@ -652,6 +667,7 @@ impl Module for Services {
             .with(self.scales.hash())
             .with(self.health.hash())
             .with(self.homes.hash())
+            .with(self.indexes.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -668,6 +684,7 @@ impl Module for Services {
         self.scales.write(VERSION, writer);
         self.health.write(VERSION, writer);
         self.homes.write(VERSION, writer);
+        self.indexes.write(writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -697,6 +714,7 @@ impl Module for Services {
                 read => read?,
             },
             homes: Table::read(section(13), VERSION, snapshot)?,
+            indexes: IndexTables::read(snapshot)?,
         })
     }
 
@@ -732,8 +750,8 @@ impl Module for Services {
             if waits != self.queue.contains(id) {
                 return violation("waiting instances are queued", format!("{id:?}"));
             }
-            let goal = self.service_of(*id).map(|(_, row)| &row.goal);
-            if waits && !goal.is_some_and(|goal| goal.wants(row.configured)) {
+            let service = self.numbered(id.service);
+            if waits && !service.is_some_and(|service| self.wants(service, row.configured)) {
                 return violation("who waits is wanted", format!("{id:?}"));
             }
         }
@@ -748,6 +766,9 @@ impl Module for Services {
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
             return violation("who is in a home is there", format!("{id:?}"));
         }
-        Ok(())
+        match self.stray_index_row() {
+            Some(owner) => violation("index rows have owners", owner),
+            None => Ok(()),
+        }
     }
 }

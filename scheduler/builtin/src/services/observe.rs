@@ -147,6 +147,8 @@ impl Services {
         let known = self.instances.get(&id).cloned();
         match known {
             None if seen.state.is_terminal() || seen.state == TaskState::Unreachable => false,
+            // The answer to a kill of a task that has no row. Another kill would get the same answer.
+            None if seen.state == TaskState::Unknown => false,
             None => {
                 out.push(Consequence::Kill(Arc::clone(seen.task), None));
                 false
@@ -234,9 +236,7 @@ impl Services {
             self.tell_of(id, placed, what, ServiceId::of_task(seen.task), out);
         }
         let restarts = self.definition_of(id).map(|spec| spec.restarts);
-        self.queue.remove(&id);
-        self.instances.remove(&id);
-        self.health.remove(&id);
+        self.remove_instance(id);
         self.move_out(id, out);
         let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
         let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
@@ -286,7 +286,7 @@ impl Services {
             false => delay,
         };
         // What was replaced already is no reason to wait with what replaces it.
-        let is_wanted = known.goal.wants(configured) && seen.state != TaskState::Killed;
+        let is_wanted = self.wants(known, configured) && seen.state != TaskState::Killed;
         let delay = match (is_wanted, last.until > now.time) {
             (false, _) => delay,
             // Others of the same moment are the same failure.

@@ -11,21 +11,26 @@ use shoal_api::call::{AgentName, Launch};
 use shoal_api::check::{Check, HealthCheck, Probe};
 use shoal_api::network::Outside;
 use shoal_api::offer::Offer;
-use shoal_api::service::{ProbePort, ServiceCheck, ServiceHealth, ServiceKind, ServiceProbe};
+use shoal_api::service::{ProbePort, ServiceCheck, ServiceHealth, ServiceProbe};
 use shoal_api::task::Demand;
 use shoal_api::{
-    AgentId, AgentInfo, InstanceId, Instant, NodeId, Range, Resource, Resources, Role, ServiceId,
+    AgentId, AgentInfo, InstanceId, Instant, Range, Resource, Resources, Role, ServiceId,
     ServiceSpec, TaskSpec, Timestamp, Value,
 };
 
+use super::eligible::{Affinity, Eligibility};
 use super::preemption::Kept;
-use super::{ServiceRow, Services, homes, networks, pods, reserved};
+use super::{Context, ServiceRow, Services, homes, networks, pods, reserved};
+use crate::fleet::Fleet;
 use crate::limits::PLACEMENTS_PER_PLAN;
 use crate::plan::{Excess, Placement, Plan};
 use crate::spread::Spread;
 
 /// Where an agent finds its instances, if nothing else is said.
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// The environment variable that holds the index of an instance.
+pub const INDEX_VARIABLE: &str = "SHOAL_INSTANCE_INDEX";
 
 /// An instance that an accept claims, with the ports that it gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,14 +53,11 @@ pub(super) struct Open<'a> {
 
 impl<'a> Open<'a> {
     /// Those whose agents are known.
-    fn all(
-        offers: impl IntoIterator<Item = &'a Offer>,
-        agent: &impl Fn(AgentId) -> Option<&'a AgentInfo>,
-    ) -> Vec<Open<'a>> {
+    fn all(offers: impl IntoIterator<Item = &'a Offer>, fleet: &'a dyn Fleet) -> Vec<Open<'a>> {
         let open = offers.into_iter().filter_map(|offer| {
             Some(Open {
                 offer,
-                agent: agent(offer.agent)?,
+                agent: fleet.agent(offer.agent)?,
                 free: offer.resources.clone(),
                 placement: Placement::new(offer.id),
             })
@@ -91,27 +93,25 @@ impl<'a> Open<'a> {
     }
 }
 
-/// Plans for `offers` as the ledger stands, which knows agents by `agent`. Every offer whose agent is known is in
-/// the plan exactly once.
+/// Plans for `offers` as the ledger stands. Every offer whose agent is known is in the plan exactly once.
 pub fn place<'a>(
     services: &Services,
-    now: Instant,
+    now: Context<'a>,
     offers: impl IntoIterator<Item = &'a Offer>,
-    agent: impl Fn(AgentId) -> Option<&'a AgentInfo>,
 ) -> Plan<Claim> {
     let (mut plan, mut excess) = (Plan::default(), Excess::default());
-    let mut open = Open::all(offers, &agent);
-    let (mut placed, mut next) = (0, 0);
+    let mut open = Open::all(offers, now.fleet);
+    let (mut placed, mut search) = (0, Search::new(&open));
     // Of one service and one definition, all ask for the same.
-    let line = services.line(now);
-    let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now);
+    let line = services.line(now.time);
+    let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now.time);
     for (id, row, definition) in line {
         let spec = definition.spec;
         let tasks = spec.containers().len().max(1);
         if spec.is_resident() {
             let most = PLACEMENTS_PER_PLAN.saturating_sub(placed) / tasks;
             let (service, bound) = ((id, row, definition), (most, &mut plan));
-            placed += tasks * homes::place(services, service, &mut open, &agent, bound);
+            placed += tasks * homes::place(services, service, &mut open, now, bound);
             continue;
         }
         let (wanted, is_plain) = (&spec.task.resources, spec.holding.role == Role::any());
@@ -119,43 +119,35 @@ pub fn place<'a>(
             plan.unplaced += 1;
             continue;
         }
-        let mut spread = Spread::new(&spec.task.constraints, others_of(services, row, &agent));
-        let mut taken_agents = kept.closed_to(spec, agents_of(services, row));
-        let waiting = services.instances_of(row.number);
-        let waiting = waiting.filter(|(instance, one)| {
-            one.configured == definition.configured && services.queue.contains(instance)
-        });
-        for (instance, _) in waiting {
+        let mut rules = Eligibility::new(services, row, spec, now);
+        let closed = kept.closed_to(spec);
+        search.seeks_empty_group = true;
+        for (instance, definition) in services.pending(row, definition) {
             if placed + tasks > PLACEMENTS_PER_PLAN {
                 plan.deferred += 1;
                 break;
             }
-            let count = open.len();
-            let turns = (next..count).chain(0..next);
-            let fit = turns.into_iter().find_map(|at| {
-                let offer = &open[at];
-                let is_free = offer.is_for(spec) && !taken_agents.contains(&offer.offer.agent);
-                let ports = (is_free && spread.allows(offer.agent))
-                    .then(|| reserved::fit(&offer.free, spec, instance));
-                ports.flatten().map(|ports| (at, ports))
-            });
-            let Some((at, (ports, wanted))) = fit else {
+            let fits = |one: &Open<'_>| {
+                let agent = one.offer.agent;
+                let is_free = one.is_for(spec) && !closed.contains(&agent);
+                (is_free && rules.allows(instance, agent, one.agent))
+                    .then(|| reserved::fit(&one.free, spec, instance))?
+            };
+            let Some((at, (ports, wanted))) = search.find(&open, (&rules, instance), fits) else {
+                plan.unplaced += 1;
+                if rules.affinity(instance).is_some() {
+                    continue;
+                }
                 if is_plain && !open.iter().any(|offer| offer.free.contains(wanted)) {
                     excess.add(wanted);
                 }
-                plan.unplaced += 1;
                 break;
             };
-            next = (at + 1) % count;
             let chosen = &mut open[at];
-            if !chosen.launch((id, definition, instance), ports, wanted) {
-                continue;
+            if chosen.launch((id, definition, instance), ports, wanted) {
+                rules.add(chosen.offer.agent, chosen.agent);
+                placed += tasks;
             }
-            spread.add(chosen.agent);
-            if spec.kind == ServiceKind::Everywhere {
-                taken_agents.insert(chosen.offer.agent);
-            }
-            placed += tasks;
         }
     }
     for offer in open {
@@ -164,15 +156,86 @@ pub fn place<'a>(
     plan
 }
 
+/// The order in which offers are tried.
+struct Search {
+    /// Where the next round-robin search begins.
+    next: usize,
+    by_agent: BTreeSet<(AgentId, usize)>,
+    /// Whether an offer from an empty GROUP_BY group may still be left for the current service.
+    seeks_empty_group: bool,
+}
+
+impl Search {
+    fn new(open: &[Open<'_>]) -> Search {
+        Search {
+            next: 0,
+            by_agent: open.iter().map(|one| one.offer.agent).zip(0..).collect(),
+            seeks_empty_group: true,
+        }
+    }
+
+    /// The position of the first offer that `fits` accepts, with its result.
+    fn find<T>(
+        &mut self,
+        open: &[Open<'_>],
+        (rules, instance): (&Eligibility<'_>, InstanceId),
+        fits: impl Fn(&Open<'_>) -> Option<T>,
+    ) -> Option<(usize, T)> {
+        let attempt = |at: usize| Some((at, fits(&open[at])?));
+        if let Some(Affinity::Only(agent)) = rules.affinity(instance) {
+            let own = self.by_agent.range((agent, 0)..=(agent, usize::MAX));
+            return own.map(|(_, at)| *at).find_map(attempt);
+        }
+        let mut turns = (self.next..open.len()).chain(0..self.next);
+        let mut found = None;
+        if self.seeks_empty_group {
+            let is_empty = |at: &usize| rules.is_in_empty_group(open[*at].agent);
+            found = turns.clone().filter(is_empty).find_map(attempt);
+            self.seeks_empty_group = found.is_some();
+        }
+        let (at, fit) = found.or_else(|| turns.find_map(attempt))?;
+        self.next = (at + 1) % open.len();
+        Some((at, fit))
+    }
+}
+
 /// What an instance that waits is to run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Definition<'a> {
     pub(super) spec: &'a ServiceSpec,
     pub(super) version: Timestamp,
     pub(super) configured: Timestamp,
+    /// The index of the instance, once one is chosen.
+    pub(super) index: Option<u32>,
+}
+
+impl Definition<'_> {
+    /// The environment variable that gives a task its index.
+    pub(super) fn index_variable(&self) -> Option<(Arc<str>, Arc<str>)> {
+        let index = self.index?.to_string();
+        Some((Arc::from(INDEX_VARIABLE), Arc::from(index)))
+    }
 }
 
 impl Services {
+    /// The pending instances of one definition, each with that definition and its index.
+    pub(super) fn pending<'d>(
+        &self,
+        row: &ServiceRow,
+        definition: Definition<'d>,
+    ) -> impl Iterator<Item = (InstanceId, Definition<'d>)> {
+        let all = self.identified(row.number);
+        all.filter_map(move |(id, instance, identity)| {
+            let is_own = instance.configured == definition.configured;
+            let index = identity.map(|identity| identity.index);
+            let definition = Definition {
+                index,
+                ..definition
+            };
+            (is_own && instance.placed().is_none()).then_some((id, definition))
+        })
+    }
+
     /// The same as `definitions`, the highest priority first.
     fn line(&self, now: Instant) -> Vec<(&ServiceId, &ServiceRow, Definition<'_>)> {
         let mut line: Vec<_> = self.definitions(now).collect();
@@ -191,11 +254,13 @@ impl Services {
                 spec: &goal.spec,
                 version: goal.version,
                 configured: goal.configured,
+                index: None,
             };
             let former = goal.former.as_ref().map(|former| Definition {
                 spec: &former.spec,
                 version: former.version,
                 configured: former.configured,
+                index: None,
             });
             [newest]
                 .into_iter()
@@ -203,26 +268,6 @@ impl Services {
                 .map(move |one| (id, row, one))
         })
     }
-}
-
-/// The agents of a service's instances, for its constraints.
-pub(super) fn others_of<'a, 'b, F: Fn(AgentId) -> Option<&'b AgentInfo>>(
-    services: &'a Services,
-    row: &'a ServiceRow,
-    agent: &'a F,
-) -> impl Iterator<Item = &'b AgentInfo> {
-    let instances = services.instances_of(row.number);
-    instances.filter_map(|(_, row)| agent(row.placed()?.agent))
-}
-
-/// The agents that a service has something on, if it has one instance on each.
-pub(super) fn agents_of(services: &Services, row: &ServiceRow) -> BTreeSet<AgentId> {
-    if row.goal.spec.kind != ServiceKind::Everywhere {
-        return BTreeSet::new();
-    }
-    let instances = services.instances_of(row.number);
-    let placed = instances.filter_map(|(_, row)| row.placed());
-    placed.map(|placed| placed.agent).collect()
 }
 
 /// The ports that an instance gets out of what is free, and all that it takes with them.
@@ -378,6 +423,7 @@ fn task_spec(
     ));
     environment.push(variable("MESOS_TASK_ID", id.as_str()));
     environment.push((Arc::from("HOST"), Arc::clone(host)));
+    environment.extend(definition.index_variable());
     environment.extend(port_variables(spec, ports));
     environment.extend(spec.task.environment.iter().cloned());
     Some(TaskSpec {
@@ -499,29 +545,33 @@ pub enum Obstacle {
 pub fn obstacles<'a>(
     services: &Services,
     service: &ServiceId,
-    free: impl IntoIterator<Item = (&'a AgentInfo, &'a Resources)>,
-    agent: impl Fn(AgentId) -> Option<&'a AgentInfo>,
+    free: impl IntoIterator<Item = (AgentId, &'a Resources)>,
+    now: Context<'_>,
 ) -> Vec<Option<Obstacle>> {
     let Some(row) = services.service(service) else {
         return Vec::new();
     };
     let spec = &row.goal.spec;
-    let spread = Spread::new(&spec.task.constraints, others_of(services, row, &agent));
-    let next = InstanceId {
+    let rules = Eligibility::new(services, row, spec, now);
+    let pinned = rules.pinned();
+    let mut all = services.instances_of(row.number);
+    let pending = all.find(|(_, one)| one.placed().is_none());
+    let any = InstanceId {
         service: row.number,
         number: 0,
     };
-    let homes = homes::waiting_homes(services, row, &agent);
-    let has_home = !homes.is_empty();
-    let homes = homes.iter().filter_map(|(_, at)| agent(*at));
-    let homes: Vec<NodeId> = homes.map(|info| info.node).collect();
+    let next = pending.map_or(any, |(id, _)| id);
+    let homes = homes::waiting_homes(services, row, now.fleet).into_iter();
+    let homes = homes.filter(|(home, _)| services.index_of_home(*home) == services.index_of(next));
+    let homes: Vec<AgentId> = homes.map(|(_, agent)| agent).collect();
     let wanted = homes::needs(next, spec).unwrap_or_default();
-    let looked = free.into_iter().map(|(info, free)| {
-        // Who has volumes wants to be where these are.
-        if has_home {
-            return (!homes.contains(&info.node)).then_some(Obstacle::Scarce("volumes"));
+    let looked = free.into_iter().map(|(agent, free)| {
+        if !homes.is_empty() {
+            return (!homes.contains(&agent)).then_some(Obstacle::Scarce("volumes"));
         }
-        if !spread.allows(info) {
+        let instance = pinned.get(&agent).copied().unwrap_or(next);
+        let info = now.fleet.agent(agent);
+        if !info.is_some_and(|info| rules.allows(instance, agent, info)) {
             return Some(Obstacle::Constraint);
         }
         let scarce = ["cpus", "mem", "disk", "gpus"];

@@ -51,6 +51,7 @@ pub(super) fn launch(
         variable("MARATHON_APP_VERSION", &definition.version.to_string()),
         variable("MESOS_EXECUTOR_ID", executor.as_str()),
     ];
+    variables.extend(definition.index_variable());
     variables.extend(endpoints(spec, ports));
     let instance = Instance {
         service,
@@ -212,6 +213,7 @@ mod tests {
     /// What is launched of it with these ports, out of these resources.
     fn launched(spec: &ServiceSpec, ports: &[u16], resources: Resources) -> Option<Hosted> {
         let definition = Definition {
+            index: Some(0),
             spec,
             version: Timestamp::default(),
             configured: Timestamp::default(),

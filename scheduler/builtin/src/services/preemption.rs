@@ -13,10 +13,12 @@ use shoal_api::{
     AgentId, AgentInfo, InstanceId, Instant, Resources, ServiceId, ServiceSpec, Slot, Timestamp,
 };
 
-use super::plan::{Definition, agents_of, others_of};
-use super::{Consequence, Fate, InstanceRow, Moment, Placed, ServiceRow, Services, reserved};
+use super::eligible::Eligibility;
+use super::plan::Definition;
+use super::{
+    Consequence, Context, Fate, InstanceRow, Moment, Placed, ServiceRow, Services, reserved,
+};
 use crate::limits::{PREEMPTION_HOLD, PREEMPTION_LOOKS, PREEMPTION_WAIT};
-use crate::spread::Spread;
 
 /// What an agent has for services.
 #[derive(Clone, Debug)]
@@ -92,16 +94,15 @@ impl Lower {
     }
 }
 
-/// Finds room for one instance that has waited for long enough, where ending others makes some. `agent` knows agents,
-/// and `may_have` whether the role of a service may have one more: if not, the room would be offered to others.
+/// Finds room for one instance that has waited for long enough, where ending others makes some.
+/// `may_have` says whether the role of a service may have one more: if not, the room would be offered to others.
 pub fn make_room<'a>(
     services: &Services,
-    now: Moment,
+    now: Context<'_>,
     crowds: impl FnOnce() -> Vec<Crowd<'a>>,
-    agent: impl Fn(AgentId) -> Option<&'a AgentInfo>,
     may_have: impl Fn(&ServiceSpec) -> bool,
 ) -> Option<Eviction> {
-    let mut pressing = services.pressing(now);
+    let mut pressing = services.pressing(*now);
     pressing.retain(|(_, definition, _)| may_have(definition.spec));
     if pressing.is_empty() {
         return None;
@@ -110,9 +111,11 @@ pub fn make_room<'a>(
     pressing.into_iter().find_map(|one| {
         let (row, definition, instance) = one;
         let spec = definition.spec;
-        let spread = Spread::new(&spec.task.constraints, others_of(services, row, &agent));
-        let taken = agents_of(services, row);
-        let may = |crowd: &&Crowd<'_>| !taken.contains(&crowd.agent) && spread.allows(crowd.info);
+        let rules = Eligibility::new(services, row, spec, now);
+        let pinned = rules.pinned();
+        let instance_on = |agent: AgentId| pinned.get(&agent).copied().unwrap_or(instance);
+        let may =
+            |crowd: &&Crowd<'_>| rules.allows(instance_on(crowd.agent), crowd.agent, crowd.info);
         let allowed: Vec<&Crowd<'_>> = crowds.iter().filter(may).collect();
         // There is room: it waits for something else, which nobody's end would bring.
         if allowed.iter().any(|crowd| fits(&crowd.free, one)) {
@@ -124,7 +127,7 @@ pub fn make_room<'a>(
         });
         let (_, agent, all) = found.min()?;
         let mut eviction = Eviction {
-            instance,
+            instance: instance_on(agent),
             agent,
             ended: Vec::new(),
             slots: Vec::new(),
@@ -261,7 +264,12 @@ impl Services {
     }
 
     /// Ends instances for another one, all of them or none: what the leader saw may be over.
-    pub(super) fn evict(&mut self, eviction: Eviction, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn evict(
+        &mut self,
+        eviction: Eviction,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
         let Eviction {
             instance,
             agent,
@@ -348,15 +356,10 @@ impl Kept {
         Kept(kept.collect())
     }
 
-    /// The agents that a service can have nothing of: these, and those on which something is kept from it.
-    pub(super) fn closed_to(
-        &self,
-        spec: &ServiceSpec,
-        mut agents: BTreeSet<AgentId>,
-    ) -> BTreeSet<AgentId> {
+    /// The agents on which room is held for a service of higher priority.
+    pub(super) fn closed_to(&self, spec: &ServiceSpec) -> BTreeSet<AgentId> {
         let higher = self.0.iter().filter(|(_, level)| *level > spec.level());
-        agents.extend(higher.map(|(agent, _)| *agent));
-        agents
+        higher.map(|(agent, _)| *agent).collect()
     }
 }
 
@@ -387,7 +390,7 @@ mod tests {
 
     /// The only agent has nothing left but ports, and these tasks of runs.
     fn look_beside(world: &World, runs: &[(Slot, i16, Resources)]) -> Option<Eviction> {
-        let (agent, info) = &world.agents[0];
+        let (agent, info) = &world.agents.list[0];
         let crowds = || {
             let held = world.services.instances.iter();
             let held = held.filter(|(_, one)| stays(one).is_some());
@@ -401,7 +404,12 @@ mod tests {
             }]
         };
         let may_have = |spec: &ServiceSpec| spec.holding.role == Role::any();
-        make_room(&world.services, world.now, crowds, |_| Some(info), may_have)
+        make_room(
+            &world.services,
+            world.now.with(&world.agents),
+            crowds,
+            may_have,
+        )
     }
 
     fn count(world: &World, path: &str) -> usize {
@@ -493,7 +501,9 @@ mod tests {
             (1, &slots[1..])
         );
         let (mut out, now) = (Vec::new(), world.now);
-        world.services.evict(eviction, now, &mut out);
+        world
+            .services
+            .evict(eviction, now.with(&world.agents), &mut out);
         assert!(out.contains(&Consequence::EndSlot(slots[1])));
     }
 }

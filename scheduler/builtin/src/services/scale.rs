@@ -11,7 +11,7 @@ use shoal_api::scaling::{Measured, Scaling};
 use shoal_api::{InstanceId, Instant, ServiceId, ServiceSpec, Timestamp};
 use shoal_ledger::Row;
 
-use super::{Consequence, Moment, ServiceRow, Services};
+use super::{Consequence, Context, ServiceRow, Services};
 use crate::limits::SERVICE_INSTANCES;
 
 /// What was measured of a service.
@@ -76,7 +76,7 @@ impl Services {
     pub(super) fn measured(
         &mut self,
         all: Vec<Measurement>,
-        now: Moment,
+        now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
         let running = self.deployments.iter().filter(|(_, row)| row.runs());
@@ -133,7 +133,7 @@ impl Services {
         &mut self,
         service: u64,
         count: u32,
-        now: Moment,
+        now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
         let any = InstanceId { service, number: 0 };

@@ -1,44 +1,23 @@
-//! From what there is of a service to what there should be: starts, ends and replaces instances.
+//! Reconciliation: starts, stops and replaces instances until a service matches its goal.
 //!
-//! It looks at the rows as they are, whatever happened before, so that a step that was missed is made up for
-//! the next time.
+//! It is level-triggered: it reads only the current rows, so the next pass repairs a missed step.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
-use shoal_api::service::{ServiceKind, Unreachable, Victim};
-use shoal_api::{InstanceId, Instant, ServiceSpec, TaskState};
+use shoal_api::service::{ServiceKind, Unreachable};
+use shoal_api::{InstanceId, Instant, ServiceSpec};
 
+use super::rolling::{Generation, Member, Progress, Replica, Rollout};
 use super::row::{Due, Mark};
-use super::{Consequence, Counter, Fate, Goal, InstanceRow, Moment, Pace, Placed, Services, Stage};
-
-/// Who goes first: the lowest.
-type Rank = (u8, Reverse<i64>);
-
-/// Of which definition an instance is started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Age {
-    New,
-    Former,
-}
-
-/// The instances of one service, by what they are for its goal.
-#[derive(Default)]
-struct Census {
-    /// Of the goal's definition, with how soon each should go.
-    new: Vec<(Rank, InstanceId)>,
-    /// Of another one.
-    old: Vec<(Rank, InstanceId)>,
-    /// How many of all these serve.
-    serving: u32,
-    /// Of the old ones.
-    old_serving: u32,
-    /// Told to end.
-    ending: u32,
-}
+use super::{
+    Consequence, Context, Counter, Fate, Goal, InstanceRow, Moment, Placed, ServiceRow, Services,
+    Stage, balance, level1,
+};
 
 impl Services {
     /// Brings a service to where it should be, and the deployments that wait for it on.
-    pub fn settle(&mut self, service: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub fn settle(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         self.judge(service, now, out);
         self.begin_batch(service, now);
         self.keep(service, now, out);
@@ -46,79 +25,155 @@ impl Services {
     }
 
     /// Starts, ends and replaces instances of one service.
-    pub(super) fn keep(&mut self, service: u64, now: Moment, out: &mut Vec<Consequence>) {
-        let any = InstanceId { service, number: 0 };
-        let Some((_, row)) = self.service_of(any) else {
+    pub(super) fn keep(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let Some(goal) = self.numbered(service).map(|row| row.goal.clone()) else {
             return;
         };
-        let goal = row.goal.clone();
         self.give_up(service, &goal.spec, now.time, out);
-        self.drop_outdated(service, &goal);
-        let wanted = goal.instances as usize;
-        let mut census = self.census(service, &goal, now.time);
-        let (new, old) = (census.new.len(), census.old.len());
-        let (least, most) = goal.bounds();
-        let room = (most as usize).saturating_sub(new + old + census.ending as usize);
-        if goal.pace == Pace::Held || (old == 0 && goal.newest() == goal.instances) {
-            let there = new + old;
-            // The last ones that were replaced may not have ended.
-            let replaces = goal.former.is_some() && goal.pace == Pace::Goes;
-            // Who has volumes waits until the last one has left them.
-            let is_strict = goal.spec.upgrade.is_strict() || goal.spec.is_resident();
-            let room = match replaces || is_strict {
-                true => room,
-                false => usize::MAX,
-            };
-            let missing = wanted.saturating_sub(there).min(room);
-            self.start(service, missing, Age::New, now);
-            let mut all = census.new;
-            all.append(&mut census.old);
-            self.end_first(all, there.saturating_sub(wanted), out);
+        self.drop_outdated(service);
+        if level1::counts_instances(now.level) {
+            self.keep_count(service, &goal, *now, out);
             return;
         }
-        // For the time being so many are to be new, and the others what they were.
-        let newest = goal.newest() as usize;
-        let kept = match goal.former {
-            Some(_) => wanted - newest,
-            None => 0,
-        };
-        // Old ones that serve nobody go at once, the others as far as enough are left.
-        let idle = old - census.old_serving as usize;
-        let spare = census.serving.saturating_sub(least).min(census.old_serving);
-        let going = (idle + spare as usize).min(old.saturating_sub(kept));
-        let missing = newest.saturating_sub(new).min(room);
-        let lost = kept.saturating_sub(old).min(room - missing);
-        self.end_first(census.new, new.saturating_sub(newest), out);
-        self.end_first(census.old, going, out);
-        self.start(service, missing, Age::New, now);
-        self.start(service, lost, Age::Former, now);
+        self.assign_missing_indexes(service);
+        if goal.spec.kind != ServiceKind::Everywhere {
+            self.scale_indexes(service, now, out);
+        } else if self.index_rows(service).any(|(_, row)| row.agent.is_none()) {
+            self.sync_agents(service, now, out);
+        }
+        // Dropping a pending instance makes room at once, so decide again after that.
+        while self.roll(service, now, out) {}
     }
 
-    fn census(&self, service: u64, goal: &Goal, now: Instant) -> Census {
-        let (spec, watch) = (&goal.spec, goal.spec.trial.watch);
-        let mut census = Census::default();
-        for (id, row) in self.instances_of(service) {
-            let is_new = row.configured == goal.configured;
-            let serves = match &row.stage {
-                Stage::Waiting { .. } => false,
-                Stage::Placed(placed) if placed.fate == Fate::Ends => {
-                    census.ending += 1;
-                    continue;
-                }
-                // Another one takes its place; should it come back, there is one too many.
-                Stage::Placed(placed) if is_inactive(placed, spec, now) => continue,
-                Stage::Placed(placed) if is_new => placed.has_served(watch, now),
-                Stage::Placed(placed) => placed.serves(),
-            };
-            census.serving += u32::from(serves);
-            census.old_serving += u32::from(serves && !is_new);
-            let rank = rank(row, spec, serves);
-            match is_new {
-                true => census.new.push((rank, id)),
-                false => census.old.push((rank, id)),
+    /// Activates or releases indexes until their number matches the goal.
+    fn scale_indexes(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let Some(row) = self.numbered(service) else {
+            return;
+        };
+        let wanted = row.goal.instances as usize;
+        let active = self.indexes_of(service).count();
+        if active < wanted {
+            for index in self.free_indexes(service, wanted - active) {
+                self.activate(service, index);
+            }
+        } else if active > wanted {
+            let members = self.members(row, now.time);
+            let replicas = Replica::all(self.index_rows(service), &members);
+            let all = replicas.iter().map(Replica::candidate).collect();
+            let released = balance::choose(all, active - wanted, &row.goal.spec, now.fleet);
+            let released: BTreeSet<u32> = released.into_iter().collect();
+            self.release(service, &released, now.wall);
+            // This includes inactive instances, which stop when their agent returns.
+            let surplus = self.identified(service).filter(|(.., identity)| {
+                identity.is_some_and(|identity| released.contains(&identity.index))
+            });
+            for id in surplus.map(|(id, ..)| id).collect::<Vec<_>>() {
+                self.end(id, out);
             }
         }
-        census
+    }
+
+    /// Carries out one decision. Returns whether it dropped a pending instance.
+    fn roll(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) -> bool {
+        let Some(row) = self.numbered(service) else {
+            return false;
+        };
+        let members = self.members(row, now.time);
+        let rollout = Rollout {
+            goal: &row.goal,
+            range: self.range_of(row),
+            fleet: now.fleet,
+            total: members.len(),
+        };
+        let mut actions = rollout.decide(Replica::all(self.index_rows(service), &members));
+        let mut active = self.indexes_of(service).peekable();
+        let strays = members.iter().filter(|member| {
+            while active.next_if(|index| *index < member.index).is_some() {}
+            active.peek() != Some(&member.index) && member.progress != Progress::Stopping
+        });
+        actions.stop.extend(strays.map(|member| member.id));
+        drop(active);
+        let drops_pending = actions.stop.iter().any(|id| self.queue.contains(id));
+        for id in actions.stop {
+            self.end(id, out);
+        }
+        if !drops_pending {
+            for (index, generation) in actions.start {
+                if let Some(id) = self.start(service, generation, *now) {
+                    self.set_index(id, index);
+                }
+            }
+        }
+        drops_pending
+    }
+
+    /// The instances of a service that are not inactive: by index, and within an index the most useful first.
+    pub(super) fn members(&self, row: &ServiceRow, now: Instant) -> Vec<Member> {
+        let (goal, spec) = (&row.goal, &row.goal.spec);
+        let all = self.identified(row.number);
+        let members = all.filter_map(|(id, instance, identity)| {
+            let (identity, is_newest) = (identity?, instance.configured == goal.configured);
+            let progress = match instance.placed() {
+                None => Progress::Pending,
+                Some(placed) if is_inactive(placed, spec, now) => return None,
+                Some(placed) if placed.fate == Fate::Ends => Progress::Stopping,
+                Some(placed) if !placed.serves() => Progress::Placed,
+                Some(placed) if is_newest && !placed.has_served(spec.trial.watch, now) => {
+                    Progress::Watched
+                }
+                Some(_) => Progress::Available,
+            };
+            Some(Member {
+                id,
+                index: identity.index,
+                generation: match is_newest {
+                    true => Generation::Newest,
+                    false => Generation::Former,
+                },
+                progress,
+                is_migrating: identity.is_migrating,
+                rank: balance::rank(instance, spec, progress == Progress::Available),
+                agent: instance.placed().map(|placed| placed.agent),
+            })
+        });
+        let mut members: Vec<Member> = members.collect();
+        members.sort_by_key(|one| (one.index, Reverse((one.progress, one.rank))));
+        members
+    }
+
+    /// Whether a service has exactly the instances that it wants, and all of them serve.
+    pub(super) fn is_reached(&self, row: &ServiceRow, now: Context<'_>) -> bool {
+        if level1::counts_instances(now.level) {
+            return self.is_count_reached(row, *now);
+        }
+        let (goal, range) = (&row.goal, self.range_of(row));
+        if goal.spec.kind == ServiceKind::Everywhere {
+            return self.is_system_reached(row, now);
+        }
+        let mut available = 0;
+        for (_, instance, identity) in self.identified(row.number) {
+            let Stage::Placed(placed) = &instance.stage else {
+                return false;
+            };
+            let is_newest = instance.configured == goal.configured;
+            let index = identity.map_or(0, |identity| identity.index);
+            let is_wanted = is_newest == range.is_none_or(|range| range.contains(index));
+            let is_watched = is_newest && !placed.has_served(goal.spec.trial.watch, now.time);
+            match placed.fate {
+                _ if is_inactive(placed, &goal.spec, now.time) => {}
+                Fate::Ends if is_newest && placed.lost.is_some() => {}
+                Fate::Stays if is_wanted && placed.serves() && !is_watched => available += 1,
+                Fate::Ends | Fate::Stays => return false,
+            }
+        }
+        available == goal.instances
+    }
+
+    /// Whether all instances of a removed service have stopped. From level 2, unreachable ones are not awaited.
+    pub(super) fn is_stopped(&self, service: u64, now: Moment) -> bool {
+        let is_lost = |row: &InstanceRow| row.placed().is_some_and(|placed| placed.lost.is_some());
+        let mut all = self.instances_of(service);
+        all.all(|(_, row)| is_lost(row) && !level1::counts_instances(now.level))
     }
 
     /// Instances that nobody has reached for too long are forgotten; should one come back, it is ended.
@@ -145,60 +200,54 @@ impl Services {
     /// Nobody waits for an instance any more.
     pub(super) fn forget(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
         self.end(id, out);
-        self.instances.remove(&id);
-        self.health.remove(&id);
+        self.remove_instance(id);
         self.move_out(id, out);
     }
 
-    /// Who waits for a place with a definition that is wanted no more.
-    fn drop_outdated(&mut self, service: u64, goal: &Goal) {
-        let waits = |row: &InstanceRow| matches!(row.stage, Stage::Waiting { .. });
+    /// Removes the rows of an instance.
+    pub(super) fn remove_instance(&mut self, id: InstanceId) {
+        self.queue.remove(&id);
+        self.instances.remove(&id);
+        self.health.remove(&id);
+        self.indexes.identities.remove(&id);
+    }
+
+    /// Drops pending instances whose definition is no longer wanted.
+    fn drop_outdated(&mut self, service: u64) {
+        let Some(row) = self.numbered(service) else {
+            return;
+        };
         let outdated = self
             .instances_of(service)
-            .filter(|(_, row)| waits(row) && !goal.wants(row.configured));
+            .filter(|(_, one)| one.placed().is_none() && !self.wants(row, one.configured));
         let outdated: Vec<InstanceId> = outdated.map(|(id, _)| id).collect();
         for id in outdated {
-            self.queue.remove(&id);
-            self.instances.remove(&id);
+            self.remove_instance(id);
         }
     }
 
-    fn start(&mut self, service: u64, count: usize, age: Age, now: Moment) {
-        let any = InstanceId { service, number: 0 };
-        let Some((_, row)) = self.service_of(any).filter(|_| count > 0) else {
-            return;
-        };
-        let (version, configured) = match (age, &row.goal.former) {
-            (Age::Former, Some(former)) => (former.version, former.configured),
-            (Age::Former, None) | (Age::New, _) => (row.goal.version, row.goal.configured),
-        };
-        for _ in 0..count {
-            let number = self.next(Counter::LastInstance);
-            let id = InstanceId { service, number };
-            let stage = Stage::Waiting { since: now.wall };
-            let row = InstanceRow {
-                version,
-                configured,
-                stage,
-            };
-            self.instances.insert(id, row);
-            self.queue.insert(id, Mark);
-        }
-    }
-
-    fn end_first(
+    /// Adds a pending instance.
+    pub(super) fn start(
         &mut self,
-        mut among: Vec<(Rank, InstanceId)>,
-        count: usize,
-        out: &mut Vec<Consequence>,
-    ) {
-        if count == 0 {
-            return;
-        }
-        among.sort_unstable();
-        for (_, id) in among.into_iter().take(count) {
-            self.end(id, out);
-        }
+        service: u64,
+        generation: Generation,
+        now: Moment,
+    ) -> Option<InstanceId> {
+        let goal = &self.numbered(service)?.goal;
+        let (version, configured) = match (generation, &goal.former) {
+            (Generation::Former, Some(former)) => (former.version, former.configured),
+            (Generation::Former, None) | (Generation::Newest, _) => (goal.version, goal.configured),
+        };
+        let number = self.next(Counter::LastInstance);
+        let id = InstanceId { service, number };
+        let row = InstanceRow {
+            version,
+            configured,
+            stage: Stage::Waiting { since: now.wall },
+        };
+        self.instances.insert(id, row);
+        self.queue.insert(id, Mark);
+        Some(id)
     }
 
     /// A service is looked at again when an instance that cannot be reached is to be replaced.
@@ -223,29 +272,10 @@ impl Goal {
     }
 }
 
-fn is_inactive(placed: &Placed, spec: &ServiceSpec, now: Instant) -> bool {
+/// Whether an instance has been unreachable for longer than `inactiveAfterSeconds`.
+pub(super) fn is_inactive(placed: &Placed, spec: &ServiceSpec, now: Instant) -> bool {
     match (placed.lost, spec.unreachable) {
         (Some(since), Unreachable::Replace { inactive, .. }) => since + inactive <= now,
         (Some(_), Unreachable::Wait) | (None, _) => false,
     }
-}
-
-/// Source: Marathon: who cannot be reached goes first, then who serves least; among equals the service chooses.
-fn rank(row: &InstanceRow, spec: &ServiceSpec, serves: bool) -> Rank {
-    let Stage::Placed(placed) = &row.stage else {
-        return (0, Reverse(0));
-    };
-    let stage = match (placed.state, serves) {
-        (_, true) => 5,
-        (TaskState::Unreachable, false) => 1,
-        (TaskState::Staging, false) => 2,
-        (TaskState::Starting, false) => 3,
-        (_, false) => 4,
-    };
-    let age = placed.staged.as_nanos();
-    let age = match spec.victim {
-        Victim::Youngest => age,
-        Victim::Oldest => -age,
-    };
-    (stage, Reverse(age))
 }

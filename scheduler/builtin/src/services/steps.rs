@@ -9,8 +9,8 @@ use shoal_api::{Instant, ServiceId, ServiceRefusal, ServiceSpec};
 
 use super::row::{Action, ActionKind, Former};
 use super::{
-    Consequence, Delay, DeploymentRow, Fate, GroupChange, GroupWanted, Moment, Pace, ServiceChange,
-    ServiceRow, Services, Stage, Turn, Wanted,
+    Consequence, Context, Delay, DeploymentRow, GroupChange, GroupWanted, Pace, ServiceChange,
+    ServiceRow, Services, Turn, Wanted, level1,
 };
 
 /// What is visited on the way through the graph of dependencies. Whoever needs a path needs all that it means, so
@@ -210,7 +210,7 @@ impl Services {
     }
 
     /// The services of a step are kept at what they were changed to.
-    pub(super) fn begin_step(&mut self, number: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let row = self.deployments.get(&number);
         let is_judged = row.is_some_and(|row| row.undoes.is_none());
         for action in row.map_or(&[][..], DeploymentRow::step).to_vec() {
@@ -220,6 +220,13 @@ impl Services {
             self.services.update(&action.service, |row| {
                 if row.number == action.number {
                     aim(row, action.kind, now.time);
+                }
+            });
+            if !level1::counts_instances(now.level) {
+                self.sync_agents(action.number, now, out);
+            }
+            self.services.update(&action.service, |row| {
+                if row.number == action.number {
                     if let Some(first) = first_stop(row, action.kind).filter(|_| is_judged) {
                         row.goal.pace = Pace::Upto(first);
                     }
@@ -231,7 +238,7 @@ impl Services {
     }
 
     /// Goes on to the next step, and to the end, as far as what is there allows.
-    pub(super) fn advance(&mut self, number: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn advance(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         loop {
             let row = self.deployments.get(&number);
             let Some(row) = row.filter(|row| row.runs() && row.paused.is_none()) else {
@@ -254,20 +261,35 @@ impl Services {
             let Some((told, step)) = told else { return };
             out.push(told);
             for action in step {
-                // Nothing is left of what was there before.
-                let replaced =
-                    |row: &ServiceRow| row.number == action.number && row.goal.former.is_some();
-                if self.services.get(&action.service).is_some_and(replaced) {
-                    self.services
-                        .update(&action.service, |row| row.goal.former = None);
-                }
+                self.finish_action(&action, now, out);
             }
             self.begin_step(number, now, out);
         }
     }
 
+    /// Drops the definition that a finished action replaced.
+    fn finish_action(&mut self, action: &Action, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let row = self.services.get(&action.service);
+        if row.is_none_or(|row| row.number != action.number) {
+            return;
+        }
+        if level1::counts_instances(now.level) {
+            self.services
+                .update(&action.service, |row| row.goal.former = None);
+        } else if action.kind != ActionKind::Start {
+            self.finish_update(&action.service);
+            self.sync_agents(action.number, now, out);
+            self.keep(action.number, now, out);
+        }
+    }
+
     /// Deployments that wait for this service go on if they can.
-    pub(super) fn advance_with(&mut self, service: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn advance_with(
+        &mut self,
+        service: u64,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
         let waiting = self.deployments.iter().filter(|(_, row)| {
             let mut step = row.step().iter();
             step.any(|action| action.number == service && self.is_done(action, now))
@@ -278,35 +300,16 @@ impl Services {
         }
     }
 
-    pub(super) fn is_done(&self, action: &Action, now: Moment) -> bool {
+    pub(super) fn is_done(&self, action: &Action, now: Context<'_>) -> bool {
         match action.kind {
             ActionKind::Start => true,
-            ActionKind::Stop => self.instances_of(action.number).next().is_none(),
+            ActionKind::Stop => self.is_stopped(action.number, *now),
             ActionKind::Scale | ActionKind::Restart => {
                 let row = self.services.get(&action.service);
                 row.filter(|row| row.number == action.number)
                     .is_none_or(|row| self.is_reached(row, now))
             }
         }
-    }
-
-    /// Whether exactly the instances that a service wants are there, and serve.
-    pub(super) fn is_reached(&self, row: &ServiceRow, now: Moment) -> bool {
-        let watch = row.goal.spec.trial.watch;
-        let mut serving = 0;
-        for (_, instance) in self.instances_of(row.number) {
-            let Stage::Placed(placed) = &instance.stage else {
-                return false;
-            };
-            let is_new = instance.configured == row.goal.configured;
-            match placed.fate {
-                // Nobody waits for the end of what cannot be reached.
-                Fate::Ends if is_new && placed.lost.is_some() => {}
-                Fate::Stays if is_new && placed.has_served(watch, now.time) => serving += 1,
-                Fate::Ends | Fate::Stays => return false,
-            }
-        }
-        serving == row.goal.instances
     }
 }
 

@@ -11,19 +11,52 @@ use shoal_api::service::{
 };
 use shoal_api::standing::Restarts;
 use shoal_api::{
-    AgentId, AgentInfo, Command, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Resources,
-    Role, TaskState,
+    AgentId, AgentInfo, Command, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin,
+    Resources, Role, TaskState,
 };
 
+mod indexes;
+mod system;
+
 use super::*;
+use crate::Fleet;
 
 /// Services with agents that start at once whatever is placed.
 pub(super) struct World {
     pub(super) services: Services,
     pub(super) now: Moment,
-    pub(super) agents: Vec<(AgentId, AgentInfo)>,
+    pub(super) agents: Agents,
     told: Vec<Turn>,
     most: usize,
+}
+
+/// Idle agents, some of them cordoned.
+#[derive(Clone)]
+pub(super) struct Agents {
+    pub(super) list: Vec<(AgentId, AgentInfo)>,
+    pub(super) cordoned: BTreeSet<u64>,
+}
+
+impl Fleet for Agents {
+    fn agents(&self) -> Vec<AgentId> {
+        self.list.agents()
+    }
+
+    fn agent(&self, id: AgentId) -> Option<&AgentInfo> {
+        self.list.agent(id)
+    }
+
+    fn is_schedulable(&self, id: AgentId) -> bool {
+        !self.cordoned.contains(&id.number)
+    }
+
+    fn available(&self, id: AgentId, replaced: Option<InstanceId>) -> Resources {
+        self.list.available(id, replaced)
+    }
+
+    fn home_region(&self) -> Option<&str> {
+        Some("home")
+    }
 }
 
 pub(super) fn id(path: &str) -> ServiceId {
@@ -106,7 +139,10 @@ impl World {
                 Instant::from_nanos(1_000_000_000),
                 Timestamp::from_nanos(1_700_000_000_000_000_000),
             ),
-            agents: agents.collect(),
+            agents: Agents {
+                list: agents.collect(),
+                cordoned: BTreeSet::new(),
+            },
             told: Vec::new(),
             most: 0,
         }
@@ -128,7 +164,9 @@ impl World {
         command: ServicesCommand,
     ) -> Result<Option<Deployed>, ServiceRefusal> {
         let mut out = Vec::new();
-        let result = self.services.apply(self.now, command, &mut out);
+        let result = self
+            .services
+            .apply(self.now.with(&self.agents), command, &mut out);
         self.follow(out);
         result
     }
@@ -158,7 +196,8 @@ impl World {
         let mut out = Vec::new();
         let instance = InstanceId::parse(task).unwrap();
         if self.services.observe(instance, &seen, self.now, &mut out) {
-            self.services.settle(instance.service, self.now, &mut out);
+            self.services
+                .settle(instance.service, self.now.with(&self.agents), &mut out);
         }
         self.follow(out);
     }
@@ -211,10 +250,11 @@ impl World {
         tasks
     }
 
-    /// Places what waits, each agent offering all it has once.
-    pub(super) fn claim(&mut self) -> Vec<Arc<str>> {
-        let offers: Vec<Offer> = (0..)
-            .zip(&self.agents)
+    /// One offer of all resources from each schedulable agent.
+    fn offers(&self) -> Vec<Offer> {
+        (0..)
+            .zip(&self.agents.list)
+            .filter(|(_, (agent, _))| self.agents.is_schedulable(*agent))
             .map(|(number, (agent, info))| Offer {
                 id: OfferId {
                     origin: Origin(1),
@@ -225,15 +265,14 @@ impl World {
                 role: Role::any(),
                 resources: info.resources.clone(),
             })
-            .collect();
+            .collect()
+    }
+
+    /// Places what waits, each agent offering all it has once.
+    pub(super) fn claim(&mut self) -> Vec<Arc<str>> {
+        let offers = self.offers();
         let agents = self.agents.clone();
-        let agent = |id| {
-            agents
-                .iter()
-                .find(|(own, _)| *own == id)
-                .map(|(_, info)| info)
-        };
-        let plan = place(&self.services, self.now.time, &offers, agent);
+        let plan = place(&self.services, self.now.with(&agents), &offers);
         let mut tasks = Vec::new();
         for placement in plan.placements {
             assert!(self.services.can_claim(&placement.claims));
@@ -241,7 +280,7 @@ impl World {
                 .iter()
                 .find(|offer| offer.id == placement.offer)
                 .unwrap();
-            let host = Arc::clone(&agent(offer.agent).unwrap().http.host);
+            let host = Arc::clone(&agents.agent(offer.agent).unwrap().http.host);
             for claim in &placement.claims {
                 let mut out = Vec::new();
                 self.services
@@ -306,7 +345,9 @@ fn a_service_is_brought_up_and_kept() {
     };
     let instance = InstanceId::parse(&tasks[2]).unwrap();
     if world.services.observe(instance, &seen, world.now, &mut out) {
-        world.services.settle(instance.service, world.now, &mut out);
+        world
+            .services
+            .settle(instance.service, world.now.with(&world.agents), &mut out);
     }
     assert!(matches!(&out[..], [Consequence::Kill(..)]));
 }
@@ -417,7 +458,10 @@ fn fewer_instances_are_reached_once_the_others_have_ended() {
         all.filter(|(_, row)| row.runs()).count()
     };
     let mut out = Vec::new();
-    world.services.apply(world.now, command, &mut out).unwrap();
+    world
+        .services
+        .apply(world.now.with(&world.agents), command, &mut out)
+        .unwrap();
     assert_eq!(under_way(&world), 1, "two may run still");
     world.follow(out);
     assert_eq!(under_way(&world), 0);
@@ -633,13 +677,14 @@ fn an_instance_counts_once_it_was_watched() {
 }
 
 #[test]
-fn a_service_is_on_every_agent() {
+fn at_level_1_a_system_service_is_a_count() {
     let mut world = World::new(3);
     let with = |config, instances| ServiceSpec {
         kind: ServiceKind::Everywhere,
         instances,
         ..spec(4, config)
     };
+    world.now.level = FormatLevel::FIRST;
     world.set(&[("/log", with(1, 1))]).unwrap();
     world.settle();
     let number = world.services.service(&id("/log")).unwrap().number;
@@ -817,7 +862,10 @@ fn what_has_no_surplus_waits_for_the_end_of_the_last() {
         scale: Scale::Keep,
     };
     let mut out = Vec::new();
-    world.services.apply(world.now, kill, &mut out).unwrap();
+    world
+        .services
+        .apply(world.now.with(&world.agents), kill, &mut out)
+        .unwrap();
     assert_eq!(world.services.queued(), 0, "it may run still");
     world.follow(out);
     assert_eq!(world.place().len(), 1);

@@ -8,7 +8,7 @@ use shoal_api::{InstanceId, ServiceRefusal, ServiceSpec};
 use super::change::Order;
 use super::row::Due;
 use super::{
-    Cancel, Consequence, Delay, DeploymentRow, Fate, Moment, Others, Pace, Placed, ServiceChange,
+    Cancel, Consequence, Context, Delay, DeploymentRow, Fate, Others, Pace, Placed, ServiceChange,
     Services, Steer, Wanted,
 };
 
@@ -16,7 +16,7 @@ impl Services {
     /// Has a deployment stand still, or go on.
     pub(super) fn steer(
         &mut self,
-        now: Moment,
+        now: Context<'_>,
         deployment: DeploymentId,
         how: Steer,
         out: &mut Vec<Consequence>,
@@ -80,7 +80,13 @@ impl Services {
     }
 
     /// A deployment stands still: what is new stays, and what is old, too.
-    fn pause(&mut self, deployment: u64, why: Arc<str>, now: Moment, out: &mut Vec<Consequence>) {
+    fn pause(
+        &mut self,
+        deployment: u64,
+        why: Arc<str>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
         let step = self.deployments.update(&deployment, |row| {
             row.paused = Some(why);
             row.step().to_vec()
@@ -108,7 +114,7 @@ impl Services {
     }
 
     /// A deployment goes on, to its next stop or to its end.
-    fn resume(&mut self, deployment: u64, now: Moment, out: &mut Vec<Consequence>) {
+    fn resume(&mut self, deployment: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let step = self.deployments.update(&deployment, |row| {
             row.paused = None;
             row.step().to_vec()
@@ -132,7 +138,7 @@ impl Services {
     }
 
     /// The next batch of an update begins once all before it have proved themselves.
-    pub(super) fn begin_batch(&mut self, service: u64, now: Moment) {
+    pub(super) fn begin_batch(&mut self, service: u64, now: Context<'_>) {
         let any = InstanceId { service, number: 0 };
         let Some((id, row)) = self.service_of(any) else {
             return;
@@ -173,7 +179,7 @@ impl Services {
     }
 
     /// Whether the update of a service under way has failed; then it is undone, or stands still.
-    pub(super) fn judge(&mut self, service: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn judge(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let any = InstanceId { service, number: 0 };
         let Some((id, row)) = self.service_of(any) else {
             return;
@@ -219,7 +225,7 @@ impl Services {
     }
 
     /// Whether all instances that a service wants are there, whatever else has still to end.
-    fn all_serve(&self, service: u64, now: Moment) -> bool {
+    fn all_serve(&self, service: u64, now: Context<'_>) -> bool {
         let any = InstanceId { service, number: 0 };
         let Some((_, row)) = self.service_of(any) else {
             return false;
@@ -233,7 +239,7 @@ impl Services {
     }
 
     /// The deployment of a service that was given up stands still.
-    fn halt(&mut self, service: u64, now: Moment, out: &mut Vec<Consequence>) {
+    fn halt(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let any = InstanceId { service, number: 0 };
         let found = self.service_of(any);
         let Some((id, row)) = found.filter(|(_, row)| row.delay.is_for_ever()) else {
@@ -253,7 +259,7 @@ impl Services {
     /// Ends a deployment, as somebody wants.
     pub(super) fn cancel(
         &mut self,
-        now: Moment,
+        now: Context<'_>,
         deployment: DeploymentId,
         how: Cancel,
         out: &mut Vec<Consequence>,
@@ -275,7 +281,7 @@ impl Services {
     /// Makes everything that a deployment changes what it was.
     fn revert(
         &mut self,
-        now: Moment,
+        now: Context<'_>,
         deployment: u64,
         why: Arc<str>,
         out: &mut Vec<Consequence>,
@@ -297,10 +303,8 @@ impl Services {
             })
         });
         let order = Order {
-            changes: changes.collect(),
-            groups: groups.to_vec(),
-            others: Others::Cancel,
             undoes: Some(why),
+            ..Order::new(changes.collect(), groups.to_vec(), Others::Cancel)
         };
         self.change(now, order, out)
     }
@@ -342,7 +346,9 @@ mod tests {
             others: Others::Respect,
         };
         let mut kills = Vec::new();
-        let deployed = world.services.apply(world.now, command, &mut kills);
+        let deployed = world
+            .services
+            .apply(world.now.with(&world.agents), command, &mut kills);
         let deployment = deployed.unwrap().unwrap().deployment;
         world.pass(WATCH);
         let row = world.services.deployment(deployment).unwrap();

@@ -150,7 +150,8 @@ fn steps_of(view: &View, change: Change) -> Outcome {
         others: Others::Cancel,
     };
     let now = super::moment(view);
-    let made = services.apply(now, command, &mut Vec::new());
+    let fleet = view.state.fleet();
+    let made = services.apply(now.with(&fleet), command, &mut Vec::new());
     let made = made.map_err(|refusal| Box::<Reply>::from(Unchanged::Ledger(refusal)))?;
     let mut all = services.deployments();
     let row = all.find(|(id, _)| made.is_some_and(|made| made.deployment == *id));

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::service::DeploymentId;
-use shoal_api::{AgentId, InstanceId, ServiceId, TaskState};
+use shoal_api::{InstanceId, ServiceId, TaskState};
 use shoal_auth::authorize::{Action, List, Object};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Cancel, Obstacle, PORTS, Scale, ServiceRow, obstacles};
@@ -359,9 +359,14 @@ fn unused_offers(view: &View, id: &ServiceId) -> Value {
     let connected = offers.agents().filter(|(_, agent)| agent.has_room());
     let connected: Vec<_> = connected.collect();
     let free = connected.iter();
-    let free = free.map(|(_, agent)| (&*agent.info, &agent.free));
-    let agent = |id: AgentId| offers.agent(id).map(|agent| &*agent.info);
-    let found = obstacles(&view.state.services, id, free, agent);
+    let free = free.map(|(id, agent)| (*id, &agent.free));
+    let fleet = view.state.fleet();
+    let found = obstacles(
+        &view.state.services,
+        id,
+        free,
+        super::moment(view).with(&fleet),
+    );
     let now = clock::calendar();
     let all = connected.iter().zip(found);
     let told = all.filter_map(|((id, agent), obstacle)| {
@@ -376,9 +381,14 @@ fn unused_offers(view: &View, id: &ServiceId) -> Value {
 fn summary(view: &View, id: &ServiceId, row: &ServiceRow) -> Value {
     let offers = &view.state.offers;
     let connected = offers.agents().filter(|(_, agent)| agent.has_room());
-    let free = connected.map(|(_, agent)| (&*agent.info, &agent.free));
-    let agent = |id| offers.agent(id).map(|agent| &*agent.info);
-    let found = obstacles(&view.state.services, id, free, agent);
+    let free = connected.map(|(id, agent)| (id, &agent.free));
+    let fleet = view.state.fleet();
+    let found = obstacles(
+        &view.state.services,
+        id,
+        free,
+        super::moment(view).with(&fleet),
+    );
     let unused = found.iter().flatten().count();
     let mut left = found.len();
     let stages = STAGES.iter().map(|(reason, obstacle)| {

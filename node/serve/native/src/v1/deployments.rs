@@ -8,7 +8,7 @@ use shoal_api::service::DeploymentId;
 use shoal_api::{ServiceId, TaskState};
 use shoal_builtin::Services;
 use shoal_builtin::services::{
-    Action, ActionKind, DeploymentRow, Done, Fate, Obstacle, Placed, RoomGiven, RoomMade,
+    Action, ActionKind, DeploymentRow, Done, Fate, Moment, Obstacle, Placed, RoomGiven, RoomMade,
     ServiceRow, ServicesCommand, Steer, obstacles,
 };
 use shoal_http::reply::{self, Reply};
@@ -158,9 +158,10 @@ fn room_given(given: &RoomGiven) -> Value {
 fn agents(state: &State, id: &ServiceId) -> Value {
     let offers = &state.offers;
     let connected = offers.agents().filter(|(_, agent)| agent.is_connected());
-    let free = connected.map(|(_, agent)| (&*agent.info, &agent.free));
-    let agent = |id| offers.agent(id).map(|agent| &*agent.info);
-    let found = obstacles(&state.services, id, free, agent);
+    let free = connected.map(|(id, agent)| (id, &agent.free));
+    let fleet = state.fleet();
+    let now = Moment::new(state.charter.time(), shoal_host::clock::calendar());
+    let found = obstacles(&state.services, id, free, now.with(&fleet));
     let row = state.services.service(id);
     let has_quota = row.is_none_or(|row| is_within_quota(offers, &row.goal.spec));
     let mut counts: BTreeMap<&str, u32> = BTreeMap::new();

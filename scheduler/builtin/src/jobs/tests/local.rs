@@ -49,7 +49,7 @@ impl World {
         let there: BTreeMap<AgentId, Candidate<'_>> = there.collect();
         let (mut ends, time) = (Vec::new(), self.now.time);
         for job in self.jobs.locals().collect::<Vec<u64>>() {
-            if let Some(order) = self.jobs.repin(job, &there, |_| true, time) {
+            if let Some(order) = self.jobs.repin(job, &there, |_| true, None, time) {
                 ends.extend(self.apply(JobsCommand::Pin(order.clone())).unwrap());
                 assert_eq!(self.apply(JobsCommand::Pin(order)), Ok(Vec::new()));
             }
@@ -236,7 +236,7 @@ fn a_job_comes_to_an_agent_by_its_own_offer() {
         role: Role::any(),
         resources: info.resources.clone(),
     };
-    let plan = place(&world.jobs, [&offer], |_| Some(&info));
+    let plan = place(&world.jobs, [&offer], |_| Some(&info), None);
     assert_eq!((plan.placements.len(), plan.unplaced), (1, 1));
     let [pin] = plan.placements[0].claims[..] else {
         panic!("{plan:?}");

@@ -1,0 +1,46 @@
+//! A read-only view of the cluster's agents, for the built-in schedulers.
+
+use shoal_api::{AgentId, AgentInfo, InstanceId, Resources};
+
+/// The agents as the ledger knows them. Every answer is derived from ledger state, so apply may use it.
+pub trait Fleet {
+    /// All known agents, ordered by id.
+    fn agents(&self) -> Vec<AgentId>;
+
+    /// The description of an agent.
+    fn agent(&self, id: AgentId) -> Option<&AgentInfo>;
+
+    /// Whether an agent accepts new tasks: it is connected, has disk space and is not cordoned.
+    fn is_schedulable(&self, id: AgentId) -> bool;
+
+    /// The resources that are free on an agent once its stopping tasks, and `replaced`, have exited.
+    fn available(&self, id: AgentId, replaced: Option<InstanceId>) -> Resources;
+
+    /// The region of the masters, if they have one.
+    fn home_region(&self) -> Option<&str>;
+}
+
+/// A fixed list of idle agents, for tests and benchmarks.
+impl Fleet for Vec<(AgentId, AgentInfo)> {
+    fn agents(&self) -> Vec<AgentId> {
+        self.iter().map(|(id, _)| *id).collect()
+    }
+
+    fn agent(&self, id: AgentId) -> Option<&AgentInfo> {
+        let found = self.iter().find(|(own, _)| *own == id);
+        found.map(|(_, info)| info)
+    }
+
+    fn is_schedulable(&self, id: AgentId) -> bool {
+        self.agent(id).is_some()
+    }
+
+    fn available(&self, id: AgentId, _: Option<InstanceId>) -> Resources {
+        let total = self.agent(id).map(|info| info.resources.clone());
+        total.unwrap_or_default()
+    }
+
+    fn home_region(&self) -> Option<&str> {
+        None
+    }
+}

@@ -1,0 +1,148 @@
+//! Apply rules of format level 1 that later levels replace: services as counts, without indexes.
+//!
+//! Release 0.1 defines these rules. They must not change: old logs replay through them, and in a mixed
+//! quorum both releases must reach the same state.
+
+use shoal_api::{FormatLevel, InstanceId, Instant};
+
+use super::balance::{Rank, rank};
+use super::rolling::Generation;
+use super::settle::is_inactive;
+use super::{Consequence, Fate, Goal, Moment, Pace, ServiceRow, Services, Stage};
+
+/// Whether services are reconciled as counts. From level 2 each instance has an index.
+pub(super) fn counts_instances(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
+/// The instances of one service, by what they are for its goal.
+#[derive(Default)]
+struct Census {
+    /// Of the goal's definition, with how soon each should go.
+    new: Vec<(Rank, InstanceId)>,
+    /// Of another one.
+    old: Vec<(Rank, InstanceId)>,
+    /// How many of all these serve.
+    serving: u32,
+    /// Of the old ones.
+    old_serving: u32,
+    /// Told to end.
+    ending: u32,
+}
+
+impl Services {
+    /// Starts and stops instances until their numbers match the goal.
+    pub(super) fn keep_count(
+        &mut self,
+        service: u64,
+        goal: &Goal,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        let wanted = goal.instances as usize;
+        let mut census = self.census(service, goal, now.time);
+        let (new, old) = (census.new.len(), census.old.len());
+        let (least, most) = goal.bounds();
+        let room = (most as usize).saturating_sub(new + old + census.ending as usize);
+        if goal.pace == Pace::Held || (old == 0 && goal.newest() == goal.instances) {
+            let there = new + old;
+            // The last ones that were replaced may not have ended.
+            let replaces = goal.former.is_some() && goal.pace == Pace::Goes;
+            // Who has volumes waits until the last one has left them.
+            let is_strict = goal.spec.upgrade.is_strict() || goal.spec.is_resident();
+            let room = match replaces || is_strict {
+                true => room,
+                false => usize::MAX,
+            };
+            let missing = wanted.saturating_sub(there).min(room);
+            self.start_many(service, missing, Generation::Newest, now);
+            let mut all = census.new;
+            all.append(&mut census.old);
+            self.end_first(all, there.saturating_sub(wanted), out);
+            return;
+        }
+        // For the time being so many are to be new, and the others what they were.
+        let newest = goal.newest() as usize;
+        let kept = match goal.former {
+            Some(_) => wanted - newest,
+            None => 0,
+        };
+        // Old ones that serve nobody go at once, the others as far as enough are left.
+        let idle = old - census.old_serving as usize;
+        let spare = census.serving.saturating_sub(least).min(census.old_serving);
+        let going = (idle + spare as usize).min(old.saturating_sub(kept));
+        let missing = newest.saturating_sub(new).min(room);
+        let lost = kept.saturating_sub(old).min(room - missing);
+        self.end_first(census.new, new.saturating_sub(newest), out);
+        self.end_first(census.old, going, out);
+        self.start_many(service, missing, Generation::Newest, now);
+        self.start_many(service, lost, Generation::Former, now);
+    }
+
+    fn census(&self, service: u64, goal: &Goal, now: Instant) -> Census {
+        let (spec, watch) = (&goal.spec, goal.spec.trial.watch);
+        let mut census = Census::default();
+        for (id, row) in self.instances_of(service) {
+            let is_new = row.configured == goal.configured;
+            let serves = match &row.stage {
+                Stage::Waiting { .. } => false,
+                Stage::Placed(placed) if placed.fate == Fate::Ends => {
+                    census.ending += 1;
+                    continue;
+                }
+                // Another one takes its place; should it come back, there is one too many.
+                Stage::Placed(placed) if is_inactive(placed, spec, now) => continue,
+                Stage::Placed(placed) if is_new => placed.has_served(watch, now),
+                Stage::Placed(placed) => placed.serves(),
+            };
+            census.serving += u32::from(serves);
+            census.old_serving += u32::from(serves && !is_new);
+            let rank = rank(row, spec, serves);
+            match is_new {
+                true => census.new.push((rank, id)),
+                false => census.old.push((rank, id)),
+            }
+        }
+        census
+    }
+
+    fn start_many(&mut self, service: u64, count: usize, generation: Generation, now: Moment) {
+        for _ in 0..count {
+            self.start(service, generation, now);
+        }
+    }
+
+    fn end_first(
+        &mut self,
+        mut among: Vec<(Rank, InstanceId)>,
+        count: usize,
+        out: &mut Vec<Consequence>,
+    ) {
+        if count == 0 {
+            return;
+        }
+        among.sort_unstable();
+        for (_, id) in among.into_iter().take(count) {
+            self.end(id, out);
+        }
+    }
+
+    /// Whether a service has exactly the instances that it wants, and all of them serve.
+    pub(super) fn is_count_reached(&self, row: &ServiceRow, now: Moment) -> bool {
+        let watch = row.goal.spec.trial.watch;
+        let mut serving = 0;
+        for (_, instance) in self.instances_of(row.number) {
+            let Stage::Placed(placed) = &instance.stage else {
+                return false;
+            };
+            let is_new = instance.configured == row.goal.configured;
+            match placed.fate {
+                // Nobody waits for the end of what cannot be reached.
+                Fate::Ends if is_new && placed.lost.is_some() => {}
+                Fate::Stays if is_new && placed.has_served(watch, now.time) => serving += 1,
+                Fate::Ends | Fate::Stays => return false,
+            }
+        }
+        serving == row.goal.instances
+    }
+}

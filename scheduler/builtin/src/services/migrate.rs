@@ -1,0 +1,67 @@
+//! Marks instances for migration. `rolling.rs` treats a marked instance as outdated: it starts a replacement with
+//! the same index on another agent, and stops the marked instance once the replacement serves.
+
+use std::sync::Arc;
+
+use shoal_api::service::ServiceKind;
+use shoal_api::{AgentId, InstanceId};
+
+use super::{Consequence, Fate, Heard, InstanceRow, Services, Stage};
+
+impl Services {
+    /// Marks an instance for migration to `to`, or to any other agent. Returns false if it cannot move: it is
+    /// not running anywhere, has persistent volumes or belongs to a system service. Settle its service afterwards.
+    pub fn migrate(&mut self, instance: InstanceId, to: Option<AgentId>) -> bool {
+        let spec = self.numbered(instance.service).map(|row| &row.goal.spec);
+        let can_move =
+            spec.is_some_and(|spec| !spec.is_resident() && spec.kind != ServiceKind::Everywhere);
+        let placed = self.instance(instance).and_then(InstanceRow::placed);
+        let stays = placed.is_some_and(|placed| placed.fate == Fate::Stays);
+        can_move && stays && self.set_migration(instance, true, to)
+    }
+
+    /// Removes the mark. Settle the service afterwards, which stops the surplus instance of that index.
+    pub fn cancel_migration(&mut self, instance: InstanceId) {
+        self.set_migration(instance, false, None);
+    }
+
+    fn set_migration(&mut self, id: InstanceId, is_migrating: bool, to: Option<AgentId>) -> bool {
+        let updated = self.indexes.identities.update(&id, |row| {
+            row.0.is_migrating = is_migrating;
+            row.0.destination = to.map(Into::into);
+        });
+        updated.is_some()
+    }
+
+    /// Whether an instance is marked for migration.
+    pub fn is_migrating(&self, instance: InstanceId) -> bool {
+        let row = self.indexes.identities.get(&instance);
+        row.is_some_and(|row| row.0.is_migrating)
+    }
+
+    /// The pending or running instance that takes over the index of `instance`.
+    pub fn replacement_of(&self, instance: InstanceId) -> Option<InstanceId> {
+        let index = self.index_of(instance)?;
+        let mut all = self.identified(instance.service);
+        let found = all.find(|(id, row, identity)| {
+            *id > instance
+                && row.placed().is_none_or(|placed| placed.fate == Fate::Stays)
+                && identity.is_some_and(|own| own.index == index && !own.is_migrating)
+        });
+        found.map(|(id, ..)| id)
+    }
+
+    /// Records the new address of an instance's agent, and announces it to load balancers.
+    pub fn set_host(&mut self, instance: InstanceId, host: &Arc<str>, out: &mut Vec<Consequence>) {
+        let placed = self.instance(instance).and_then(InstanceRow::placed);
+        let Some(mut placed) = placed.filter(|placed| placed.host != *host).cloned() else {
+            return;
+        };
+        placed.host = Arc::clone(host);
+        let message = Arc::from("the address of its agent changed");
+        let what = (Heard::State(placed.state), &message);
+        self.tell_of(instance, &placed, what, None, out);
+        self.instances
+            .update(&instance, |row| row.stage = Stage::Placed(Box::new(placed)));
+    }
+}

@@ -1,0 +1,132 @@
+//! System services, reconciled per agent.
+
+use super::indexes::constrained;
+use super::*;
+
+fn system(config: u64) -> ServiceSpec {
+    ServiceSpec {
+        kind: ServiceKind::Everywhere,
+        ..spec(1, config)
+    }
+}
+
+fn on_edge(config: u64, value: &str) -> ServiceSpec {
+    let rule = Rule::Is(Arc::from(value));
+    constrained(system(config), Field::Attribute(Arc::from("edge")), rule)
+}
+
+impl World {
+    /// Does what the leader does when agents have changed.
+    fn sync(&mut self) {
+        let outdated = |world: &World| {
+            let now = world.now.with(&world.agents);
+            world.services.outdated_system_services(now)
+        };
+        for _ in 0..2 {
+            let command = ServicesCommand::SyncAgents(outdated(self));
+            self.apply(command).unwrap();
+            self.converge();
+        }
+        assert_eq!(outdated(self), [0; 0], "the leader would propose again");
+    }
+
+    fn by_agent(&self) -> Vec<(u64, u64)> {
+        let mut all = self.column(|one| (one.agent, one.config));
+        all.sort_unstable();
+        all
+    }
+
+    fn set_memory(&mut self, agent: usize, megabytes: u32) {
+        let text = format!("cpus:8;mem:{megabytes};ports:[31000-31099]");
+        self.agents.list[agent].1.resources = Resources::parse(&text).unwrap();
+    }
+}
+
+#[test]
+fn small_and_cordoned_agents_neither_block_an_update_nor_lose_their_instance() {
+    let mut world = World::new(5);
+    world.set_memory(0, 16);
+    world.set_memory(1, 32);
+    world.deploy(system(1));
+    assert!(world.is_deployed());
+    world.agents.cordoned.insert(2);
+    let mut larger = system(2);
+    larger.task.resources = Resources::parse("cpus:1;mem:64").unwrap();
+    world.set(&[("/web", larger)]).unwrap();
+    assert_eq!(world.by_agent().len(), 3, "one at a time");
+    world.converge();
+    assert!(world.is_deployed());
+    assert_eq!(world.by_agent(), [(1, 1), (2, 1), (3, 2), (4, 2)]);
+    world.agents.cordoned.clear();
+    world.set_memory(0, 64);
+    world.sync();
+    assert_eq!(world.by_agent(), [(0, 2), (1, 1), (2, 2), (3, 2), (4, 2)]);
+    assert!(
+        world
+            .layout()
+            .iter()
+            .all(|one| u64::from(one.index) == one.agent)
+    );
+}
+
+#[test]
+fn an_attribute_change_moves_the_instance_of_that_agent() {
+    let mut world = World::new(4);
+    for agent in 0..3 {
+        world.set_attribute(agent, "edge", "yes");
+    }
+    world.deploy(on_edge(1, "yes"));
+    let before = world.layout();
+    world.set_attribute(0, "edge", "no");
+    world.set_attribute(3, "edge", "yes");
+    world.sync();
+    assert_eq!(world.by_agent(), [(1, 1), (2, 1), (3, 1)]);
+    assert_eq!(world.layout()[..2], before[1..]);
+}
+
+#[test]
+fn an_update_that_can_run_nowhere_stops_nothing() {
+    let mut huge = on_edge(2, "yes");
+    huge.task.resources = Resources::parse("cpus:100").unwrap();
+    for update in [huge, on_edge(2, "typo")] {
+        let mut world = World::new(2);
+        world.set_attribute(0, "edge", "yes");
+        world.set_attribute(1, "edge", "yes");
+        world.deploy(on_edge(1, "yes"));
+        world.deploy(update);
+        world.sync();
+        assert_eq!(world.by_agent(), [(0, 1), (1, 1)]);
+        assert!(!world.is_deployed());
+    }
+}
+
+#[test]
+fn the_upgrade_keeps_the_instances_of_a_system_service() {
+    let mut world = World::new(3);
+    world.now.level = FormatLevel::FIRST;
+    world.deploy(system(1));
+    world.apply(ServicesCommand::Resize(vec![(1, 3)])).unwrap();
+    world.converge();
+    let before = world.column(|one| one.id);
+    world.now.level = FormatLevel::NEWEST;
+    world.services.assign_all_indexes();
+    world.sync();
+    assert_eq!((before.len(), world.column(|one| one.id)), (3, before));
+}
+
+#[test]
+fn a_service_changes_its_kind_and_is_suspended() {
+    let mut world = World::new(3);
+    world.deploy(spec(5, 1));
+    world.deploy(system(2));
+    assert_eq!(world.by_agent(), [(0, 2), (1, 2), (2, 2)]);
+    world.deploy(ServiceSpec {
+        instances: 0,
+        ..system(2)
+    });
+    assert_eq!(world.by_agent(), []);
+    world.deploy(system(2));
+    world.deploy(spec(4, 3));
+    assert_eq!(world.column(|one| one.config), [3; 4]);
+    assert!(world.is_deployed());
+}
