@@ -8,7 +8,7 @@ use shoal_builtin::services::{Others, ServiceChange, Wanted};
 
 use super::*;
 
-fn everywhere() -> ServiceSpec {
+pub(super) fn everywhere() -> ServiceSpec {
     ServiceSpec {
         instances: 1,
         task: TaskTemplate {

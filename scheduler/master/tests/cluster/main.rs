@@ -23,6 +23,7 @@ mod commits;
 mod declines;
 mod everywhere;
 mod files;
+mod fleet;
 mod hoarding;
 mod long;
 mod silence;
@@ -75,15 +76,17 @@ impl Cluster {
 
     /// A cluster whose masters see each other in gossip with this version.
     fn founded_by(count: u64, tuning: &Tuning, version: &str) -> Cluster {
+        Cluster::configured(count, version, |config| config.tuning = tuning.clone())
+    }
+
+    fn configured(count: u64, version: &str, change: impl Fn(&mut Config)) -> Cluster {
         let ids: Vec<RaftId> = (1..=count).map(RaftId).collect();
         let now = Instant::from_nanos(1_000_000);
         let masters = ids
             .iter()
             .map(|id| {
-                let config = Config {
-                    tuning: tuning.clone(),
-                    ..config(id.0)
-                };
+                let mut config = config(id.0);
+                change(&mut config);
                 let founded = shoal_quorum::found(&ids);
                 (*id, Master::new(config, now, founded).unwrap())
             })
