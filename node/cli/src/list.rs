@@ -62,7 +62,7 @@ pub fn tasks(client: &Client, form: OutputForm, flags: &TasksFlags) -> Result<()
             ("state", &flags.state),
         ],
     );
-    let columns = [
+    let mut columns = vec![
         column!("TASK", "/id"),
         Column {
             heading: "STATE",
@@ -82,7 +82,12 @@ pub fn tasks(client: &Client, form: OutputForm, flags: &TasksFlags) -> Result<()
             cell: |row| sums(&text_at(row, "/resources")),
         },
     ];
-    print_list(form, &client.get(&path)?, "tasks", &columns)
+    let document = client.get(&path)?;
+    let mut rows = document["tasks"].as_array().into_iter().flatten();
+    if rows.any(|row| row["index"].is_u64()) {
+        columns.push(column!("INDEX", "/index"));
+    }
+    print_list(form, &document, "tasks", &columns)
 }
 
 /// `shoal offers`.

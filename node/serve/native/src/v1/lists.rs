@@ -3,10 +3,10 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::task::Exit;
-use shoal_api::{AgentId, FrameworkId, Resources, Role, SlotState, TaskKey, TaskState};
+use shoal_api::{AgentId, FrameworkId, InstanceId, Resources, Role, SlotState, TaskKey, TaskState};
 use shoal_auth::authorize::Sight;
 use shoal_http::reply::{self, Reply};
-use shoal_master::{State, View, runs_framework};
+use shoal_master::{State, View, runs_framework, services_framework};
 use shoal_offers::{AgentRow, CompletedTask, FrameworkRow, Presence, Report, Standing, TaskRow};
 use shoal_serve_core::visibility::Seen;
 
@@ -271,6 +271,9 @@ pub(super) fn task(state: &State, key: &TaskKey, row: &TaskRow) -> Value {
     value["terminal"] = json!(row.reported.is_terminal());
     value["killed"] = json!(row.kill.is_some());
     value["orphan"] = json!(row.standing == Standing::Orphan);
+    let instance = InstanceId::parse(key.task.as_str());
+    let instance = instance.filter(|_| key.framework == services_framework());
+    value["index"] = json!(instance.and_then(|id| state.services.index_of(id)));
     put_report(&mut value, row.statuses.last());
     value
 }

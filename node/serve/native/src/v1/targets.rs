@@ -47,6 +47,9 @@ impl Call<'_> {
                     };
                     put("service".to_owned(), id.as_str());
                     put("instance".to_owned(), &one.name(id));
+                    if let Some(index) = services.index_of(one) {
+                        put("instance_index".to_owned(), &index.to_string());
+                    }
                     put("port_index".to_owned(), &at.to_string());
                     put("port_name".to_owned(), name.unwrap_or_default());
                     for (key, value) in &own {
