@@ -114,7 +114,7 @@ fn serves(instance: &InstanceRow, goal: &Goal, time: Instant) -> bool {
     let is_healthy = !placed.checked || placed.healthy == Some(true);
     let is_proved = placed
         .steady
-        .is_some_and(|since| since + goal.spec.trial.watch <= time);
+        .is_some_and(|since| since + goal.watch() <= time);
     placed.state == TaskState::Running
         && placed.ready
         && is_healthy
@@ -226,6 +226,7 @@ mod tests {
             };
             services.placed(&claim, agent, &host, now, &mut out);
             let seen = Seen {
+                reason: None,
                 task: &Arc::from(instance.task_id(&service).unwrap().as_str()),
                 state: TaskState::Running,
                 findings: Findings::default(),

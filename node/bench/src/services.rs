@@ -185,6 +185,7 @@ fn reconcile(count: u32) -> Result<(f64, f64), Failure> {
 fn hear(services: &mut Services, id: &ServiceId, one: InstanceId, state: TaskState, now: Moment) {
     let task = std::sync::Arc::from(format!("{}._app.1", one.name(id)));
     let seen = Seen {
+        reason: None,
         task: &task,
         state,
         findings: Findings::default(),

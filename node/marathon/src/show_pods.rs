@@ -295,6 +295,7 @@ mod tests {
         for name in ["one", "two"] {
             let task = instance.container_task(&id, name).unwrap();
             let seen = Seen {
+                reason: None,
                 task: &Arc::from(task.as_str()),
                 state: TaskState::Running,
                 findings: Findings {

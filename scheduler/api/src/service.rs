@@ -479,6 +479,25 @@ pub enum Verdict {
     Undo,
     /// It stops where it is until somebody says more.
     Pause,
+    /// An update fails at the first failure of a new instance. Creating and scaling the service are not watched.
+    /// Requires format level 2.
+    Guarded {
+        /// Replaces [`Trial::watch`] during an update.
+        watch: Duration,
+        /// Whether a failed update pauses. Otherwise it is rolled back.
+        pauses: bool,
+    },
+}
+
+impl Verdict {
+    /// Whether a failed update pauses. Otherwise it is rolled back.
+    pub fn pauses(self) -> bool {
+        match self {
+            Verdict::Undo => false,
+            Verdict::Pause => true,
+            Verdict::Guarded { pauses, .. } => pauses,
+        }
+    }
 }
 
 /// A part of the instances of a service.

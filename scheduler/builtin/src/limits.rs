@@ -17,6 +17,14 @@ pub const SERVICE_INSTANCES: u64 = 1_000_000;
 pub const SERVICE_VERSIONS: usize = 50;
 /// How long a replacement waits for an offer from the GROUP_BY group that the old instance leaves empty.
 pub const BALANCE_WAIT: Duration = Duration::from_secs(10);
+/// Failures of a new version that make a crash loop.
+pub const CRASH_LOOP_FAILURES: u32 = 3;
+/// How long after its deployment began a crash loop marks a version as failed.
+pub const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(300);
+/// How long all instances of a failed version must serve before it counts as recovered.
+pub const STABLE_UPTIME: Duration = Duration::from_secs(30);
+/// How long the instances of a new service must serve before `--wait` succeeds.
+pub const CREATION_WATCH: Duration = Duration::from_secs(2);
 /// Groups of services that there may be. Ours.
 pub const GROUPS: usize = 100_000;
 /// Versions of everything that are remembered, by which groups are made what they were. Source: the same.

@@ -284,6 +284,7 @@ impl Join<'_> {
         let seen = Seen {
             task: &status.task,
             state: status.state,
+            reason: status.reason,
             findings: status.findings,
             message: &status.message,
             networks: &status.networks,

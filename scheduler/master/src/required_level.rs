@@ -4,6 +4,8 @@
 //! that carries a new nested variant needs an arm with a guard.
 
 use shoal_api::FormatLevel;
+use shoal_api::service::Verdict;
+use shoal_builtin::services::ServiceChange;
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
 use shoal_offers::OffersCommand;
 
@@ -89,7 +91,12 @@ fn of_runs(command: &RunsCommand) -> FormatLevel {
 }
 
 fn of_services(command: &ServicesCommand) -> FormatLevel {
+    let is_guarded = |change: &ServiceChange| {
+        let verdict = change.wanted.spec().map(|spec| spec.trial.verdict);
+        matches!(verdict, Some(Verdict::Guarded { .. }))
+    };
     match command {
+        ServicesCommand::Change { changes, .. } if changes.iter().any(is_guarded) => FormatLevel(2),
         ServicesCommand::Change { .. }
         | ServicesCommand::Cancel { .. }
         | ServicesCommand::Steer { .. }

@@ -30,6 +30,7 @@ impl Slow {
             let first = self.coming.iter().position(|(other, _)| *other == task);
             let (task, state) = first.and_then(|at| self.coming.remove(at)).unwrap();
             let seen = Seen {
+                reason: None,
                 task: &task,
                 state,
                 findings: Findings::default(),

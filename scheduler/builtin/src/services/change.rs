@@ -82,7 +82,10 @@ impl Services {
         let mut actions = Vec::new();
         for change in changes {
             let layer = layers.get(&change.service).copied().unwrap_or_default();
+            let id = change.service.clone();
+            self.update_history(&id, *now);
             self.write_change(version, change, layer, &mut actions, out);
+            self.update_history(&id, *now);
         }
         self.limit_updates(&before, &reach, undoes.is_some());
         let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();
@@ -190,7 +193,7 @@ impl Services {
     }
 
     /// Deployments under way that change one of these services, too.
-    fn locked_by(&self, changes: &[ServiceChange]) -> Vec<DeploymentId> {
+    pub(super) fn locked_by(&self, changes: &[ServiceChange]) -> Vec<DeploymentId> {
         let mut ids: Vec<&ServiceId> = changes.iter().map(|change| &change.service).collect();
         ids.sort_unstable();
         let running = self.deployments.iter().filter(|(_, row)| row.runs());
@@ -345,6 +348,7 @@ impl Services {
         let over = known.len().saturating_sub(SERVICE_VERSIONS);
         for version in &known[..over] {
             self.versions.remove(&(id.clone(), *version));
+            self.version_records.remove(&(id.clone(), *version));
         }
     }
 
@@ -493,7 +497,7 @@ impl Services {
 
     /// Says how many instances services get whose author does not alone say it. What is on every agent keeps its
     /// number, which only the agents change.
-    fn count(&self, changes: &mut [ServiceChange]) {
+    pub(super) fn count(&self, changes: &mut [ServiceChange]) {
         for change in changes {
             let is_kept = matches!(change.wanted, Wanted::Kept(_));
             let Some(spec) = change.wanted.spec_mut().filter(|spec| spec.instances > 0) else {

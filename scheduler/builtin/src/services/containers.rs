@@ -175,6 +175,8 @@ impl Services {
         let whole = Seen {
             task: &task.map_or_else(|| Arc::clone(seen.task), |task| Arc::from(task.as_str())),
             state,
+            // The reason is known only for the container that reported last.
+            reason: seen.reason.filter(|_| cause.message == *seen.message),
             findings: Findings {
                 healthy,
                 check: None,

@@ -204,6 +204,7 @@ impl Services {
         let older: Vec<Timestamp> = older.take_while(|version| *version < by).collect();
         for version in older {
             self.versions.remove(&(id.clone(), version));
+            self.version_records.remove(&(id.clone(), version));
         }
     }
 }

@@ -15,6 +15,21 @@ pub(super) fn counts_instances(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
+/// Whether versions have neither numbers nor recorded failures, and rollbacks are not counted.
+pub(super) fn keeps_no_history(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
+/// Whether an instance that the cluster loses counts against its update.
+pub(super) fn counts_every_failure(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
+/// Whether an automatic rollback deploys the previous definition even if that was never fully rolled out.
+pub(super) fn rolls_back_to_unfinished(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
 /// The instances of one service, by what they are for its goal.
 #[derive(Default)]
 struct Census {

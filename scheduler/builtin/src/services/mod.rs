@@ -13,6 +13,7 @@ mod context;
 mod eligible;
 mod groups;
 mod health;
+mod history;
 mod homes;
 mod index;
 mod level1;
@@ -26,6 +27,7 @@ mod ports;
 mod preemption;
 mod reserved;
 mod rolling;
+mod rollout;
 mod row;
 mod scale;
 mod settle;
@@ -55,6 +57,7 @@ use change::Order;
 pub use containers::ContainerRow;
 pub use context::{Context, Moment};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
+pub use history::Revision;
 pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
 pub use observe::Seen;
@@ -358,6 +361,8 @@ enum Counter {
     Asks,
     /// Whether there ever was a service with a role.
     Roles,
+    /// Automatic rollbacks.
+    Rollbacks,
 }
 
 /// The module's state; a clone is an image and shares all rows.
@@ -378,6 +383,7 @@ pub struct Services {
     instances: Table<InstanceId, InstanceRow>,
     queue: Table<InstanceId, Mark>,
     versions: Table<(ServiceId, Timestamp), VersionRow>,
+    version_records: Table<(ServiceId, Timestamp), shoal_ledger::Proto<history::VersionRecord>>,
     deployments: Table<u64, DeploymentRow>,
     due: Table<(Instant, Due), Mark>,
     counters: Table<Counter, Count>,
@@ -397,6 +403,7 @@ impl Default for Services {
             instances: Table::new(section(3)),
             queue: Table::new(section(4)),
             versions: Table::new(section(5)),
+            version_records: Table::new(section(20)),
             deployments: Table::new(section(6)),
             due: Table::new(section(7)),
             counters: Table::new(section(8)),
@@ -659,6 +666,7 @@ impl Module for Services {
             .with(self.instances.hash())
             .with(self.queue.hash())
             .with(self.versions.hash())
+            .with(self.version_records.hash())
             .with(self.deployments.hash())
             .with(self.due.hash())
             .with(self.counters.hash())
@@ -685,6 +693,7 @@ impl Module for Services {
         self.health.write(VERSION, writer);
         self.homes.write(VERSION, writer);
         self.indexes.write(writer);
+        self.version_records.write_unless_empty(1, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -699,6 +708,7 @@ impl Module for Services {
             instances: Table::read(section(3), VERSION, snapshot)?,
             queue: Table::read(section(4), VERSION, snapshot)?,
             versions: Table::read(section(5), VERSION, snapshot)?,
+            version_records: Table::read_or_empty(section(20), 1, snapshot)?,
             deployments: Table::read(section(6), VERSION, snapshot)?,
             due: Table::read(section(7), VERSION, snapshot)?,
             counters: Table::read(section(8), VERSION, snapshot)?,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_api::check::{Findings, Found};
 use shoal_api::network::Joined;
 use shoal_api::standing::Finished;
-use shoal_api::{AgentId, InstanceId, Instant, ServiceId, ServiceSpec, TaskState};
+use shoal_api::{AgentId, InstanceId, Instant, Reason, ServiceId, ServiceSpec, TaskState};
 
 use super::containers::ContainerRow;
 use super::row::Due;
@@ -21,6 +21,8 @@ pub struct Seen<'a> {
     pub task: &'a Arc<str>,
     /// How it is.
     pub state: TaskState,
+    /// Why, if its agent or the master gave a reason.
+    pub reason: Option<Reason>,
     /// What its checks found last.
     pub findings: Findings,
     /// For people.
@@ -196,7 +198,8 @@ impl Services {
             false => None,
         };
         let watch = spec.as_ref().map(|spec| spec.trial.watch);
-        let watch = watch.filter(|watch| !watch.is_zero());
+        let guard = self.service_of(id).and_then(|(_, row)| row.goal.guard());
+        let watch = guard.or(watch).filter(|watch| !watch.is_zero());
         if let (Some(since), None, Some(watch)) = (placed.steady, was.steady, watch) {
             self.remind(since + watch, Due::Service(id.service));
         }
@@ -315,13 +318,17 @@ impl Services {
                 began: placed.map_or(now.wall, |one| one.started.unwrap_or(one.staged)),
             })
         });
+        let counts = configured == known.goal.configured && seen.is_own_failure(now);
         self.services.update(&service, |row| {
             row.delay = delay;
             row.failure = failure.or_else(|| row.failure.take());
-            if configured == row.goal.configured {
+            if counts {
                 row.goal.failures = row.goal.failures.saturating_add(1);
             }
         });
+        if counts {
+            self.record_crash(&service, seen, now);
+        }
         if delay.until > now.time && !delay.is_for_ever() {
             self.remind(delay.until, Due::Service(id.service));
         }

@@ -118,7 +118,7 @@ impl Services {
                 Some(placed) if is_inactive(placed, spec, now) => return None,
                 Some(placed) if placed.fate == Fate::Ends => Progress::Stopping,
                 Some(placed) if !placed.serves() => Progress::Placed,
-                Some(placed) if is_newest && !placed.has_served(spec.trial.watch, now) => {
+                Some(placed) if is_newest && !placed.has_served(goal.watch(), now) => {
                     Progress::Watched
                 }
                 Some(_) => Progress::Available,
@@ -158,7 +158,7 @@ impl Services {
             let is_newest = instance.configured == goal.configured;
             let index = identity.map_or(0, |identity| identity.index);
             let is_wanted = is_newest == range.is_none_or(|range| range.contains(index));
-            let is_watched = is_newest && !placed.has_served(goal.spec.trial.watch, now.time);
+            let is_watched = is_newest && !placed.has_served(goal.watch(), now.time);
             match placed.fate {
                 _ if is_inactive(placed, &goal.spec, now.time) => {}
                 Fate::Ends if is_newest && placed.lost.is_some() => {}

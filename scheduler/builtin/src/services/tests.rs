@@ -187,6 +187,7 @@ impl World {
 
     pub(super) fn hear(&mut self, task: &Arc<str>, state: TaskState) {
         let seen = Seen {
+            reason: None,
             task,
             state,
             findings: Findings::default(),
@@ -337,6 +338,7 @@ fn a_service_is_brought_up_and_kept() {
     assert_eq!(world.running("/web").len(), 3);
     let mut out = Vec::new();
     let seen = Seen {
+        reason: None,
         task: &tasks[2],
         state: TaskState::Running,
         findings: Findings::default(),
@@ -894,6 +896,7 @@ fn who_fails_its_health_check_too_often_is_known_for_it() {
     let task = Arc::clone(&world.place()[0]);
     let instance = InstanceId::parse(&task).unwrap();
     let seen = |state, healthy, message| Seen {
+        reason: None,
         task: &task,
         state,
         findings: Findings {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use shoal_api::service::{Deployed, DeploymentId, Verdict};
+use shoal_api::service::{Deployed, DeploymentId};
 use shoal_api::{InstanceId, ServiceRefusal, ServiceSpec};
 
 use super::change::Order;
 use super::row::Due;
 use super::{
-    Cancel, Consequence, Context, Delay, DeploymentRow, Fate, Others, Pace, Placed, ServiceChange,
-    Services, Steer, Wanted,
+    ActionKind, Cancel, Consequence, Context, Delay, DeploymentRow, Fate, Others, Pace, Placed,
+    ServiceChange, Services, Steer, Wanted, level1,
 };
 
 impl Services {
@@ -68,7 +68,7 @@ impl Services {
     }
 
     /// Instances of the newest definition that serve.
-    fn proved(&self, service: u64) -> u32 {
+    pub(super) fn proved(&self, service: u64) -> u32 {
         let any = InstanceId { service, number: 0 };
         let Some((_, row)) = self.service_of(any) else {
             return 0;
@@ -151,7 +151,7 @@ impl Services {
         let new = self.instances_of(service);
         let new = new.filter(|(_, one)| one.configured == goal.configured);
         let placed = new.filter_map(|(_, one)| one.placed());
-        let proved = placed.filter(|one| one.has_served(trial.watch, now.time));
+        let proved = placed.filter(|one| one.has_served(goal.watch(), now.time));
         // Some may have done their work meanwhile, so that there are to be fewer.
         let is_missing = proved.count() < count.min(goal.instances) as usize;
         let mut running = self.deployments.iter().filter(|(_, row)| {
@@ -173,7 +173,9 @@ impl Services {
         let any = InstanceId { service, number: 0 };
         let goal = self.service_of(any).map(|(_, row)| &row.goal);
         let end = goal.and_then(|goal| Some(goal.since + goal.spec.trial.limit?));
-        if let Some(end) = end {
+        // Instances that an earlier deployment started may not have served for the watch time yet.
+        let watched = goal.and_then(|goal| Some(goal.since + goal.guard()?));
+        for end in end.into_iter().chain(watched) {
             self.remind(end, Due::Service(service));
         }
     }
@@ -185,42 +187,64 @@ impl Services {
             return;
         };
         let (goal, trial) = (&row.goal, &row.goal.spec.trial);
-        let failed = trial.failures.is_some_and(|most| goal.failures > most);
+        let has_failed = |kind| {
+            let tolerated = goal.tolerated_failures(kind);
+            tolerated.is_some_and(|most| goal.failures > most)
+        };
         let is_late = trial
             .limit
             .is_some_and(|limit| goal.since + limit <= now.time);
-        let why = match (failed, is_late) {
-            (true, _) => format!("{} instances of {id} failed", goal.failures),
-            (false, true) => format!("{id} was not there in time"),
-            (false, false) => return self.halt(service, now, out),
-        };
-        let verdict = trial.verdict;
-        let judged = self.deployments.iter().find(|(_, row)| {
-            let mut step = row.step().iter();
-            row.paused.is_none()
-                && row.undoes.is_none()
-                && step.any(|action| action.number == service && !self.is_done(action, now))
+        if !is_late && !has_failed(ActionKind::Restart) {
+            return self.halt(service, now, out);
+        }
+        let judged = self.deployments.iter().find_map(|(number, row)| {
+            let is_judged = row.paused.is_none() && row.undoes.is_none();
+            let mut step = row.step().iter().filter(|_| is_judged);
+            let action = step.find(|action| action.number == service && !self.is_done(action, now));
+            Some((*number, row, has_failed(action?.kind)))
         });
-        let Some((number, row)) = judged else {
+        let Some((number, deployment, failed)) = judged.filter(|(.., failed)| *failed || is_late)
+        else {
             return self.halt(service, now, out);
         };
-        let is_there = || self.is_at_stop(service) || self.all_serve(service, now);
-        if is_late && !failed && is_there() {
+        if !failed && (self.is_at_stop(service) || self.all_serve(service, now)) {
             return;
         }
-        let number = *number;
+        let is_brief = level1::keeps_no_history(now.level);
+        let crash = self.last_crash(id, row).filter(|text| !text.is_empty());
+        let why = match (failed, crash.filter(|_| !is_brief), goal.failures) {
+            (false, ..) => format!("{id} was not there in time"),
+            (true, Some(crash), 1) => format!("1 instance of {id} failed: {crash}"),
+            (true, Some(crash), count) => format!("{count} instances of {id} failed: {crash}"),
+            (true, None, count) => format!("{count} instances of {id} failed"),
+        };
         // What was not there before is not removed with what it says of itself.
-        let was_there = |(_, spec): &(_, Option<_>)| spec.is_some();
-        let can_undo = row.before.iter().all(was_there);
-        let why: Arc<str> = Arc::from(why);
-        if verdict == Verdict::Pause || !can_undo {
-            self.pause(number, why, now, out);
-            return;
+        let can_undo = deployment.before.iter().all(|(_, spec)| spec.is_some());
+        let pauses = trial.verdict.pauses() || !can_undo;
+        if !is_brief {
+            self.mark_deployment(number, pauses.then_some(service), &why);
         }
-        // It may be refused by a bound only; then it stands still.
-        let undone = self.revert(now, number, Arc::clone(&why), out);
-        if undone.is_err() {
-            self.pause(number, why, now, out);
+        match pauses {
+            true => self.pause(number, Arc::from(why), now, out),
+            false => self.roll_back(number, Arc::from(why), now, out),
+        }
+    }
+
+    /// Undoes a failed deployment. If a limit refuses the rollback, the deployment pauses.
+    fn roll_back(
+        &mut self,
+        number: u64,
+        why: Arc<str>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        if !level1::rolls_back_to_unfinished(now.level) {
+            self.aim_rollback(number);
+        }
+        match self.revert(now, number, Arc::clone(&why), out) {
+            Ok(_) if level1::keeps_no_history(now.level) => {}
+            Ok(rollback) => self.record_rollback(rollback.deployment),
+            Err(_) => self.pause(number, why, now, out),
         }
     }
 
@@ -230,7 +254,7 @@ impl Services {
         let Some((_, row)) = self.service_of(any) else {
             return false;
         };
-        let (goal, watch) = (&row.goal, row.goal.spec.trial.watch);
+        let (goal, watch) = (&row.goal, row.goal.watch());
         let new = self.instances_of(service);
         let new = new.filter(|(_, one)| one.configured == goal.configured);
         let stay = new.filter_map(|(_, one)| one.placed().filter(|one| one.fate == Fate::Stays));

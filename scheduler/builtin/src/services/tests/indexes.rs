@@ -244,6 +244,7 @@ fn an_unknown_task_of_no_instance_is_not_killed_again() {
         number: 1,
     };
     let seen = Seen {
+        reason: None,
         task: &Arc::from(instance.task_id(&id("/web")).unwrap().as_str()),
         state: TaskState::Unknown,
         findings: Findings::default(),

@@ -1,0 +1,170 @@
+//! Whether the newest definition of a service works, and what an automatic rollback restores if it does not.
+//!
+//! `trial.rs` decides when a deployment pauses or rolls back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::service::{DeploymentId, Verdict};
+use shoal_api::{Instant, Reason, ServiceId, ServiceSpec, TaskState};
+
+use super::{
+    ActionKind, Counter, Fate, Goal, Moment, Seen, ServiceChange, ServiceRow, Services, level1,
+};
+
+impl Goal {
+    /// The watch time of [`Verdict::Guarded`], while an update replaces instances.
+    pub(super) fn guard(&self) -> Option<Duration> {
+        match self.spec.trial.verdict {
+            Verdict::Guarded { watch, .. } => {
+                (self.former.is_some() && !self.goes_back()).then_some(watch)
+            }
+            Verdict::Undo | Verdict::Pause => None,
+        }
+    }
+
+    /// How long a new instance must serve before it counts.
+    pub fn watch(&self) -> Duration {
+        self.guard().unwrap_or(self.spec.trial.watch)
+    }
+
+    /// How many new instances may fail during an action; `None` is any number.
+    pub fn tolerated_failures(&self, action: ActionKind) -> Option<u32> {
+        let is_guarded = action == ActionKind::Restart && self.guard().is_some();
+        self.spec.trial.failures.or(is_guarded.then_some(0))
+    }
+}
+
+impl Seen<'_> {
+    /// Whether the task ended because of its definition, and not because of its agent or an operator.
+    pub(super) fn is_own_failure(&self, now: Moment) -> bool {
+        use Reason::{AgentDraining, AgentRestarted, ExecutorTerminated};
+        use TaskState::{Dropped, Gone, GoneByOperator, Lost};
+        let is_external = matches!(self.state, Lost | Dropped | Gone | GoneByOperator)
+            || matches!(
+                self.reason,
+                Some(AgentDraining | AgentRestarted | ExecutorTerminated)
+            );
+        !is_external || level1::counts_every_failure(now.level)
+    }
+}
+
+impl Services {
+    /// How long all reachable instances of the newest configuration have served without interruption.
+    /// [`Duration::MAX`] if there are none.
+    pub fn uptime(&self, row: &ServiceRow, now: Instant) -> Duration {
+        let instances = self.instances_of(row.number).map(|(_, instance)| instance);
+        let newest = instances.filter(|instance| instance.configured == row.goal.configured);
+        let uptimes = newest.filter_map(|instance| match instance.placed() {
+            None => Some(Duration::ZERO),
+            Some(placed) if placed.fate == Fate::Ends || placed.lost.is_some() => None,
+            Some(placed) => Some(now.since(placed.steady.unwrap_or(now))),
+        });
+        uptimes.min().unwrap_or(Duration::MAX)
+    }
+
+    /// The number of automatic rollbacks since format level 2.
+    pub fn rollbacks(&self) -> u64 {
+        self.counter(Counter::Rollbacks)
+    }
+
+    /// Whether the services already have these definitions, with nothing left to roll out.
+    pub fn are_current(&self, changes: &[ServiceChange]) -> bool {
+        let mut changes = changes.to_vec();
+        self.count(&mut changes);
+        let is_current = |change: &ServiceChange| {
+            let row = self.services.get(&change.service);
+            row.zip(change.wanted.spec()).is_some_and(|(row, wanted)| {
+                let (spec, goal) = (&row.spec, &row.goal);
+                (spec.config, &spec.definition) == (wanted.config, &wanted.definition)
+                    && (spec.instances, goal.instances) == (wanted.instances, wanted.instances)
+                    && goal.configured == row.configured
+                    && goal.former.is_none()
+            })
+        };
+        changes.iter().all(is_current) && self.locked_by(&changes).is_empty()
+    }
+
+    /// Whether deployments lock these services, and each of them is failing and concerns no other service.
+    pub fn only_failing_deployments_lock(&self, changes: &[ServiceChange]) -> bool {
+        let mut changed: Vec<&ServiceId> = changes.iter().map(|change| &change.service).collect();
+        changed.sort_unstable();
+        let is_failing = |row: &ServiceRow| {
+            let goal = &row.goal;
+            // An update with more working instances than failures is still making progress.
+            let serving = goal.former.as_ref().map_or(0, |_| self.proved(row.number));
+            goal.failures > serving
+        };
+        let is_replaceable = |id: &DeploymentId| {
+            self.deployment(*id).is_some_and(|row| {
+                let (mut actions, step) = (row.steps.iter().flatten(), row.step().iter());
+                let mut rows = step.filter_map(|action| self.services.get(&action.service));
+                actions.all(|action| changed.binary_search(&&action.service).is_ok())
+                    && rows.any(is_failing)
+            })
+        };
+        let locks = self.locked_by(changes);
+        !locks.is_empty() && locks.iter().all(is_replaceable)
+    }
+
+    /// Marks as failed the versions that a deployment brings to `culprit`, or to all of its services.
+    pub(super) fn mark_deployment(&mut self, number: u64, culprit: Option<u64>, why: &str) {
+        let Some(row) = self.deployments.get(&number) else {
+            return;
+        };
+        let (version, steps) = (row.version, Arc::clone(&row.steps));
+        let actions = steps.iter().flatten();
+        for action in actions.filter(|action| culprit.is_none_or(|one| one == action.number)) {
+            self.mark_failed(&action.service, version, why);
+            // The update may continue one that an earlier version began.
+            if let Some(row) = self.services.get(&action.service)
+                && action.kind == ActionKind::Restart
+                && !row.goal.goes_back()
+            {
+                self.mark_failed(&action.service, row.configured, why);
+            }
+        }
+    }
+
+    /// Makes a rollback of this deployment restore what each service last ran in full. The definition before the
+    /// deployment differs from that if the deployment superseded an unfinished update, or is a restart.
+    pub(super) fn aim_rollback(&mut self, number: u64) {
+        let Some(deployment) = self.deployments.get(&number) else {
+            return;
+        };
+        let (version, mut before) = (deployment.version, deployment.before.clone());
+        let actions = deployment.step().to_vec();
+        for action in actions.iter().filter(|a| a.kind == ActionKind::Restart) {
+            let row = self.services.get(&action.service);
+            let row = row.filter(|row| row.goal.version == version && !row.goal.goes_back());
+            let Some(former) = row.and_then(|row| row.goal.former.clone()) else {
+                continue;
+            };
+            let Some((_, Some(spec))) = before.iter_mut().find(|(id, _)| *id == action.service)
+            else {
+                continue;
+            };
+            // A later stage of a partial update goes back to the stage before it.
+            if row.is_some_and(|row| row.spec.config == spec.config && self.range_of(row).is_some())
+            {
+                continue;
+            }
+            if spec.config != former.spec.config {
+                *spec = Arc::new(ServiceSpec {
+                    instances: spec.instances,
+                    ..ServiceSpec::clone(&former.spec)
+                });
+            }
+            // After a restart, only this timestamp distinguishes the old instances from the new.
+            self.services.update(&action.service, |row| {
+                if row.spec.config == former.spec.config {
+                    row.configured = former.configured;
+                }
+            });
+        }
+        self.deployments.update(&number, |row| row.before = before);
+    }
+}
+
+#[cfg(test)]
+mod tests;
