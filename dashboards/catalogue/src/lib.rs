@@ -166,6 +166,8 @@ catalogue! {
         "Tasks in the ledger of this master that are not over, by state; waiting ones have no agent.";
     LEDGER_INSTANCES = Kind::Gauge, "shoal_ledger_service_instances", ["state"],
         "Instances of all services in the ledger of this master: wanted, running, and waiting for an agent.";
+    SERVICE_ROLLBACKS = Kind::Counter, "shoal_service_rollbacks_total", [],
+        "Deployments that failed and were rolled back automatically. Every master reports the count of the whole cluster.";
     LEDGER_JOBS = Kind::Gauge, "shoal_ledger_jobs", ["state"],
         "Jobs in the ledger of this master: those that run at their times, and those that are off.";
     LEDGER_OFFERS = Kind::Gauge, "shoal_ledger_offers", [],

@@ -184,7 +184,10 @@ impl Client {
         let answer = expect_success(self.request(method, path, body)?)?;
         let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let deployment = answer.header("marathon-deployment-id");
-        Ok(json!({ "deploymentId": deployment, "version": said["version"] }))
+        let unchanged = answer.header("shoal-unchanged").is_some();
+        Ok(
+            json!({ "deploymentId": deployment, "version": said["version"], "unchanged": unchanged }),
+        )
     }
 
     /// Asks, and expects bytes with a status of success.

@@ -6,5 +6,6 @@
 pub mod client;
 pub mod exec;
 pub mod limits;
+pub mod rollouts;
 pub mod stream;
 pub mod upgrade;

@@ -16,7 +16,7 @@ use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
 
 use crate::fields::{Fields, Mistakes, number};
 use crate::mappings::leave_networks;
-use crate::policy::{into_labels, is_policy, told};
+use crate::policy::{into_labels, replaces_instances, told};
 use crate::problem::{Detail, Problem};
 use crate::secrets::demand;
 use crate::volumes::mounts;
@@ -584,7 +584,7 @@ fn all(demands: [Option<Demand>; 3]) -> Vec<Demand> {
 pub(crate) fn config_of(definition: &Map<String, Value>) -> u64 {
     let mut config = definition.clone();
     if let Some(labels) = config.get_mut("labels").and_then(Value::as_object_mut) {
-        labels.retain(|name, _| !is_policy(name) || name == crate::standing::OFFLINE);
+        labels.retain(|name, _| replaces_instances(name));
         if labels.is_empty() {
             config.remove("labels");
         }

@@ -6,12 +6,14 @@
 //! Source: facts of Marathon; the numbers in this crate are of their sections.
 
 mod app;
+mod auto_rollback;
 mod checks;
 mod container;
 mod endpoints;
 mod fields;
 mod group;
 mod image;
+mod indexes;
 mod lines;
 mod mappings;
 mod network;
@@ -30,10 +32,12 @@ mod tree;
 mod volumes;
 
 pub use app::{App, absolute, merge, resolve, stored};
+pub use auto_rollback::{AUTO_ROLLBACK, default_to_auto_rollback};
 pub use group::{GroupApp, GroupUpdate, read_group};
+pub use indexes::{format_indexes, parse_indexes};
 pub use lines::lines;
 pub use offers::unused;
-pub use policy::are_stops;
+pub use policy::{STANDARD_WATCH, are_stops, replaces_instances};
 pub use problem::{Detail, Problem, parse};
 pub use selector::Selector;
 pub use single::check_single;

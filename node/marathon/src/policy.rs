@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use shoal_api::service::{ServiceKind, Share, Trial, Verdict};
 
 use crate::app::Reader;
+use crate::auto_rollback::{AUTO_ROLLBACK, guard};
 use crate::scale::{SCALE, is_of_scaling};
 use crate::standing::{PRIORITY, RESTART, is_of_standing};
 
@@ -18,7 +19,8 @@ use crate::standing::{PRIORITY, RESTART, is_of_standing};
 const PREFIX: &str = "SHOAL_";
 
 /// The keys of `update`, each with its label.
-const UPDATE: [(&str, &str); 6] = [
+const UPDATE: [(&str, &str); 7] = [
+    ("autoRollback", AUTO_ROLLBACK),
     ("failures", "SHOAL_UPDATE_FAILURES"),
     ("limitSeconds", "SHOAL_UPDATE_LIMIT_SECONDS"),
     ("watchSeconds", WATCH),
@@ -34,16 +36,21 @@ const OBJECTS: [(&str, &[(&str, &str)]); 4] = [
     ("restart", &RESTART),
 ];
 const KIND: &str = "SHOAL_KIND";
-const WATCH: &str = "SHOAL_UPDATE_WATCH_SECONDS";
+pub(crate) const WATCH: &str = "SHOAL_UPDATE_WATCH_SECONDS";
 /// How long instances are watched whose failures count. Ours: what fails does so soon, and who has no health check
 /// would have ended all old ones by then.
-const STANDARD_WATCH: Duration = Duration::from_secs(5);
+pub const STANDARD_WATCH: Duration = Duration::from_secs(5);
 /// Stops of an update at most. Ours.
 const STOPS: usize = 20;
 
 /// Whether a label is one of these: instances know nothing of them, and are not replaced for them.
 pub fn is_policy(label: &str) -> bool {
     label.starts_with(PREFIX)
+}
+
+/// Whether a change of this label replaces the instances.
+pub fn replaces_instances(label: &str) -> bool {
+    !is_policy(label) || label == crate::standing::OFFLINE
 }
 
 /// The labels that instances are told. The others can be changed without a new one.
@@ -146,6 +153,10 @@ impl Reader<'_> {
                     let batch = share(value).map(|batch| trial.batch = Some(batch));
                     batch.ok_or("is a number of instances, or a part of them such as 25%")
                 }
+                AUTO_ROLLBACK => match value {
+                    "true" | "false" => Ok(()),
+                    _ => Err("must be true or false"),
+                },
                 _ => Err("is no label that Shoal knows, and SHOAL_ begins its own only"),
             };
             if let Err(why) = read {
@@ -153,10 +164,7 @@ impl Reader<'_> {
                 self.mistakes.of_rule(&at, why);
             }
         }
-        let is_watched = labels.iter().any(|(label, _)| &**label == WATCH);
-        if trial.failures.is_some() && !is_watched {
-            trial.watch = STANDARD_WATCH;
-        }
+        self.complete_trial(labels, &mut trial);
         if let Some(scaling) = self.scaling(labels) {
             if kind == ServiceKind::Everywhere {
                 let at = format!("{}/{KIND}", self.fields.at("labels"));
@@ -166,6 +174,24 @@ impl Reader<'_> {
             kind = ServiceKind::Scaled(Arc::new(scaling));
         }
         (kind, trial)
+    }
+
+    /// Applies the settings that depend on other settings.
+    fn complete_trial(&mut self, labels: &[(Arc<str>, Arc<str>)], trial: &mut Trial) {
+        let find = |name: &str| labels.iter().find(|(label, _)| &**label == name);
+        let has_watch = find(WATCH).is_some();
+        if trial.failures.is_some() && !has_watch {
+            trial.watch = STANDARD_WATCH;
+        }
+        match find(AUTO_ROLLBACK).map(|(_, value)| value.trim()) {
+            Some("true") => guard(trial, has_watch),
+            Some("false") if trial.failures.is_some() => {
+                let at = format!("{}/{AUTO_ROLLBACK}", self.fields.at("labels"));
+                let why = "cannot be false if `failures` is set; use whenFailed = \"pause\"";
+                self.mistakes.of_rule(&at, why);
+            }
+            Some(_) | None => {}
+        }
     }
 }
 

@@ -3,14 +3,14 @@
 //! The machine gives a picture that it shares anyway; counting happens on the asker's thread, so that
 //! nobody pays who is not scraped.
 
-use metrics::Gauge;
+use metrics::{Counter, Gauge};
 use shoal_api::job::Switch;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{Resources, TaskState};
 use shoal_master::{MasterInfo, View};
 use shoal_offers::Presence;
 use shoal_telemetry::metrics::catalogue::{self, Metric};
-use shoal_telemetry::metrics::gauge;
+use shoal_telemetry::metrics::{counter, gauge};
 
 const AGENTS: [&str; 3] = ["connected", "disconnected", "unreachable"];
 const FRAMEWORKS: [&str; 2] = ["connected", "disconnected"];
@@ -35,6 +35,7 @@ pub struct Cluster {
     frameworks: [Gauge; FRAMEWORKS.len()],
     tasks: [Gauge; TASKS.len()],
     instances: [Gauge; INSTANCES.len()],
+    rollbacks: Counter,
     jobs: [Gauge; JOBS.len()],
     offers: Gauge,
     cpus: Shares,
@@ -94,6 +95,7 @@ impl Cluster {
             frameworks: FRAMEWORKS.map(|status| gauge(&catalogue::LEDGER_FRAMEWORKS, &[status])),
             tasks: TASKS.map(|state| gauge(&catalogue::LEDGER_TASKS, &[state])),
             instances: INSTANCES.map(|state| gauge(&catalogue::LEDGER_INSTANCES, &[state])),
+            rollbacks: counter(&catalogue::SERVICE_ROLLBACKS, &[]),
             jobs: JOBS.map(|state| gauge(&catalogue::LEDGER_JOBS, &[state])),
             offers: gauge(&catalogue::LEDGER_OFFERS, &[]),
             cpus: Shares::new(&catalogue::LEDGER_CPUS),
@@ -140,6 +142,7 @@ impl Cluster {
             jobs[usize::from(row.spec.switch == Switch::Off)] += 1;
         }
         set_all(&self.instances, &instances);
+        self.rollbacks.absolute(services.rollbacks());
         set_all(&self.jobs, &jobs);
     }
 

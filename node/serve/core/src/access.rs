@@ -99,6 +99,7 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Roles
         | Ours::Targets
         | Ours::Deployments(Deployments::List | Deployments::One(_) | Deployments::Scaling)
+        | Ours::Deployments(Deployments::Rollouts | Deployments::History(_))
         | Ours::Why(_)
         | Ours::Upgrade
         | Ours::Quorum => read(),

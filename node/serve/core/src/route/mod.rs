@@ -263,6 +263,8 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("deployments/{deployment}/resume", |id| {
         deploy(Deployments::Steer(Steer::Resume, id))
     }),
+    ("rollouts", |_| deploy(Deployments::Rollouts)),
+    ("history/{service}", |id| deploy(Deployments::History(id))),
     ("scaling", |_| deploy(Deployments::Scaling)),
     ("why/{name}", |name| Endpoint::Ours(Ours::Why(name))),
     ("quorum", |_| Endpoint::Ours(Ours::Quorum)),

@@ -37,6 +37,10 @@ pub enum Deployments {
     One(String),
     /// How services are that change their number of instances without any.
     Scaling,
+    /// Whether the newest definitions work.
+    Rollouts,
+    /// The versions of one service.
+    History(String),
     /// Have one stand still, or go on.
     Steer(Steer, String),
 }

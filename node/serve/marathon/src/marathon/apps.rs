@@ -15,6 +15,7 @@ use shoal_marathon::{App, Detail, Problem, Selector, merge, resolve, stored};
 use shoal_master::View;
 
 use super::change::Change;
+use super::options::noting_unchanged;
 use super::{
     Call, Flag, Outcome, Unchanged, deployed, id_of, no_app, refused, sees_app, told,
     with_deployment, with_location,
@@ -152,13 +153,17 @@ impl Call<'_> {
         let id = written_id(path, "/id", only_known)?;
         let given = self.object()?;
         let apps = [(id.clone(), given)];
-        let (made, was_new) = self.write(&apps, only_known).await?;
-        match was_new {
+        let (made, before) = self.write(&apps, only_known).await?;
+        match before.state.services.service(&id).is_none() {
             true => Ok(with_location(
                 deployed(StatusCode::CREATED, made),
                 id.as_str(),
             )),
-            false => Ok(deployed(StatusCode::OK, made)),
+            false => Ok(noting_unchanged(
+                deployed(StatusCode::OK, made),
+                made,
+                &before,
+            )),
         }
     }
 
@@ -185,16 +190,20 @@ impl Call<'_> {
             }
             apps.push((id, given));
         }
-        let (made, _) = self.write(&apps, only_known).await?;
-        Ok(deployed(StatusCode::OK, made))
+        let (made, before) = self.write(&apps, only_known).await?;
+        Ok(noting_unchanged(
+            deployed(StatusCode::OK, made),
+            made,
+            &before,
+        ))
     }
 
-    /// Puts what was sent over what is there, by one deployment; says whether the first app is new.
+    /// Puts what was sent over what is there, by one deployment. Also returns the ledger before the change.
     async fn write(
         &self,
         apps: &[(ServiceId, Map<String, Value>)],
         only_known: bool,
-    ) -> Result<(Deployed, bool), Box<Reply>> {
+    ) -> Result<(Deployed, View), Box<Reply>> {
         let plan = |view: &View| {
             let all = apps.iter();
             let all = all.map(|(id, given)| self.plan(view, id, given, only_known));
@@ -204,11 +213,7 @@ impl Call<'_> {
                 ..Change::default()
             })
         };
-        let (made, before) = self.change_these(self.others(Flag::No), plan).await?;
-        let known = &before.state.services;
-        let first = apps.first();
-        let was_new = first.is_some_and(|(id, _)| known.service(id).is_none());
-        Ok((made, was_new))
+        self.change_these(self.others(Flag::No), plan).await
     }
 
     /// What a client sent of an app, over what is there.

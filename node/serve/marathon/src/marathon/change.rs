@@ -27,11 +27,12 @@ impl Call<'_> {
         others: Others,
         plan: impl Fn(&View) -> Result<Change, Box<Reply>>,
     ) -> Result<(Deployed, View), Box<Reply>> {
-        if let Answer::State(view) = self.master.ask(Request::ReadStale).await
+        if !self.needs_current_view()
+            && let Answer::State(view) = self.master.ask(Request::ReadStale).await
             && let Ok(change) = plan(&view)
             && self.may_change(&view, &change).is_ok()
         {
-            match self.make(change, others).await {
+            match self.make(change, others, None).await {
                 Ok(made) => return Ok((made, view)),
                 // It may be another one once it is asked for what is current.
                 Err(Unchanged::Ledger(_)) => {}
@@ -41,11 +42,23 @@ impl Call<'_> {
         self.change(others, plan).await
     }
 
-    async fn make(&self, change: Change, others: Others) -> Result<Deployed, Unchanged> {
-        let command = ServicesCommand::Change {
-            changes: change.services,
-            groups: change.groups,
-            others,
+    async fn make(
+        &self,
+        mut change: Change,
+        others: Others,
+        indexes: Option<Vec<(u32, u32)>>,
+    ) -> Result<Deployed, Unchanged> {
+        let command = match indexes {
+            Some(indexes) => ServicesCommand::ChangeIndexes {
+                change: change.services.pop().expect("indexes are for one service"),
+                others,
+                indexes,
+            },
+            None => ServicesCommand::Change {
+                changes: change.services,
+                groups: change.groups,
+                others,
+            },
         };
         let made = self.order(command).await?;
         Ok(made.expect("a change has a deployment"))
@@ -60,9 +73,15 @@ impl Call<'_> {
         let mut last = None;
         for _ in 0..ATTEMPTS {
             let view = self.view().await?;
-            let change = plan(&view)?;
+            let mut change = plan(&view)?;
             self.may_change(&view, &change)?;
-            match self.make(change, others).await {
+            let indexes = self.indexes(&view, &change)?;
+            self.add_defaults(&view, &mut change);
+            if let Some(made) = self.already_made(&view, &change) {
+                return Ok((made, view));
+            }
+            let others = self.others_for(&view, &change, others);
+            match self.make(change, others, indexes).await {
                 Ok(made) => return Ok((made, view)),
                 Err(Unchanged::Ledger(refusal)) if refusal.is_race() => {
                     last = Some(Unchanged::Ledger(refusal));

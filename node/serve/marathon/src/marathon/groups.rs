@@ -16,6 +16,7 @@ use shoal_marathon::{App, Problem, Tree, absolute, check_single, read_group, sho
 use shoal_master::View;
 
 use super::change::Change;
+use super::options::noting_unchanged;
 use super::{
     Call, Flag, Outcome, Unchanged, deployed, refused, sees, sees_app, told, with_location,
 };
@@ -116,10 +117,14 @@ impl Call<'_> {
             self.may_change(&view, &change)?;
             return steps_of(&view, change);
         }
-        let (made, _) = self.change(self.others(Flag::No), plan).await?;
+        let (made, before) = self.change(self.others(Flag::No), plan).await?;
         match is_new {
             true => Ok(with_location(deployed(StatusCode::CREATED, made), path)),
-            false => Ok(deployed(StatusCode::OK, made)),
+            false => Ok(noting_unchanged(
+                deployed(StatusCode::OK, made),
+                made,
+                &before,
+            )),
         }
     }
 

@@ -8,6 +8,7 @@ mod change;
 mod events;
 mod groups;
 mod news;
+mod options;
 pub mod pods;
 mod status;
 
@@ -225,7 +226,14 @@ impl Call<'_> {
 
     /// Asks the ledger; `Err` is for whoever may try again.
     async fn order(&self, command: ServicesCommand) -> Result<Option<Deployed>, Unchanged> {
-        if let ServicesCommand::Change { changes, .. } = &command {
+        let changes = if let ServicesCommand::Change { changes, .. } = &command {
+            Some(&changes[..])
+        } else if let ServicesCommand::ChangeIndexes { change, .. } = &command {
+            Some(std::slice::from_ref(change))
+        } else {
+            None
+        };
+        if let Some(changes) = changes {
             let specs = changes.iter().filter_map(|change| change.wanted.spec());
             let sizes = specs.map(|spec| spec.definition.len());
             // What goes through the quorum at once has a bound.
@@ -247,7 +255,11 @@ impl Call<'_> {
             Answer::Done => Ok(None),
             Answer::Refused(Refused::Service(refusal)) => Err(Unchanged::Ledger(refusal)),
             Answer::Refused(refused) => {
-                let reply = told(StatusCode::SERVICE_UNAVAILABLE, &refused.to_string());
+                let status = match matches!(refused, Refused::NeedsLevel(_)) {
+                    true => StatusCode::CONFLICT,
+                    false => StatusCode::SERVICE_UNAVAILABLE,
+                };
+                let reply = told(status, &refused.to_string());
                 Err(Unchanged::Other(Box::new(reply)))
             }
             Answer::State(_) | Answer::RunCreated(_) | Answer::File(_) | Answer::Explained(_) => {

@@ -16,6 +16,7 @@ use shoal_master::View;
 use shoal_serve_core::route::marathon::Pods;
 
 use super::change::Change;
+use super::options::noting_unchanged;
 use super::{
     Call, Flag, Outcome, Unchanged, deployed, refused, sees, told, with_deployment, with_location,
 };
@@ -153,8 +154,9 @@ impl Call<'_> {
                 ..Change::default()
             })
         };
-        let (made, _) = self.change(self.others(Flag::No), plan).await?;
-        self.pod_written(StatusCode::OK, &id, made).await
+        let (made, before) = self.change(self.others(Flag::No), plan).await?;
+        let reply = self.pod_written(StatusCode::OK, &id, made).await?;
+        Ok(noting_unchanged(reply, made, &before))
     }
 
     /// The answer to a pod that was written: it, and its deployment.

@@ -243,7 +243,7 @@ fn progress(services: &Services, action: &Action) -> Value {
     })
 }
 
-fn unknown(id: &str) -> Box<Reply> {
+pub(super) fn unknown(id: &str) -> Box<Reply> {
     let id: String = id.chars().take(100).collect();
     Box::new(reply::problem(
         StatusCode::NOT_FOUND,

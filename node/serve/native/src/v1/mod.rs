@@ -11,6 +11,7 @@ mod maintenance;
 mod names;
 mod quorum;
 mod roles;
+mod rollouts;
 mod runs;
 mod scaling;
 mod targets;
@@ -135,6 +136,8 @@ impl Call<'_> {
             Ours::Deployments(Deployments::List) => self.deployments().await,
             Ours::Deployments(Deployments::One(id)) => self.deployment(&id).await,
             Ours::Deployments(Deployments::Scaling) => self.scaling().await,
+            Ours::Deployments(Deployments::Rollouts) => self.rollouts().await,
+            Ours::Deployments(Deployments::History(service)) => self.history(&service).await,
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
             Ours::Quorum => self.quorum().await,

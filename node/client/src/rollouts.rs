@@ -1,0 +1,60 @@
+//! The routes and documents for rollouts and version histories, shared by the server and the CLI.
+
+use serde::{Deserialize, Serialize};
+
+/// `GET` returns the [`Rollouts`] of all services, or with `?deployment=ID` of those in one deployment.
+pub const ROLLOUTS_PATH: &str = "/shoal/v1/rollouts";
+/// `GET` of this path, a slash and a percent-encoded service id returns a [`History`].
+pub const HISTORY_PATH: &str = "/shoal/v1/history";
+
+/// How the newest definitions of services are doing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Rollouts {
+    /// Ordered by service id.
+    pub rollouts: Vec<Rollout>,
+}
+
+/// How the newest definition of one service is doing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Rollout {
+    /// The service id.
+    pub service: String,
+    /// Failures of its instances since the last deployment began.
+    pub failures: u32,
+    /// How an instance last failed, if `failures` is not 0.
+    pub last_failure: Option<String>,
+    /// Whether a failure delayed a launch within the last 30 seconds.
+    pub backing_off: bool,
+    /// How long all of its instances have served without interruption; absent if there are none.
+    pub uptime_seconds: Option<f64>,
+    /// The uptime after which the requested deployment can be trusted; 0 without `?deployment`.
+    pub watch_seconds: f64,
+    /// Whether the requested deployment will pause or roll back by itself after too many failures.
+    pub supervised: bool,
+    /// Whether the last change of the service was an automatic rollback.
+    pub rolled_back: bool,
+    /// The indexes, such as `0-2,5`, to which the last update was limited.
+    pub indexes: Option<String>,
+}
+
+/// The retained versions of a service, newest first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    /// The timestamps alone, as in Marathon's API.
+    pub versions: Vec<String>,
+    /// The same versions in detail.
+    pub history: Vec<Version>,
+}
+
+/// One version of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// Counts from 1, and does not change when older versions are pruned.
+    pub number: u64,
+    /// The timestamp by which Marathon's API names the version.
+    pub version: String,
+    /// Whether this is the service's definition now.
+    pub current: bool,
+    /// Why the version failed, if it did.
+    pub failure: Option<String>,
+}

@@ -1,0 +1,131 @@
+//! Query parameters that Shoal adds to the routes that change services. `shoal apply` uses them.
+
+use http::{HeaderValue, StatusCode};
+use shoal_api::FormatLevel;
+use shoal_api::service::{Deployed, DeploymentId};
+use shoal_builtin::Services;
+use shoal_builtin::services::{GroupChange, GroupWanted, Others, Wanted};
+use shoal_http::query::query;
+use shoal_http::reply::Reply;
+use shoal_marathon::{default_to_auto_rollback, parse_indexes};
+use shoal_master::View;
+
+use super::change::Change;
+use super::{Call, Flag, told};
+
+/// Turns on `update.autoRollback` where a definition has no policy of its own.
+const AUTO_ROLLBACK: &str = "autoRollback";
+/// Creates no version and no deployment if nothing changes.
+const SKIP_UNCHANGED: &str = "skipUnchanged";
+/// Acts as `force` if only failing deployments lock the services.
+const REPLACE_FAILING: &str = "replaceFailing";
+/// Limits the update of one service to these instance indexes.
+const INDEXES: &str = "indexes";
+
+impl Call<'_> {
+    fn has(&self, option: &str) -> bool {
+        self.flag(option, Flag::No) == Flag::Yes
+    }
+
+    /// Whether the request has an option that must be evaluated on the current ledger, not on a stale copy.
+    pub(super) fn needs_current_view(&self) -> bool {
+        let options = [AUTO_ROLLBACK, SKIP_UNCHANGED, REPLACE_FAILING];
+        options.iter().any(|option| self.has(option)) || query(self.query, INDEXES).is_some()
+    }
+
+    /// Adds the default update policy. Format level 1 cannot store it.
+    pub(super) fn add_defaults(&self, view: &View, change: &mut Change) {
+        if !self.has(AUTO_ROLLBACK) || view.state.level() == FormatLevel::FIRST {
+            return;
+        }
+        for one in &mut change.services {
+            match &mut one.wanted {
+                Wanted::Spec(spec) | Wanted::Kept(spec) => default_to_auto_rollback(spec),
+                Wanted::Restart | Wanted::Nothing => {}
+            }
+        }
+    }
+
+    /// The ranges to which the request limits a change, if it does.
+    pub(super) fn indexes(
+        &self,
+        view: &View,
+        change: &Change,
+    ) -> Result<Option<Vec<(u32, u32)>>, Box<Reply>> {
+        let Some(text) = query(self.query, INDEXES) else {
+            return Ok(None);
+        };
+        let invalid = |why: &str| {
+            Box::new(told(
+                StatusCode::BAD_REQUEST,
+                &format!("invalid indexes: {why}"),
+            ))
+        };
+        let ranges = parse_indexes(&text).map_err(|why| invalid(&why))?;
+        let services = &view.state.services;
+        let one = match (&change.services[..], &change.groups[..]) {
+            ([one], []) => services.service(&one.service).zip(one.wanted.spec()),
+            _ => None,
+        };
+        let (row, spec) =
+            one.ok_or_else(|| invalid("only an update of one existing app or pod can be limited"))?;
+        let instances = services.instances_of(row.number);
+        let mut used = instances
+            .filter_map(|(id, _)| services.index_of(id))
+            .peekable();
+        let is_selected = |index| {
+            ranges
+                .iter()
+                .any(|(first, last)| (*first..=*last).contains(&index))
+        };
+        if spec.instances <= row.spec.instances && used.peek().is_some() && !used.any(is_selected) {
+            return Err(invalid("no instance of the service has one of them"));
+        }
+        Ok(Some(ranges))
+    }
+
+    /// What to do about the deployments that lock the services of a change.
+    pub(super) fn others_for(&self, view: &View, change: &Change, others: Others) -> Others {
+        let services = &view.state.services;
+        match self.has(REPLACE_FAILING) && services.only_failing_deployments_lock(&change.services)
+        {
+            true => Others::Cancel,
+            false => others,
+        }
+    }
+
+    /// If the change can be skipped, the version and the deployment that already made it. The deployment id is
+    /// zero if that deployment has been pruned.
+    pub(super) fn already_made(&self, view: &View, change: &Change) -> Option<Deployed> {
+        let services = &view.state.services;
+        let is_unchanged = self.has(SKIP_UNCHANGED)
+            && change.groups.iter().all(|one| is_current(services, one))
+            && services.are_current(&change.services);
+        let rows = change.services.iter().filter(|_| is_unchanged);
+        let rows = rows.filter_map(|one| services.service(&one.service));
+        let version = rows.map(|row| row.version).max()?;
+        let mut deployments = services.all_deployments();
+        let made = deployments.find(|(_, row)| row.version == version);
+        Some(Deployed {
+            deployment: made.map_or(DeploymentId(0), |(id, _)| id),
+            version,
+        })
+    }
+}
+
+fn is_current(services: &Services, change: &GroupChange) -> bool {
+    let row = services.group(&change.group);
+    match &change.wanted {
+        GroupWanted::There(needs) => row.is_some_and(|row| row.dependencies == *needs),
+        GroupWanted::Nothing => row.is_none(),
+    }
+}
+
+/// Adds `Shoal-Unchanged: true` if the version of the reply already existed before the request.
+pub(super) fn noting_unchanged(mut reply: Reply, made: Deployed, before: &View) -> Reply {
+    if Some(made.version) <= before.state.services.root_version() {
+        let value = HeaderValue::from_static("true");
+        reply.headers_mut().insert("shoal-unchanged", value);
+    }
+    reply
+}

@@ -1,0 +1,127 @@
+//! `/shoal/v1/rollouts` and `/shoal/v1/history`: whether new versions of services work, and which failed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::StatusCode;
+use serde::Serialize;
+use serde_json::Value;
+use shoal_api::ServiceId;
+use shoal_api::service::{DeploymentId, Verdict};
+use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
+use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
+use shoal_client::rollouts::{History, Rollout, Rollouts, Version};
+use shoal_http::reply;
+use shoal_marathon::{STANDARD_WATCH, format_indexes};
+use shoal_master::View;
+use shoal_serve_core::visibility::Seen;
+
+use super::deployments::unknown;
+use super::{Call, Outcome, listing};
+
+impl Call<'_> {
+    pub(super) async fn rollouts(&self) -> Outcome {
+        let (view, sight) = (self.view().await?, self.sight());
+        let deployment = self.parameter("deployment").map(|text| {
+            let row = DeploymentId::parse(&text).and_then(|id| view.state.services.deployment(id));
+            row.cloned().ok_or_else(|| unknown(&text))
+        });
+        let deployment = deployment.transpose()?;
+        self.written(view, move |view| {
+            let mut rollouts = match &deployment {
+                Some(deployment) => of_deployment(view, deployment),
+                None => {
+                    let all = view.state.services.services();
+                    all.map(|(id, row)| (id, rollout(view, id, row))).collect()
+                }
+            };
+            let seen = Seen::new(&view.state, &sight);
+            rollouts.retain(|id, _| seen.service(id));
+            let rollouts = rollouts.into_values().collect();
+            document(&Rollouts { rollouts })
+        })
+        .await
+    }
+
+    pub(super) async fn history(&self, name: &str) -> Outcome {
+        let (view, sight) = (self.view().await?, self.sight());
+        let (services, seen) = (&view.state.services, Seen::new(&view.state, &sight));
+        let id = shoal_marathon::resolve("", name).ok();
+        let id = id.filter(|id| seen.service(id));
+        let Some((row, id)) = id.and_then(|id| Some((services.service(&id)?, id))) else {
+            let name: String = name.chars().take(200).collect();
+            let why = format!("service {name} does not exist");
+            let hint = "`shoal services` lists the services";
+            let problem = reply::problem(StatusCode::NOT_FOUND, why, "", hint);
+            return Err(Box::new(problem));
+        };
+        let revisions = services.history(&id, view.time);
+        let history = revisions.iter().rev().map(|revision| Version {
+            number: revision.number,
+            version: revision.version.to_string(),
+            current: revision.version == row.version,
+            failure: revision.failure.map(str::to_owned),
+        });
+        let history: Vec<Version> = history.collect();
+        let versions = history.iter().map(|one| one.version.clone()).collect();
+        Ok(listing(&view, &document(&History { versions, history })))
+    }
+}
+
+fn document(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).expect("a plain struct is JSON")
+}
+
+fn rollout(view: &View, id: &ServiceId, row: &ServiceRow) -> Rollout {
+    let services = &view.state.services;
+    let (failures, uptime) = (row.goal.failures, services.uptime(row, view.time));
+    let last_failure = services.last_crash(id, row).filter(|_| failures > 0);
+    Rollout {
+        service: id.to_string(),
+        failures,
+        last_failure: last_failure.map(str::to_owned),
+        backing_off: failures > 0 && view.time.since(row.delay.until) < STABLE_UPTIME,
+        uptime_seconds: (uptime < Duration::MAX).then_some(uptime.as_secs_f64()),
+        rolled_back: services.is_rolled_back(id, row),
+        indexes: services
+            .update_range(row.number)
+            .map(|ranges| format_indexes(&ranges)),
+        ..Rollout::default()
+    }
+}
+
+/// The services that a deployment has reached, unless a later deployment has taken them over.
+fn of_deployment<'a>(
+    view: &'a View,
+    deployment: &'a DeploymentRow,
+) -> BTreeMap<&'a ServiceId, Rollout> {
+    let mut rollouts = BTreeMap::new();
+    for action in deployment.steps.iter().flatten() {
+        let id = &action.service;
+        let row = view.state.services.service(id);
+        let Some(row) = row.filter(|row| row.goal.version == deployment.version) else {
+            continue;
+        };
+        let found = rollouts.entry(id).or_insert_with(|| rollout(view, id, row));
+        if deployment.undoes.is_none() {
+            let watch = watch(row, action.kind).as_secs_f64();
+            found.watch_seconds = found.watch_seconds.max(watch);
+            found.supervised =
+                deployment.runs() && row.goal.tolerated_failures(action.kind).is_some();
+        }
+    }
+    rollouts
+}
+
+/// How long instances must serve before an action can be trusted. The service's own watch time has priority.
+fn watch(row: &ServiceRow, action: ActionKind) -> Duration {
+    let trial = &row.goal.spec.trial;
+    let is_explicit = trial.failures.is_some() || !trial.watch.is_zero();
+    match (action, trial.verdict) {
+        _ if is_explicit => trial.watch,
+        (ActionKind::Restart, Verdict::Guarded { watch, .. }) => watch,
+        (ActionKind::Restart, Verdict::Undo | Verdict::Pause) => STANDARD_WATCH,
+        (ActionKind::Start, _) => CREATION_WATCH,
+        (ActionKind::Scale | ActionKind::Stop, _) => Duration::ZERO,
+    }
+}
