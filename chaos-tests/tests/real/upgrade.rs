@@ -129,7 +129,7 @@ impl Upgraded {
         let observe = || {
             let deployments = self.get("/shoal/v1/deployments?ended=true");
             let rows = deployments["deployments"].as_array().unwrap().iter();
-            // Applying an unchanged spec records a deployment without steps, as release 0.1.0 does.
+            // A spec that only gains the default update policy records a deployment without steps.
             let rows = rows.filter(|row| row["steps"] != 0);
             let deployments: Vec<_> = rows.map(|row| row["id"].clone()).collect();
             (until("tasks run", SOON, || self.tasks()), deployments)

@@ -18,3 +18,5 @@ pub const CLIENT_POLL_MAX: Duration = Duration::from_millis(250);
 pub const CLIENT_WORD: Duration = Duration::from_secs(3);
 /// How long `shoal run` bears failing answers before it gives up.
 pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);
+/// `--wait` counts the crashes of a service within this time as one round of a crash loop.
+pub const CRASH_ROUND: Duration = Duration::from_millis(800);

@@ -240,7 +240,13 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["suspend"], &["shoal suspend /shop/web"]),
     (&["stop"], &["shoal stop /shop/web"]),
     (&["history"], &["shoal history /shop/web"]),
-    (&["rollback"], &["shoal rollback --wait /shop/web"]),
+    (
+        &["rollback"],
+        &[
+            "shoal rollback --wait /shop/web",
+            "shoal rollback /shop/web 3",
+        ],
+    ),
     (&["diff"], &["shoal diff /shop/web", "shoal diff shop.toml"]),
     (
         &["deployments"],

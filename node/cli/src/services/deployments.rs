@@ -1,8 +1,4 @@
-//! `shoal deployments`, `pause` and `resume`, and how a command waits for a deployment and tells how far it is.
-
-use std::io::{self, IsTerminal, Write};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+//! `shoal deployments`, `pause` and `resume`, and the progress of a deployment as text.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -12,9 +8,6 @@ use shoal_host::failure::{Exit, Failure};
 use super::scaling;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, calendar, print_list, printable, text_at};
-
-/// How often a deployment that is waited for is looked at.
-const LOOK: Duration = Duration::from_millis(100);
 
 /// So many services of a deployment are named to people; it can have thousands.
 const NAMED: usize = 10;
@@ -75,7 +68,7 @@ pub fn deployments(
 }
 
 /// How far a deployment is, as a person would say it.
-fn how_far(row: &Value) -> String {
+pub(super) fn how_far(row: &Value) -> String {
     let mut parts = Vec::new();
     if let Some(undone) = row["undoes"].as_str() {
         parts.push(format!("back to what was before: {undone}"));
@@ -241,73 +234,6 @@ fn tell_priority(document: &Value) -> String {
         text += &format!("  {ended} of its instances ended to make room for {other}, at {when}\n");
     }
     text
-}
-
-/// Waits until a deployment has ended, and says how far it is to who looks.
-///
-/// # Errors
-/// It failed, stands still, or is not done in time; in the last two cases it is left as it is.
-pub fn wait(client: &Client, deployment: &str, patience: Duration) -> Result<(), Failure> {
-    let until = Instant::now() + patience;
-    let mut line = Line::default();
-    let path = format!("/shoal/v1/deployments/{deployment}");
-    loop {
-        let row = match client.get(&path) {
-            // It goes on where it was once somebody leads again.
-            Err(failure) if failure.exit == Exit::NoMaster && Instant::now() < until => {
-                sleep(LOOK);
-                continue;
-            }
-            row => row?,
-        };
-        let failed = |why: String, hint: &str| Err(Failure::new(Exit::Failed, why, hint));
-        let far = printable(&how_far(&row));
-        match row["state"].as_str() {
-            Some("succeeded") => return Ok(()),
-            Some("failed") => {
-                let why = format!("deployment {deployment} failed: {}", text_at(&row, "/why"));
-                return failed(why, "`shoal services` shows what is there");
-            }
-            Some("paused" | "stopped") => {
-                let why = format!("deployment {deployment} stands still: {far}");
-                return failed(
-                    why,
-                    "`shoal resume` lets it go on, `shoal rollback --force` undoes it",
-                );
-            }
-            Some(_) | None => line.show(&far),
-        }
-        if Instant::now() >= until {
-            let why = format!("deployment {deployment} is not done, and goes on: {far}");
-            return failed(why, "`shoal why SERVICE` says what it waits for");
-        }
-        sleep(LOOK);
-    }
-}
-
-/// One line on standard error that changes with what it tells; nothing where nobody looks.
-#[derive(Debug, Default)]
-struct Line {
-    shown: String,
-}
-
-impl Line {
-    fn show(&mut self, text: &str) {
-        if self.shown != text && io::stderr().is_terminal() {
-            // Who has no standard error misses nothing but this.
-            let _ = write!(io::stderr(), "\r\x1b[K{text}");
-            let _ = io::stderr().flush();
-            text.clone_into(&mut self.shown);
-        }
-    }
-}
-
-impl Drop for Line {
-    fn drop(&mut self) {
-        if !self.shown.is_empty() {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::stored;
 
+use super::history::timestamp;
 use super::pods;
 use crate::output::{Column, OutputForm, print_list, text_at};
 use crate::services::{apps_of, older, read, removed_by};
@@ -55,7 +56,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             return Err(Failure::new(Exit::Usage, why, ""));
         }
         let document = read(file)?;
-        for (app, now) in apps_of(client, &document)? {
+        for (app, now) in apps_of(client, file, &document)? {
             let mut wanted = stored(&app.spec);
             wanted.insert("instances".to_owned(), json!(app.spec.instances));
             let old = now.as_ref().map(definition).unwrap_or_default();
@@ -69,11 +70,15 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
         }
     } else {
         let from = match &flags.from {
-            Some(version) => version.clone(),
+            Some(version) => timestamp(client, &flags.name, version)?,
             None => older(client, &flags.name)?,
         };
         let old = pods::version(client, &flags.name, Some(&from))?;
-        let new = pods::version(client, &flags.name, flags.to.as_deref())?;
+        let to = flags
+            .to
+            .as_ref()
+            .map(|to| timestamp(client, &flags.name, to));
+        let new = pods::version(client, &flags.name, to.transpose()?.as_deref())?;
         let (old, new) = (definition(&old), definition(&new));
         let (old, new) = (Value::Object(old), Value::Object(new));
         compare(&flags.name, "", &old, &new, &mut rows);

@@ -1,12 +1,15 @@
 //! `shoal apply`, `plan`, `services`, `scale` and their like: services, through Marathon's API.
 
+mod crash_loop;
 pub mod dependencies;
 pub mod deployments;
 pub mod diff;
+mod history;
 pub mod pods;
 pub mod scaling;
+mod wait;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,7 +19,9 @@ use shoal_api::ServiceId;
 use shoal_client::client::{Client, of_marathon};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_marathon::{App, Problem, read_group, stored};
+use shoal_marathon::{
+    AUTO_ROLLBACK, App, Problem, default_to_auto_rollback, read_group, replaces_instances, stored,
+};
 
 use crate::flags::seconds;
 use crate::jobs::{parents_first, planned as planned_job, tell as tell_job};
@@ -44,9 +49,9 @@ pub enum ServicesCommand {
     Suspend(AlterFlags),
     /// Remove a service.
     Stop(AlterFlags),
-    /// List the versions of a service, newest first.
+    /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
-    /// Make a service what it was.
+    /// Deploy an earlier version of a service.
     Rollback(RollbackFlags),
     /// Say what differs between versions of a service, or between services and a file.
     Diff(DiffFlags),
@@ -72,8 +77,8 @@ pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Resu
         ServicesCommand::Restart(flags) => restart(client, form, flags),
         ServicesCommand::Suspend(flags) => suspend(client, form, flags),
         ServicesCommand::Stop(flags) => stop(client, form, flags),
-        ServicesCommand::History(flags) => history(client, form, flags),
-        ServicesCommand::Rollback(flags) => rollback(client, form, flags),
+        ServicesCommand::History(flags) => history::history(client, form, flags),
+        ServicesCommand::Rollback(flags) => history::rollback(client, form, flags),
         ServicesCommand::Diff(flags) => diff::diff(client, form, flags),
         ServicesCommand::Deployments(flags) => deployments::deployments(client, form, *flags),
         ServicesCommand::Pause(flags) => deployments::steer(client, form, "pause", flags),
@@ -87,7 +92,7 @@ pub struct ChangeFlags {
     /// End deployments that are under way for the same services.
     #[arg(long)]
     pub force: bool,
-    /// Return once all instances are there and serve.
+    /// Wait until the new instances are healthy and stable; fail on a rollback or a crash loop.
     #[arg(long)]
     pub wait: bool,
     /// Wait at most that long.
@@ -104,6 +109,9 @@ pub struct ApplyFlags {
     /// Replace so many instances of each service first, such as 2 or 1,25%, and the others when `shoal resume` says so.
     #[arg(long, value_name = "COUNTS", value_parser = counts)]
     pub stops: Option<String>,
+    /// Update only the instances with these indexes, such as 0-2,5; the others keep the previous definition.
+    #[arg(long, value_name = "RANGES", value_parser = indexes)]
+    pub indexes: Option<String>,
     /// Apps, pods and groups as Marathon has them, jobs as Chronos has them, in JSON or TOML.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
@@ -154,7 +162,7 @@ pub struct RollbackFlags {
     pub change: ChangeFlags,
     /// Its path, such as /shop/web.
     pub service: String,
-    /// The version, as `shoal history` lists it; the one before the last without it.
+    /// A number or a timestamp from `shoal history` [default: the newest earlier version that did not fail].
     #[arg(value_name = "VERSION")]
     pub earlier: Option<String>,
 }
@@ -166,12 +174,30 @@ fn counts(text: &str) -> Result<String, String> {
     }
 }
 
+fn indexes(text: &str) -> Result<String, String> {
+    shoal_marathon::parse_indexes(text).map(|ranges| shoal_marathon::format_indexes(&ranges))
+}
+
+/// Refuses `--indexes` before anything is sent, where it would not limit the update.
+fn check_indexes(client: &Client, documents: &[Value]) -> Result<(), Failure> {
+    if documents
+        .iter()
+        .any(|one| one.get("id").is_none() || is_group(one))
+    {
+        let why = "--indexes applies to apps and pods, not to groups or jobs";
+        return Err(Failure::new(Exit::Usage, why, ""));
+    }
+    wait::rollouts(client, None)?.map(drop).ok_or_else(|| {
+        let why = "the master is too old for --indexes";
+        Failure::new(Exit::Failed, why, "upgrade the cluster first")
+    })
+}
+
 /// What a file holds.
 pub fn read(file: &Path) -> Result<Value, Failure> {
     let wrong = |why: String| Failure::new(Exit::Usage, format!("{}: {why}", file.display()), "");
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    let is_toml = file.extension().is_some_and(|end| end == "toml");
-    let read = match is_toml {
+    let read = match is_toml(file) {
         true => toml::from_str(&text).map_err(|error| error.to_string()),
         false => serde_json::from_str(&text).map_err(|error| error.to_string()),
     };
@@ -183,6 +209,11 @@ pub fn read(file: &Path) -> Result<Value, Failure> {
             "there is neither \"id\", of a service, nor \"name\", of a job, in it".to_owned(),
         )),
     }
+}
+
+/// Whether a file is TOML. Services from such files roll back failed updates by default.
+fn is_toml(file: &Path) -> bool {
+    file.extension().is_some_and(|end| end == "toml")
 }
 
 /// Whether a document is a group, and no single app or pod.
@@ -202,6 +233,12 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
     let documents = flags.files.iter().map(|file| read(file));
     let documents: Vec<Value> = documents.collect::<Result<_, _>>()?;
     documents.iter().try_for_each(check_id)?;
+    if flags.indexes.is_some() {
+        check_indexes(client, &documents)?;
+    }
+    let files = flags.files.iter().zip(&documents);
+    let from_toml = files.filter(|(file, _)| is_toml(file));
+    let from_toml: Vec<Value> = from_toml.map(|(_, document)| document.clone()).collect();
     for mut document in parents_first(documents)? {
         let id = text_at(&document, "/id");
         if document.get("id").is_none() {
@@ -214,22 +251,26 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
             confirm(form, &json!({}), &format!("job {name} is written\n"))?;
             continue;
         }
+        let guarded = from_toml.contains(&document);
+        let mut query = format!("skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
+        if let Some(indexes) = &flags.indexes {
+            query += &format!("&indexes={}", encode(indexes));
+        }
         if let Some(stops) = &flags.stops {
             stop_at(&mut document, stops);
         }
         let path = match (is_group(&document), is_pod(&document)) {
-            (true, _) => "/v2/groups".to_owned(),
-            (false, true) => format!("/v2/pods/{}", path_of(&id)),
-            (false, false) => format!("/v2/apps/{}?partialUpdate=false", path_of(&id)),
+            (true, _) => format!("/v2/groups?{query}"),
+            (false, true) => format!("/v2/pods/{}?{query}", path_of(&id)),
+            (false, false) => format!("/v2/apps/{}?partialUpdate=false&{query}", path_of(&id)),
         };
         let made = change(client, "PUT", &path, Some(&document), flags.change)?;
-        finish(
-            client,
-            form,
-            flags.change,
-            &made,
-            &format!("{id} is deployed"),
-        )?;
+        let line = match (made["unchanged"] == true, &flags.indexes) {
+            (true, _) => format!("{id} is unchanged"),
+            (false, Some(indexes)) => format!("{id} is deployed to indexes {indexes}"),
+            (false, None) => format!("{id} is deployed"),
+        };
+        finish(client, form, flags.change, &made, &line)?;
     }
     Ok(())
 }
@@ -286,10 +327,16 @@ fn finish(
     line: &str,
 ) -> Result<(), Failure> {
     let deployment = text_at(made, "/deploymentId");
-    if !flags.wait {
+    let is_unchanged = made["unchanged"] == true;
+    if flags.wait {
+        match wait::wait(client, &deployment, flags.timeout) {
+            // The deployment that made an unchanged definition may have been pruned.
+            Err(failure) if is_unchanged && failure.exit == Exit::NotFound => {}
+            waited => waited?,
+        }
+    } else if !is_unchanged {
         return confirm(form, made, &format!("{line} by {deployment}\n"));
     }
-    deployments::wait(client, &deployment, flags.timeout)?;
     confirm(form, made, &format!("{line}\n"))
 }
 
@@ -335,25 +382,6 @@ fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Fai
     finish(client, form, flags.change, &made, &line)
 }
 
-/// `shoal rollback`.
-fn rollback(client: &Client, form: OutputForm, flags: &RollbackFlags) -> Result<(), Failure> {
-    let path = path_of(&flags.service);
-    let version = match &flags.earlier {
-        Some(version) => version.clone(),
-        None => older(client, &flags.service)?,
-    };
-    let (path, body) = match pods::find(client, &flags.service)? {
-        Some(_) => {
-            let old = client.get(&format!("/v2/pods/{path}::versions/{version}"))?;
-            (format!("/v2/pods/{path}"), old)
-        }
-        None => (format!("/v2/apps/{path}"), json!({ "version": version })),
-    };
-    let made = change(client, "PUT", &path, Some(&body), flags.change)?;
-    let line = format!("{} is as it was at {version}", flags.service);
-    finish(client, form, flags.change, &made, &line)
-}
-
 /// The version of a service before the last.
 pub fn older(client: &Client, service: &str) -> Result<String, Failure> {
     let versions = pods::versions(client, service)?;
@@ -361,16 +389,6 @@ pub fn older(client: &Client, service: &str) -> Result<String, Failure> {
         let why = format!("{service} has no older version");
         Failure::new(Exit::NotFound, why, "")
     })
-}
-
-/// `shoal history`.
-fn history(client: &Client, form: OutputForm, flags: &ServiceFlags) -> Result<(), Failure> {
-    let versions = pods::versions(client, &flags.service)?;
-    if form == OutputForm::Json {
-        return print_json(&json!({ "versions": versions }));
-    }
-    let lines = versions.iter().map(|version| format!("{version}\n"));
-    print_text(&lines.collect::<String>())
 }
 
 /// `shoal services`.
@@ -433,7 +451,29 @@ fn services(client: &Client, form: OutputForm) -> Result<(), Failure> {
         };
         columns.insert(2, scales);
     }
+    if join_rollouts(client, &mut document)? {
+        let update = Column {
+            heading: "UPDATE",
+            cell: |row| text_at(row, "/rollout"),
+        };
+        columns.insert(columns.len() - 1, update);
+    }
     print_list(form, &document, "apps", &columns)
+}
+
+/// Notes in each row, under `rollout`, an update that was partial or rolled back. Returns whether there is one.
+fn join_rollouts(client: &Client, apps: &mut Value) -> Result<bool, Failure> {
+    let rollouts = wait::rollouts(client, None)?.into_iter().flatten();
+    let notes = rollouts.filter_map(|rollout| match rollout.indexes {
+        Some(indexes) => Some((rollout.service, format!("partial: {indexes}"))),
+        None if rollout.rolled_back => Some((rollout.service, "rolled back".to_owned())),
+        None => None,
+    });
+    let notes: BTreeMap<String, String> = notes.collect();
+    for row in apps["apps"].as_array_mut().into_iter().flatten() {
+        row["rollout"] = json!(notes.get(&text_at(row, "/id")));
+    }
+    Ok(!notes.is_empty())
 }
 
 /// `shoal plan`: what `shoal apply` would change.
@@ -446,9 +486,9 @@ fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Fail
         true => Outlook::of(&client.get("/v2/apps")?),
         false => Outlook::of(&Value::Null),
     };
-    for document in &documents {
+    for (file, document) in flags.files.iter().zip(&documents) {
         match document.get("id") {
-            Some(_) => outlook.take(document, gather(client, document, &mut rows)?)?,
+            Some(_) => outlook.take(document, gather(client, file, document, &mut rows)?)?,
             None => jobs.push(planned_job(client, document, &documents)?),
         }
     }
@@ -477,9 +517,14 @@ fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Fail
 }
 
 /// Adds the rows of a document; gives back its apps.
-fn gather(client: &Client, document: &Value, rows: &mut Vec<Value>) -> Result<Vec<App>, Failure> {
+fn gather(
+    client: &Client,
+    file: &Path,
+    document: &Value,
+    rows: &mut Vec<Value>,
+) -> Result<Vec<App>, Failure> {
     let mut apps = Vec::new();
-    for (app, now) in apps_of(client, document)? {
+    for (app, now) in apps_of(client, file, document)? {
         let kept = match now {
             Some(_) => Kept::of(client, app.id.as_str())?,
             None => Kept::default(),
@@ -523,8 +568,20 @@ fn left_out(group: &str, document: &Value, there: &Value) -> Result<Vec<Value>, 
 }
 
 /// The apps of a document, each with what there is of it.
-pub fn apps_of(client: &Client, document: &Value) -> Result<Vec<(App, Option<Value>)>, Failure> {
-    apps_in(client, "", document)
+pub fn apps_of(
+    client: &Client,
+    file: &Path,
+    document: &Value,
+) -> Result<Vec<(App, Option<Value>)>, Failure> {
+    let mut apps = apps_in(client, "", document)?;
+    for (app, now) in apps.iter_mut().filter(|_| is_toml(file)) {
+        // A service that has yet to gain the default is not shown as changed.
+        let label = now.as_ref().map(|now| &now["labels"][AUTO_ROLLBACK]);
+        if label.is_some_and(|label| !label.is_null()) {
+            default_to_auto_rollback(&mut app.spec);
+        }
+    }
+    Ok(apps)
 }
 
 fn apps_in(
@@ -619,6 +676,12 @@ impl Kept {
     }
 }
 
+/// The labels whose change replaces instances.
+fn task_labels(labels: Option<&Value>) -> Vec<(&String, &Value)> {
+    let all = labels.and_then(Value::as_object).into_iter().flatten();
+    all.filter(|(name, _)| replaces_instances(name)).collect()
+}
+
 /// What becomes of one service.
 fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
     let (id, count) = (app.id.as_str(), u64::from(app.spec.instances));
@@ -638,7 +701,10 @@ fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
         .filter(|key| wanted.get(*key) != now.get(*key));
     let others: Vec<&str> = others.collect();
     let had = kept.instances;
-    let replaced = match others.is_empty() {
+    let is_policy = |key: &&str| {
+        *key == "labels" && task_labels(wanted.get(*key)) == task_labels(now.get(*key))
+    };
+    let replaced = match others.iter().all(is_policy) {
         true => kept.old.min(had),
         false => had,
     };
@@ -681,6 +747,9 @@ mod tests {
             told_of(&same, 2, 1),
             pair("rest of an update", "1 replaced")
         );
+        let policy =
+            json!({ "id": "/a", "cmd": "x", "instances": 2, "update": { "autoRollback": false } });
+        assert_eq!(told(policy), pair("labels", ""));
         assert_eq!(told(same), pair("none", ""));
         let more = json!({ "id": "/a", "cmd": "x", "instances": 5 });
         assert_eq!(told(more), pair("", "from 2 to 5"));

@@ -1,0 +1,158 @@
+//! `shoal history` and `shoal rollback`: the numbered versions of a service.
+
+use serde_json::json;
+use shoal_client::client::Client;
+use shoal_client::rollouts::{HISTORY_PATH, History, Version};
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_marathon::AUTO_ROLLBACK;
+
+use super::wait::parse;
+use super::{RollbackFlags, ServiceFlags, change, finish, path_of, pods};
+use crate::output::{Column, OutputForm, print_list, say, text_at};
+
+/// `shoal history`.
+pub(super) fn history(
+    client: &Client,
+    form: OutputForm,
+    flags: &ServiceFlags,
+) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "VERSION",
+            cell: |row| text_at(row, "/number"),
+        },
+        Column {
+            heading: "TIME",
+            cell: |row| text_at(row, "/version"),
+        },
+        Column {
+            heading: "STATUS",
+            cell: |row| match (row["current"] == true, row["failure"].is_string()) {
+                (true, true) => "current, failed".to_owned(),
+                (true, false) => "current".to_owned(),
+                (false, true) => "failed".to_owned(),
+                (false, false) => String::new(),
+            },
+        },
+        Column {
+            heading: "REASON",
+            cell: |row| text_at(row, "/failure"),
+        },
+    ];
+    let document = json!(fetch(client, &flags.service)?);
+    print_list(form, &document, "history", &columns)
+}
+
+fn fetch(client: &Client, service: &str) -> Result<History, Failure> {
+    match client.get(&format!("{HISTORY_PATH}/{}", encode(service))) {
+        // A master of release 0.1 has only Marathon's list.
+        Err(failure) if failure.exit == Exit::NotFound => {
+            let versions = pods::versions(client, service)?;
+            let count = versions.len() as u64;
+            let numbered = versions.iter().zip((1..=count).rev());
+            let history = numbered.map(|(version, number)| Version {
+                number,
+                version: version.clone(),
+                current: number == count,
+                failure: None,
+            });
+            let history = history.collect();
+            Ok(History { versions, history })
+        }
+        document => parse(document?),
+    }
+}
+
+/// The timestamp of a version that is given as a number or as a timestamp.
+pub(super) fn timestamp(client: &Client, service: &str, given: &str) -> Result<String, Failure> {
+    let history = fetch(client, service)?;
+    Ok(select(&history, service, Some(given))?.version.clone())
+}
+
+/// The given version, or else the newest one before the current one that did not fail.
+fn select<'a>(
+    history: &'a History,
+    service: &str,
+    given: Option<&str>,
+) -> Result<&'a Version, Failure> {
+    let mut all = history.history.iter();
+    let found = match given {
+        Some(given) => {
+            let number = given.strip_prefix('v').unwrap_or(given).parse().ok();
+            let time = |text: &str| text.parse::<shoal_api::Timestamp>().ok();
+            let is_at = |one: &Version| time(given).is_some_and(|t| time(&one.version) == Some(t));
+            let found = all.find(|one| Some(one.number) == number || is_at(one));
+            found.ok_or_else(|| format!("{service} has no version {given}"))
+        }
+        None => {
+            let found = all.find(|one| !one.current && one.failure.is_none());
+            found.ok_or_else(|| format!("{service} has no older version that did not fail"))
+        }
+    };
+    let hint = format!("`shoal history {service}` lists the versions");
+    found.map_err(|why| Failure::new(Exit::NotFound, why, hint))
+}
+
+/// `shoal rollback`.
+pub(super) fn rollback(
+    client: &Client,
+    form: OutputForm,
+    flags: &RollbackFlags,
+) -> Result<(), Failure> {
+    let (service, path) = (&flags.service, path_of(&flags.service));
+    let history = fetch(client, service)?;
+    let target = select(&history, service, flags.earlier.as_deref())?;
+    let (number, version) = (target.number, &target.version);
+    if let Some(why) = &target.failure {
+        say(format!("warning: version {number} failed before: {why}"));
+    }
+    let current = pods::version(client, service, None)?;
+    let (path, body) = match pods::is_pod(&current) {
+        true => {
+            let old = client.get(&format!("/v2/pods/{path}::versions/{version}"))?;
+            (format!("/v2/pods/{path}"), old)
+        }
+        false => (format!("/v2/apps/{path}"), json!({ "version": version })),
+    };
+    // The target may be older than the service's automatic rollback.
+    let guarded = current["labels"][AUTO_ROLLBACK] == "true";
+    let path = format!("{path}?skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
+    let made = change(client, "PUT", &path, Some(&body), flags.change)?;
+    let line = match made["unchanged"] == true {
+        true => format!(
+            "{service} already has the definition of version {number}; \
+             `shoal rollback {service} VERSION` goes back further"
+        ),
+        false => format!("{service} is as it was at {version} (version {number})"),
+    };
+    finish(client, form, flags.change, &made, &line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_skips_failed_versions_unless_one_is_named() {
+        let history = (7..=10).rev().map(|number| Version {
+            number,
+            version: format!("2026-01-{number:02}T00:00:00.000Z"),
+            current: number == 10,
+            failure: (number == 8 || number == 9).then(|| "crash".to_owned()),
+        });
+        let mut history = History {
+            versions: Vec::new(),
+            history: history.collect(),
+        };
+        let number = |given| select(&history, "/a", given).ok().map(|one| one.number);
+        assert_eq!(number(None), Some(7));
+        assert_eq!(number(Some("9")), Some(9));
+        assert_eq!(number(Some("2026-01-08T00:00:00.000Z")), Some(8));
+        assert_eq!(number(Some("1")), None);
+        assert_eq!(number(Some("../x")), None);
+        history.history.pop();
+        let refused = select(&history, "/a", None).unwrap_err();
+        assert_eq!(refused.exit, Exit::NotFound);
+    }
+}

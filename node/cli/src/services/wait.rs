@@ -1,0 +1,162 @@
+//! `--wait`: follows a deployment until its instances are stable, it fails, or it is rolled back.
+
+use std::io::{self, IsTerminal, Write};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_client::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
+use shoal_host::failure::{Exit, Failure};
+
+use super::crash_loop::{Detector, Stability};
+use super::deployments::how_far;
+use crate::output::{printable, text_at};
+
+/// The interval between polls.
+const POLL: Duration = Duration::from_millis(100);
+
+const CRASH_HINT: &str = "`shoal tasks --all` and `shoal logs TASK` show the output of the failed instances; \
+                          apply a corrected file, or run `shoal rollback SERVICE`";
+
+/// Waits for a deployment, and shows its progress on a terminal.
+///
+/// # Errors
+/// The deployment failed, is paused or timed out, or its instances crash. Waiting never changes the deployment.
+pub(super) fn wait(client: &Client, deployment: &str, timeout: Duration) -> Result<(), Failure> {
+    let deadline = Instant::now() + timeout;
+    let Some(why) = follow(client, deployment, deadline)? else {
+        return Ok(());
+    };
+    let Some(rollback) = rollback_of(client, deployment, &why) else {
+        let why = format!("deployment {deployment} failed: {why}");
+        return Err(failed(why, "`shoal services` shows what is running"));
+    };
+    let outcome = match follow(client, &rollback, deadline) {
+        Ok(None) => "was rolled back".to_owned(),
+        Ok(Some(why)) => format!("its rollback was interrupted ({why})"),
+        Err(failure) => format!("is being rolled back ({})", failure.error),
+    };
+    Err(failed(
+        format!("deployment {deployment} failed and {outcome}: {why}"),
+        "`shoal history SERVICE` lists the versions; `shoal tasks --all` and `shoal logs TASK` show the output of \
+         the failed instances",
+    ))
+}
+
+fn failed(why: String, hint: &str) -> Failure {
+    Failure::new(Exit::Failed, why, hint)
+}
+
+/// Polls a deployment until it ends. Returns the reason if it ended as failed.
+fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>, Failure> {
+    let (began, mut succeeded) = (Instant::now(), None::<Instant>);
+    let (mut line, mut detector) = (Line::default(), Detector::default());
+    let poll = || -> Result<_, Failure> {
+        let row = client.get(&format!("/shoal/v1/deployments/{id}"))?;
+        Ok((row, rollouts(client, Some(id))?.unwrap_or_default()))
+    };
+    loop {
+        let is_late = Instant::now() >= deadline;
+        let (row, rollouts) = match poll() {
+            // The next leader continues the deployment.
+            Err(failure) if failure.exit == Exit::NoMaster && !is_late => {
+                sleep(POLL);
+                continue;
+            }
+            // It was pruned during the watch.
+            Err(failure) if failure.exit == Exit::NotFound && succeeded.is_some() => {
+                return Ok(None);
+            }
+            polled => polled?,
+        };
+        let mut progress = printable(&how_far(&row));
+        match row["state"].as_str() {
+            Some("succeeded") => {
+                succeeded.get_or_insert_with(Instant::now);
+                "watching the new instances".clone_into(&mut progress);
+            }
+            Some("failed") => return Ok(Some(text_at(&row, "/why"))),
+            Some("paused" | "stopped") => {
+                let why = format!("deployment {id} is paused: {progress}");
+                let hint = "`shoal resume` continues it, and `shoal rollback --force` undoes it; if instances failed, apply a corrected file";
+                return Err(failed(why, hint));
+            }
+            Some(_) | None => {}
+        }
+        let since_success = succeeded.map_or(Duration::ZERO, |at| at.elapsed());
+        match detector.observe(&rollouts, began.elapsed(), since_success) {
+            Stability::CrashLoop(why) => return Err(failed(why, CRASH_HINT)),
+            Stability::Crashed(why) if is_late => {
+                let why = format!("timed out waiting for deployment {id}: {why}");
+                return Err(failed(why, CRASH_HINT));
+            }
+            Stability::Stable if succeeded.is_some() => return Ok(None),
+            Stability::Unproven if succeeded.is_some() && is_late => return Ok(None),
+            Stability::Stable | Stability::Unproven if is_late => {
+                let why =
+                    format!("timed out waiting for deployment {id}, which continues: {progress}");
+                return Err(failed(why, "`shoal why SERVICE` says what it waits for"));
+            }
+            Stability::Stable | Stability::Unproven | Stability::Crashed(_) => line.show(&progress),
+        }
+        sleep(POLL);
+    }
+}
+
+/// The deployment that rolls back one that failed for this reason.
+fn rollback_of(client: &Client, deployment: &str, why: &str) -> Option<String> {
+    let document = client.get("/shoal/v1/deployments?ended=true").ok()?;
+    let all = document["deployments"].as_array()?.iter();
+    let mut later = all.skip_while(|row| row["id"] != deployment);
+    let services = later.next()?["services"].as_array()?;
+    let rollback = later.find(|row| {
+        let mut own = row["services"].as_array().into_iter().flatten();
+        row["undoes"] == why && own.all(|service| services.contains(service))
+    });
+    rollback.map(|row| text_at(row, "/id"))
+}
+
+/// The rollouts of all services or of one deployment; `None` from a master of release 0.1.
+pub(super) fn rollouts(
+    client: &Client,
+    deployment: Option<&str>,
+) -> Result<Option<Vec<Rollout>>, Failure> {
+    let query = deployment.map(|id| format!("?deployment={id}"));
+    match client.get(&format!("{ROLLOUTS_PATH}{}", query.unwrap_or_default())) {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        document => Ok(Some(parse::<Rollouts>(document?)?.rollouts)),
+    }
+}
+
+/// Converts a response to its type.
+pub(super) fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    serde_json::from_value(document)
+        .map_err(|error| failed(format!("cannot read the master's response: {error}"), ""))
+}
+
+/// One line on standard error that changes with what it tells; nothing where nobody looks.
+#[derive(Debug, Default)]
+struct Line {
+    shown: String,
+}
+
+impl Line {
+    fn show(&mut self, text: &str) {
+        if self.shown != text && io::stderr().is_terminal() {
+            // Who has no standard error misses nothing but this.
+            let _ = write!(io::stderr(), "\r\x1b[K{text}");
+            let _ = io::stderr().flush();
+            text.clone_into(&mut self.shown);
+        }
+    }
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        if !self.shown.is_empty() {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+    }
+}
