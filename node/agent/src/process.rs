@@ -386,7 +386,8 @@ impl Agent {
     fn give_up(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
         let spec = &self.book.tasks[task].assignment.spec;
-        let fetches = !spec.uris().is_empty() || spec.image().is_some();
+        let fetches =
+            !spec.uris().is_empty() || spec.image().is_some() || !spec.networks().is_empty();
         if fetches && kill.is_some_and(|kill| kill.recorded <= self.written) {
             let task = task.clone();
             self.output(Output::GiveUp { task });
@@ -436,6 +437,12 @@ impl Agent {
             });
         }
         self.timers.set(Timer::Kill(task.clone()), deadline);
+    }
+
+    /// The rest of the grace period of a task that is being killed.
+    pub fn grace_left(&self, task: &TaskKey) -> Duration {
+        let kill = self.runtime.get(task).and_then(|runtime| runtime.kill);
+        kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.now))
     }
 
     /// The grace of a kill is over.

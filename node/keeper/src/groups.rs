@@ -396,6 +396,18 @@ fn processes(folder: &Path) -> BTreeSet<u32> {
     text.lines().filter_map(|line| line.parse().ok()).collect()
 }
 
+/// The processes of a cgroup and of all cgroups below it.
+pub(crate) fn members(folder: &Path) -> BTreeSet<u32> {
+    let (mut found, mut open) = (BTreeSet::new(), vec![folder.to_owned()]);
+    while let Some(folder) = open.pop() {
+        found.append(&mut processes(&folder));
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        let below = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        open.extend(below.map(|entry| entry.path()));
+    }
+    found
+}
+
 /// Sends a signal to all processes of one group, and says how many got it.
 fn send(folder: &Path, signal: Signal) -> usize {
     if signal == Signal::KILL && write(&folder.join("cgroup.kill"), "1").is_ok() {

@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::home::Home;
 use crate::journal::Record;
 use crate::table::Table;
+use crate::termination::Termination;
 use crate::{limits, spawn};
 
 /// Its last digit is the version of [`State`], whose fields are never changed within one.
@@ -50,6 +51,9 @@ pub(crate) struct State {
     pub children: BTreeMap<i32, String>,
     /// What it knows of all tasks, also what its journal lacks, as on a full disk.
     pub records: Vec<Record>,
+    /// Terminations in progress. If there are any, they follow the other fields, where release 0.1 ignores them.
+    #[serde(skip)]
+    pub terminations: BTreeMap<String, Termination>,
 }
 
 /// How a process that is to be a keeper begins.
@@ -90,14 +94,22 @@ const SIGN: SealFlags = SealFlags::WRITE;
 
 impl State {
     fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, MAGIC.to_vec()).expect("a state is always encodable")
+        let mut bytes = postcard::to_extend(self, MAGIC.to_vec());
+        if !self.terminations.is_empty() {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.terminations, bytes));
+        }
+        bytes.expect("a state is always encodable")
     }
 
     fn decode(bytes: &[u8]) -> io::Result<State> {
         let other = || io::Error::other("it is of another version");
         let body = bytes.strip_prefix(MAGIC).ok_or_else(other)?;
-        postcard::from_bytes(body)
-            .map_err(|error| io::Error::other(format!("it is damaged: {error}")))
+        let damaged = |error| io::Error::other(format!("it is damaged: {error}"));
+        let (mut state, rest) = postcard::take_from_bytes::<State>(body).map_err(damaged)?;
+        if !rest.is_empty() {
+            state.terminations = postcard::from_bytes(rest).map_err(damaged)?;
+        }
+        Ok(state)
     }
 
     /// Leaves it in memory that every program started from here has open.
@@ -135,6 +147,7 @@ pub(crate) fn go_on_as(
         listener: listener.as_raw_fd(),
         children: table.children().clone(),
         records: table.records(),
+        terminations: table.terminations().clone(),
     };
     let memory = state.leave()?;
     let number = memory.as_raw_fd().to_string();
@@ -205,6 +218,7 @@ mod tests {
                     at: -1,
                 },
             ],
+            terminations: BTreeMap::new(),
         }
     }
 

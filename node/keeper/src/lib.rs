@@ -11,6 +11,7 @@
 mod account;
 mod around;
 mod blocking;
+mod census;
 mod client;
 mod fixtures;
 #[cfg(feature = "fuzzing")]
@@ -30,6 +31,7 @@ mod server;
 mod spawn;
 mod stack;
 mod table;
+mod termination;
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -42,10 +44,12 @@ use handover::Beginning;
 use server::Server;
 
 pub use blocking::Blocking;
+pub use census::terminate_behind_init;
 pub use groups::try_out;
 pub use process::BootId;
 pub use program::read_only;
 pub use rights::{give_up, landlock};
+pub use spawn::defer_term;
 
 /// How a keeper is started.
 #[derive(Clone, Debug, PartialEq, Eq)]

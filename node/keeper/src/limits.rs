@@ -24,6 +24,9 @@ pub const ORPHANED_GRACE: Duration = Duration::from_secs(1);
 pub const HOME_LOOK: Duration = Duration::from_secs(1);
 /// After KILL to everything, the keeper waits this long for the last process. Ours.
 pub const SHUTDOWN_LAST: Duration = Duration::from_secs(5);
+/// How often a terminating task is checked for remaining processes once its first process has exited. Ours: only their
+/// parents are notified of their exit.
+pub const TERMINATION_POLL: Duration = Duration::from_millis(20);
 /// How long a program may take to say that it can go on as the keeper, which stands still for that. Ours.
 pub const TRIAL: Duration = Duration::from_secs(10);
 /// The pause before each look whether it has. Ours.

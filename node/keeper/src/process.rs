@@ -45,6 +45,7 @@ impl BootId {
 pub(crate) struct Stat {
     pub parent: u32,
     pub group: u32,
+    pub session: u32,
     /// In ticks since boot.
     pub started: u64,
     /// Whether it has ended and waits for its parent.
@@ -86,10 +87,12 @@ fn parse_stat(text: &str) -> Option<Stat> {
     let state = fields.next()?;
     let parent = fields.next()?.parse().ok()?;
     let group = fields.next()?.parse().ok()?;
-    let started = fields.nth(16)?.parse().ok()?;
+    let session = fields.next()?.parse().ok()?;
+    let started = fields.nth(15)?.parse().ok()?;
     Some(Stat {
         parent,
         group,
+        session,
         started,
         zombie: matches!(state, "Z" | "X"),
     })
@@ -152,11 +155,19 @@ pub(crate) fn do_not_spare(child: u32) {
 }
 
 /// All processes.
-fn all() -> impl Iterator<Item = u32> {
+pub(crate) fn all() -> impl Iterator<Item = u32> {
     fs::read_dir("/proc")
         .into_iter()
         .flatten()
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+}
+
+/// The task key in the environment of a process.
+pub(crate) fn marker(pid: u32) -> Option<String> {
+    let environment = fs::read(format!("/proc/{pid}/environ")).ok()?;
+    let mut variables = environment.split(|&byte| byte == 0);
+    let key = variables.find_map(|one| one.strip_prefix(MARKER.as_bytes())?.strip_prefix(b"="))?;
+    String::from_utf8(key.to_vec()).ok()
 }
 
 /// The children of a process that have not ended.
@@ -257,6 +268,7 @@ mod tests {
             Some(Stat {
                 parent: 3,
                 group: 12,
+                session: 12,
                 started: 4242,
                 zombie: false
             })

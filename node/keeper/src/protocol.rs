@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::limits;
 
 /// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
-pub const VERSION: u32 = 7;
+pub const VERSION: u32 = 8;
 /// Since this version there is [`Request::Confine`].
 pub const CONFINES: u32 = 2;
 /// Since this version there is [`Request::Seclude`].
@@ -26,6 +26,8 @@ pub const UPGRADES: u32 = 5;
 pub const ACCOUNTS: u32 = 6;
 /// Since this version there is [`Request::Stack`].
 pub const STACKS: u32 = 7;
+/// Since this version there is [`Request::Terminate`].
+pub const TERMINATES: u32 = 8;
 /// The name of the socket in the keeper's folder.
 pub const SOCKET: &str = "keeper.sock";
 
@@ -104,6 +106,14 @@ pub enum Request {
         /// As [`Root::layers`].
         layers: u32,
     },
+    /// Send TERM to all processes of a task, and KILL to those that outlast the grace period. The task runs until the
+    /// last of them has exited. A repeated request sends no second TERM, and can only shorten the grace period.
+    Terminate {
+        /// The client's name for the task.
+        key: String,
+        /// The grace period, in milliseconds.
+        grace_ms: u64,
+    },
 }
 
 impl Request {
@@ -128,6 +138,7 @@ impl Request {
             Request::Upgrade { .. } => UPGRADES,
             Request::Account { .. } => ACCOUNTS,
             Request::Stack { .. } => STACKS,
+            Request::Terminate { .. } => TERMINATES,
         }
     }
 }

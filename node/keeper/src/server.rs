@@ -23,6 +23,7 @@ use crate::protocol::{
 };
 use crate::spawn;
 use crate::table::Table;
+use crate::termination::Termination;
 use crate::{KeeperError, Options, complain};
 
 /// The name of the journal in the keeper's folder.
@@ -84,7 +85,8 @@ impl Server {
         let signals = settle()?;
         let journal = File::from(inherited(state.journal)?);
         let journal = Journal::held(&options.dir.join(JOURNAL), journal).map_err(failed)?;
-        let table = Table::resume(journal, state.records, state.children).map_err(failed)?;
+        let table = Table::resume(journal, state.records, state.children, state.terminations);
+        let table = table.map_err(failed)?;
         let listener = inherited(state.listener)?;
         Ok(Server::of(options, home, signals, table, listener))
     }
@@ -133,6 +135,9 @@ impl Server {
                     self.clients[at].fill();
                     self.serve(at);
                 }
+            }
+            for (task, account) in self.table.advance_terminations() {
+                self.tell(&task, account.as_ref());
             }
             for client in &mut self.clients {
                 client.flush();
@@ -214,9 +219,10 @@ impl Server {
         };
         let table = &self.table;
         let tidy = [table.groups.next(), table.spare.next(), table.ahead.next()];
-        let until = until.into_iter().chain(tidy.into_iter().flatten()).min()?;
-        let wait = until.saturating_duration_since(Instant::now());
-        Timespec::try_from(wait).ok()
+        let until = until.into_iter().chain(tidy.into_iter().flatten()).min();
+        let wait = until.map(|until| until.saturating_duration_since(Instant::now()));
+        let terminations = table.terminations().values().map(Termination::wait);
+        Timespec::try_from(terminations.chain(wait).min()?).ok()
     }
 
     fn take_signals(&mut self) {
@@ -304,6 +310,12 @@ impl Server {
                 },
                 None => Body::Refused(format!("there is no signal {signal}")),
             },
+            Request::Terminate { key, grace_ms } => {
+                match self.table.terminate(&key, Duration::from_millis(grace_ms)) {
+                    Ok(()) => Body::Done,
+                    Err(_) => Body::NoSuchTask,
+                }
+            }
             Request::List => Body::Tasks(self.table.list()),
             Request::Subscribe => {
                 client.subscribed = true;
@@ -378,7 +390,7 @@ impl Server {
             Some(Ending::Asked(earlier)) => *earlier = until.min(*earlier),
             Some(Ending::Forced(_)) => {}
             None => {
-                self.table.signal_all(Signal::TERM);
+                self.table.terminate_all(grace);
                 self.ending = Some(Ending::Asked(until));
             }
         }
@@ -418,7 +430,7 @@ impl Server {
 
     /// KILL to everything that tasks started, their orphans too; true if nothing is left.
     fn force(&mut self) -> bool {
-        self.table.signal_all(Signal::KILL);
+        self.table.kill_all();
         self.reap();
         let orphans = process::living_children(std::process::id());
         for &number in &orphans {

@@ -595,12 +595,24 @@ const EVENTS: [c_int; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGHUP, libc::SI
 
 /// A descriptor that is readable when a signal waits.
 pub(crate) fn signals() -> io::Result<OwnedFd> {
+    block(&EVENTS)
+}
+
+/// Blocks TERM in the calling thread. The descriptor becomes readable when the signal arrives.
+///
+/// # Errors
+/// No descriptor is available.
+pub fn defer_term() -> io::Result<OwnedFd> {
+    block(&[libc::SIGTERM])
+}
+
+fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
     let mut set = MaybeUninit::<libc::sigset_t>::uninit();
     // SAFETY: the set is written by `sigemptyset` before it is used, and a descriptor that the kernel
     // has just given out belongs to nobody else.
     unsafe {
         libc::sigemptyset(set.as_mut_ptr());
-        for signal in EVENTS {
+        for &signal in signals {
             libc::sigaddset(set.as_mut_ptr(), signal);
         }
         if libc::sigprocmask(libc::SIG_BLOCK, set.as_ptr(), ptr::null_mut()) < 0 {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{
@@ -17,14 +17,16 @@ use rustix::process::{
 use shoal_failpoint::{Point, pass};
 
 use crate::account::Accountant;
+use crate::census::{Census, Member};
 use crate::groups::{self, Groups};
 use crate::journal::{Journal, Record};
 use crate::network::Spare;
 use crate::process::{self, BootId};
-use crate::protocol::{Account, Confinement, End, Failure, Seclusion, Spec, State, Task};
+use crate::protocol::{Account, Confinement, End, Failure, Seclusion, Spec, Spent, State, Task};
 use crate::rights::Step;
 use crate::spawn::{self, Prepared, SpawnError};
 use crate::stack::Ahead;
+use crate::termination::{Progress, Termination};
 use crate::{complain, limits};
 
 /// How a task is, as far as its keeper needs to know.
@@ -53,6 +55,8 @@ pub(crate) struct Table {
     entries: BTreeMap<String, Entry>,
     /// Keys of our own children.
     children: BTreeMap<i32, String>,
+    /// Running tasks that were asked to terminate.
+    terminations: BTreeMap<String, Termination>,
     /// Control groups that may be there, also of tasks that are forgotten.
     pub groups: Groups,
     /// For a process without a network.
@@ -74,7 +78,7 @@ pub(crate) struct NotRunning;
 impl Table {
     /// The table of a journal; what an earlier keeper started is found again.
     pub fn recover(journal: Journal, records: Vec<Record>) -> io::Result<Table> {
-        let mut table = Table::of(journal, records, BTreeMap::new())?;
+        let mut table = Table::of(journal, records, BTreeMap::new(), BTreeMap::new())?;
         table.shorten()?;
         Ok(table)
     }
@@ -84,8 +88,9 @@ impl Table {
         journal: Journal,
         records: Vec<Record>,
         children: BTreeMap<i32, String>,
+        terminations: BTreeMap<String, Termination>,
     ) -> io::Result<Table> {
-        let mut table = Table::of(journal, records, children)?;
+        let mut table = Table::of(journal, records, children, terminations)?;
         // Nobody is subscribed yet: those that have ended meanwhile are told with the first list.
         table.reap();
         Ok(table)
@@ -95,6 +100,7 @@ impl Table {
         journal: Journal,
         records: Vec<Record>,
         children: BTreeMap<i32, String>,
+        terminations: BTreeMap<String, Termination>,
     ) -> io::Result<Table> {
         let nothing =
             rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
@@ -104,6 +110,7 @@ impl Table {
             nothing,
             entries: BTreeMap::new(),
             children,
+            terminations,
             groups: Groups::default(),
             spare: Spare::default(),
             ahead: Ahead::default(),
@@ -124,6 +131,9 @@ impl Table {
                 None => table.find_again(key, started),
             }
         }
+        let entries = &table.entries;
+        let runs = |key: &String| entries.get(key).is_some_and(|e| e.process.is_some());
+        table.terminations.retain(|key, _| runs(key));
         table.end_groups();
         Ok(table)
     }
@@ -204,9 +214,13 @@ impl Table {
         }
     }
 
-    /// The process of a task, if it is a child of ours. That may have ended, and waits for us.
+    /// The process of a task, if it is a child of ours. That may have ended, and waits for us or was reaped
+    /// during a termination.
     fn child(&self, key: &str, number: u32) -> Option<Pid> {
         let pid = process::pid(number)?;
+        if self.has_lost_leader(key) {
+            return Some(pid);
+        }
         let child = self.children.get(&pid.as_raw_nonzero().get())?;
         (child == key).then_some(pid)
     }
@@ -372,11 +386,72 @@ impl Table {
     ///
     /// # Errors
     /// [`NotRunning`] if no process of that task runs.
-    pub fn signal(&self, key: &str, signal: Signal) -> Result<(), NotRunning> {
+    pub fn signal(&mut self, key: &str, signal: Signal) -> Result<(), NotRunning> {
+        if signal == Signal::KILL
+            && let Some(termination) = self.terminations.get_mut(key)
+        {
+            termination.shorten(Duration::ZERO);
+            return Ok(());
+        }
+        self.send(key, signal)
+    }
+
+    /// Begins the graceful termination of a task, or shortens its grace period.
+    ///
+    /// # Errors
+    /// [`NotRunning`] if no process of that task runs.
+    pub fn terminate(&mut self, key: &str, grace: Duration) -> Result<(), NotRunning> {
+        if let Some(termination) = self.terminations.get_mut(key) {
+            termination.shorten(grace);
+            return Ok(());
+        }
+        let process = self.leader(key)?;
+        let leader = Member {
+            pid: number(process.pid),
+            started: process.started,
+        };
+        let termination = Termination::new(leader, grace);
+        self.terminations.insert(key.to_owned(), termination);
+        Ok(())
+    }
+
+    /// Sends the signals that are due, and returns the terminating tasks that have ended.
+    pub fn advance_terminations(&mut self) -> Vec<(Task, Option<Account>)> {
+        let (census, mut over) = (Census::default(), Vec::new());
+        for (key, termination) in &mut self.terminations {
+            match termination.advance((key, self.groups.of(key)), &census, &self.children) {
+                Progress::Wait => {}
+                Progress::Kill => over.push((key.clone(), None)),
+                Progress::Ended(end, spent) => over.push((key.clone(), Some((end, spent)))),
+            }
+        }
+        let mut ended = Vec::new();
+        for (key, exit) in over {
+            match exit {
+                Some((end, spent)) => ended.extend(self.end_accounted(&key, end, spent)),
+                None => _ = self.send(&key, Signal::KILL),
+            }
+        }
+        ended
+    }
+
+    /// The terminations in progress, by key.
+    pub fn terminations(&self) -> &BTreeMap<String, Termination> {
+        &self.terminations
+    }
+
+    fn has_lost_leader(&self, key: &str) -> bool {
+        let termination = self.terminations.get(key);
+        termination.is_some_and(Termination::has_lost_leader)
+    }
+
+    /// The first process of a task, while its pid still belongs to it.
+    fn leader(&self, key: &str) -> Result<&Process, NotRunning> {
         let process = self
             .entries
             .get(key)
             .and_then(|entry| entry.process.as_ref())
+            .filter(|_| !self.has_lost_leader(key))
             .ok_or(NotRunning)?;
         if process.adopted.is_some() {
             // Not our child, so its number is not ours to keep.
@@ -386,6 +461,11 @@ impl Table {
                 return Err(NotRunning);
             }
         }
+        Ok(process)
+    }
+
+    fn send(&self, key: &str, signal: Signal) -> Result<(), NotRunning> {
+        let process = self.leader(key)?;
         // The kernel keeps from the first process of a namespace what that does not expect.
         let signal = match process::takes(number(process.pid), signal) {
             true => signal,
@@ -397,11 +477,17 @@ impl Table {
         kill_process_group(process.pid, signal).map_err(|_| NotRunning)
     }
 
-    /// Sends a signal to all that runs.
-    pub fn signal_all(&self, signal: Signal) {
-        for key in self.entries.keys() {
-            // Those that do not run need none.
-            let _ = self.signal(key, signal);
+    /// Begins the graceful termination of all running tasks.
+    pub fn terminate_all(&mut self, grace: Duration) {
+        for key in self.entries.keys().cloned().collect::<Vec<_>>() {
+            let _not_running = self.terminate(&key, grace);
+        }
+    }
+
+    /// Sends KILL to all running tasks.
+    pub fn kill_all(&mut self) {
+        for key in self.entries.keys().cloned().collect::<Vec<_>>() {
+            let _not_running = self.signal(&key, Signal::KILL);
         }
     }
 
@@ -415,25 +501,47 @@ impl Table {
         let mut ended = Vec::new();
         while let Some(pid) = spawn::ended_child() {
             let key = self.children.remove(&pid.as_raw_nonzero().get());
-            if key.is_some() {
+            let is_terminating = |key: &String| self.terminations.contains_key(key);
+            if key.as_ref().is_some_and(|key| !is_terminating(key)) {
                 // What the task left behind in its group ends with it. Its number is still its own.
                 let _ = kill_process_group(pid, Signal::KILL);
             }
-            let account = (self.accountant.as_ref().zip(key.as_ref()))
-                .and_then(|(by, key)| Some(by.account(spawn::spent(pid)?, self.groups.of(key))));
+            let is_accounted = self.accountant.is_some() && key.is_some();
+            let spent = is_accounted.then(|| spawn::spent(pid)).flatten();
             let status = match waitpid(Some(pid), WaitOptions::NOHANG) {
                 Ok(Some((_, status))) => status,
                 Ok(None) | Err(_) => break,
             };
-            if let Some(key) = key {
-                ended.extend(self.end(&key, end_of(status)).map(|task| (task, account)));
+            let Some(key) = key else {
+                continue;
+            };
+            match self.terminations.get_mut(&key) {
+                Some(termination) => termination.leader_exited(end_of(status), spent),
+                None => ended.extend(self.end_accounted(&key, end_of(status), spent)),
             }
         }
         ended
     }
 
+    /// Reads a task's resource usage from its cgroups, and then ends it.
+    fn end_accounted(
+        &mut self,
+        key: &str,
+        end: End,
+        spent: Option<Spent>,
+    ) -> Option<(Task, Option<Account>)> {
+        let account = self.accountant.as_ref().zip(spent);
+        let account = account.map(|(by, spent)| by.account(spent, self.groups.of(key)));
+        Some((self.end(key, end)?, account))
+    }
+
     /// A process that an earlier keeper started has ended.
     pub fn adopted_ended(&mut self, key: &str) -> Option<Task> {
+        if let Some(termination) = self.terminations.get_mut(key) {
+            termination.leader_exited(End::Unknown, None);
+            self.entries.get_mut(key)?.process.as_mut()?.adopted = None;
+            return None;
+        }
         if let Some(process) = self.entries.get(key).and_then(|e| e.process.as_ref()) {
             // The leader is gone, but its group may live, and then the number is still the group's.
             let _ = kill_process_group(process.pid, Signal::KILL);
@@ -447,6 +555,7 @@ impl Table {
         let at = now();
         entry.state = State::Ended { end, at };
         entry.process = None;
+        self.terminations.remove(key);
         let key = key.to_owned();
         pass(Point::KeeperReaped);
         if let Err(error) = self.journal.append(&Record::Ended {
@@ -682,7 +791,7 @@ mod tests {
         for record in &records {
             journal.append(record).unwrap();
         }
-        let table = Table::recover(journal, records).unwrap();
+        let mut table = Table::recover(journal, records).unwrap();
         let found = table.get(&key).unwrap();
         assert!(
             matches!(found.state, State::Running { pid, .. } if pid == process.0.id()),

@@ -135,7 +135,11 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         let _gone = control.write_all(&[0, a, b, c, d]);
     }
     let holder = entry.ends_with.unwrap_or(entry.task);
-    wait(control, &child, holder).map_err(|error| format!("the command was lost: {error}"))?;
+    let term = wait(control, &child, holder);
+    let term = term.map_err(|error| format!("the command was lost: {error}"))?;
+    if is_terminating(term.as_ref()) {
+        rest::wait(child.id(), group.as_ref());
+    }
     rest::end(child.id(), group.as_ref());
     let status = child.wait().map_err(|error| error.to_string())?;
     let outcome = outcome(status);
@@ -183,11 +187,15 @@ fn receive(control: &mut UnixStream) -> io::Result<(Vec<u8>, [OwnedFd; 3])> {
 
 /// Waits until the command has ended, which leaves it to be reaped. Hands on signals, and ends it once the agent
 /// is gone; or once its holder is, if the agent let it go on alone.
-fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<()> {
+///
+/// A detached command shares the grace period of its task. This process then defers TERM, and returns the descriptor
+/// that reports it. The keeper kills both processes at the end of the grace period.
+fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<Option<OwnedFd>> {
     let pid = pid(child.id());
     let watch = rustix::process::pidfd_open(pid, PidfdFlags::empty())?;
     let mut force_at: Option<Instant> = None;
     let mut alone: Option<OwnedFd> = None;
+    let mut term: Option<OwnedFd> = None;
     loop {
         let other = match &alone {
             Some(holder) => PollFd::new(holder, PollFlags::IN),
@@ -195,7 +203,8 @@ fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<()> {
         };
         let mut events = [PollFd::new(&watch, PollFlags::IN), other];
         // A control that is closed would wake this for ever.
-        let listened = if force_at.is_some() { 1 } else { 2 };
+        let is_ending = force_at.is_some() || is_terminating(term.as_ref());
+        let listened = if is_ending { 1 } else { 2 };
         let pause = force_at.map(|at| at.saturating_duration_since(Instant::now()));
         let pause = pause.and_then(|pause| Timespec::try_from(pause).ok());
         match poll(&mut events[..listened], pause.as_ref()) {
@@ -204,20 +213,20 @@ fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<()> {
         }
         let (ended, told) = (events[0].revents(), events[1].revents());
         if !ended.is_empty() {
-            return Ok(());
+            return Ok(term);
         }
         if force_at.is_some_and(|at| at <= Instant::now()) {
             // It may end by itself at this moment.
             let _ended = rustix::process::kill_process_group(pid, Signal::KILL);
             let _ended = rustix::process::kill_process(pid, Signal::KILL);
             force_at = Some(Instant::now() + limits::EXEC_GRACE);
-        } else if force_at.is_none() && !told.is_empty() {
+        } else if force_at.is_none() && !told.is_empty() && !is_terminating(term.as_ref()) {
             let said = match &alone {
                 Some(_) => None,
                 None => order(control),
             };
             match said {
-                Some(LET_GO) => alone = watch_of(holder),
+                Some(LET_GO) => (alone, term) = (watch_of(holder), shoal_keeper::defer_term().ok()),
                 Some(signal) => send(pid, Signal::from_named_raw(i32::from(signal))),
                 None => {
                     send(pid, Some(Signal::HUP));
@@ -227,6 +236,12 @@ fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<()> {
             }
         }
     }
+}
+
+/// Whether a deferred TERM has arrived.
+fn is_terminating(term: Option<&OwnedFd>) -> bool {
+    let now = Timespec::default();
+    term.is_some_and(|term| poll(&mut [PollFd::new(term, PollFlags::IN)], Some(&now)) == Ok(1))
 }
 
 /// What the agent says; nothing if it is gone.

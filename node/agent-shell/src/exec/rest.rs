@@ -76,6 +76,16 @@ fn keeps_to_processors(group: &Path) -> bool {
     group.join("cpuset.mem_exclusive").exists()
 }
 
+/// Waits until the processes that a command left behind have exited.
+pub fn wait(command: u32, group: Option<&OwnGroup>) {
+    while !left_behind(command, group).is_empty() {
+        let _paused = poll(
+            &mut [],
+            Timespec::try_from(limits::EXEC_WATCH).ok().as_ref(),
+        );
+    }
+}
+
 /// Ends whatever a command left behind that has ended itself. Its number is its own still, so that nobody else's
 /// are meant.
 pub fn end(command: u32, group: Option<&OwnGroup>) {

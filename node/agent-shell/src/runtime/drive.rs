@@ -352,12 +352,16 @@ impl Driver {
         if self.signal_container(&task, signal) {
             return;
         }
-        let signal = match signal {
-            Signal::Term => 15,
-            Signal::Kill => 9,
-        };
         let key = keeper::key_text(&task);
-        self.order(task, Request::Signal { key, signal });
+        let request = match signal {
+            Signal::Term => {
+                let grace = self.agent.grace_left(&task).as_millis();
+                let grace_ms = u64::try_from(grace).unwrap_or(u64::MAX);
+                Request::Terminate { key, grace_ms }
+            }
+            Signal::Kill => Request::Signal { key, signal: 9 },
+        };
+        self.order(task, request);
     }
 
     /// Does everything that the machine wants.

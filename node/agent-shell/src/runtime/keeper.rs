@@ -430,9 +430,14 @@ impl<'a> Link<'a> {
     }
 
     /// Adds an order to what the keeper is to hear, unless the order is of an earlier life, or cannot be carried out.
-    async fn order(&mut self, order: Order, out: &mut Vec<u8>) -> io::Result<()> {
+    async fn order(&mut self, mut order: Order, out: &mut Vec<u8>) -> io::Result<()> {
         if order.life != self.life {
             return Ok(());
+        }
+        if self.is_too_old_for(&order)
+            && let Request::Terminate { key, .. } = order.request
+        {
+            order.request = Request::Signal { key, signal: 15 };
         }
         let is_hint = matches!(order.request, Request::Stack { .. });
         let why = match frame(&order.request) {
@@ -672,7 +677,10 @@ mod tests {
         let order = Order {
             life,
             task: key_of(&key).unwrap(),
-            request: signal.clone(),
+            request: Request::Terminate {
+                key: key.clone(),
+                grace_ms: 3000,
+            },
         };
         orders.send(order).await.unwrap();
         assert_eq!(hear(&mut agent, &mut frames).await, signal);

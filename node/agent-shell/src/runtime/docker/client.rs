@@ -139,7 +139,7 @@ impl Client {
         // What is a name is no option.
         ImageName::parse(&image.name)?;
         let has_it = ["image", "inspect", "--format={{.Id}}", &*image.name];
-        if !image.fresh && self.ask(&has_it).is_ok() {
+        if !image.fresh && self.tell(&has_it, "", limits::TOOL_TIME, cancel).is_ok() {
             return Ok(());
         }
         let pull = ["pull", "--quiet", &*image.name];
@@ -166,6 +166,9 @@ impl Client {
         let Err(why) = create() else {
             return Ok(());
         };
+        if cancel.is_cancelled() {
+            return Err(why);
+        }
         match self.look(name) {
             // A keeper that is gone started it, and the next one finds it running.
             Some(seen) if seen.process.is_some() => Ok(()),
@@ -208,6 +211,10 @@ impl Client {
             Signal::Kill => "KILL".to_owned(),
             Signal::Term => {
                 let seen = self.look(name);
+                let is_term = |seen: &&Seen| [TERM, "SIGTERM", "15"].contains(&&*seen.signal);
+                if let Some(init) = seen.as_ref().filter(is_term).and_then(|seen| seen.process) {
+                    shoal_keeper::terminate_behind_init(init);
+                }
                 seen.map_or_else(|| TERM.to_owned(), |seen| seen.signal)
             }
         };
