@@ -1,7 +1,10 @@
 //! A cancellation flag for blocking work such as downloads and image pulls.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::Notify;
 
 /// Says that nobody wants the files any more.
 #[derive(Clone, Debug, Default)]
@@ -11,12 +14,42 @@ pub struct Cancel(Arc<Causes>);
 struct Causes {
     unwanted: AtomicBool,
     superseded: AtomicBool,
+    changed: Notify,
 }
+
+/// The error of interrupted work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cancelled;
+
+impl fmt::Display for Cancelled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("cancelled because the task was killed")
+    }
+}
+
+impl std::error::Error for Cancelled {}
 
 impl Cancel {
     /// From here on every read fails.
     pub fn cancel(&self) {
         self.0.unwanted.store(true, Ordering::Release);
+        self.0.changed.notify_waiters();
+    }
+
+    /// Runs `work` until it completes or the flag is set.
+    ///
+    /// # Errors
+    /// The flag was set, and `work` was dropped.
+    pub async fn interrupt<T>(&self, work: impl Future<Output = T>) -> Result<T, Cancelled> {
+        // Created before the check, so that no notification is lost in between.
+        let changed = self.0.changed.notified();
+        if self.is_cancelled() {
+            return Err(Cancelled);
+        }
+        tokio::select! {
+            done = work => Ok(done),
+            () = changed => Err(Cancelled),
+        }
     }
 
     /// The same, as somebody else begins anew: that it fails is no fault of its task.

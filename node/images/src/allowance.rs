@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use shoal_host::cancel::Cancel;
 use shoal_host::reserve::Reserve;
+use tokio::runtime::Handle;
 
 use crate::limits::{self, RESERVE_FILE_BYTES};
 
@@ -30,6 +31,15 @@ impl Allowance {
             cancel,
             reserve: Reserve::of(home),
         }
+    }
+
+    /// Blocks on a network operation until it completes or the pull is cancelled.
+    ///
+    /// # Errors
+    /// The error of `work`, or the cancellation.
+    pub fn block_on<T>(&self, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+        let done = Handle::current().block_on(self.cancel.interrupt(work));
+        done.map_err(|cancelled| cancelled.to_string())?
     }
 
     /// Takes these bytes.

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use shoal_agent::image::{Config, Descriptor, Digest, ImageName};
 use shoal_api::Image;
-use tokio::runtime::Handle;
 
 use crate::allowance::Allowance;
 use crate::layers::{Pinned, name_of, names_of};
@@ -116,13 +115,12 @@ impl Images {
             (None, None) => None,
         };
         let registry = Registry::new(host, repository, login, &self.sources, allowance);
-        let runtime = Handle::current();
-        let Some(draft) = runtime.block_on(registry.draft(name))? else {
+        let Some(draft) = allowance.block_on(registry.draft(name))? else {
             return Ok(None);
         };
         let bring = |layer: &Descriptor, plain: &Digest, to: &Path| {
             let mut file = self.layers.scratch().map_err(|error| error.to_string())?;
-            runtime.block_on(registry.download(layer, &mut file))?;
+            allowance.block_on(registry.download(layer, &mut file))?;
             let start = file.seek(SeekFrom::Start(0));
             start.map_err(|error| error.to_string())?;
             let packed = Some((&layer.digest, layer.size));

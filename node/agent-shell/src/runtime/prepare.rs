@@ -314,8 +314,9 @@ impl Workshop {
         cancel: &Cancel,
     ) {
         let prepare = |spawn: &Spawn| {
-            let (workshop, spawn, cancel) = (self.clone(), spawn.clone(), cancel.clone());
-            turns.take(async { spawn_blocking(move || workshop.prepare(&spawn, &cancel)).await })
+            let (workshop, spawn, own) = (self.clone(), spawn.clone(), cancel.clone());
+            let work = async { spawn_blocking(move || workshop.prepare(&spawn, &own)).await };
+            turns.take(cancel, work)
         };
         let early = match self.takes_nothing(&expected) {
             true => Some(prepare(&expected).await),

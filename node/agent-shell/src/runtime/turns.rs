@@ -1,5 +1,6 @@
 //! How many tasks have their files fetched at one time, so that a server that trickles holds up nobody else's.
 
+use shoal_host::cancel::Cancel;
 use tokio::sync::Semaphore;
 
 use crate::limits;
@@ -20,9 +21,9 @@ impl Turns {
         }
     }
 
-    /// Carries this out once there is a place for it.
-    pub async fn take<T>(&self, work: impl Future<Output = T>) -> T {
-        let place = self.places.acquire().await;
+    /// Carries this out once there is a place for it. Cancelled work skips the queue, because it fails at once.
+    pub async fn take<T>(&self, cancel: &Cancel, work: impl Future<Output = T>) -> T {
+        let place = cancel.interrupt(self.places.acquire()).await;
         tokio::pin!(work);
         let long = async {
             tokio::time::sleep(limits::FETCH_TURN).await;
@@ -47,15 +48,23 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_takes_long_makes_room_once_there_is_some() {
-        let turns = Turns::new(1, 1);
+        let (turns, cancel) = (Turns::new(1, 1), Cancel::default());
         let long = limits::FETCH_TURN * 4;
-        let stuck = || timeout(long, turns.take(pending::<()>()));
+        let stuck = || timeout(long, turns.take(&cancel, pending::<()>()));
         let begun = Instant::now();
-        let (_, next) = tokio::join!(stuck(), turns.take(async { begun.elapsed() }));
+        let (_, next) = tokio::join!(stuck(), turns.take(&cancel, async { begun.elapsed() }));
         assert!(next >= limits::FETCH_TURN && next < long, "{next:?}");
         let begun = Instant::now();
-        let last = turns.take(async { begun.elapsed() });
+        let last = turns.take(&cancel, async { begun.elapsed() });
         let (_, _, last) = tokio::join!(stuck(), stuck(), last);
         assert!(last >= long, "{last:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn cancelled_work_leaves_the_queue() {
+        let (turns, cancel) = (Turns::new(0, 0), Cancel::default());
+        let queued = timeout(limits::FETCH_TURN, turns.take(&cancel, async { 7 }));
+        let (done, ()) = tokio::join!(biased; queued, async { cancel.cancel() });
+        assert_eq!(done, Ok(7));
     }
 }

@@ -10,6 +10,7 @@ use flate2::read::MultiGzDecoder;
 use shoal_images::Gate;
 use tar::EntryType;
 
+use super::interruptible::Interruptible;
 use super::tree::Tree;
 use super::{Budget, Counted};
 use crate::runtime::network::search_path;
@@ -145,7 +146,8 @@ fn untar_by(
         let why = format!("it takes the program '{program}', which cannot be run: {error}");
         io::Error::new(error.kind(), why)
     })?;
-    let mut plain = process.stdout.take().expect("it is piped");
+    let plain = process.stdout.take().expect("it is piped");
+    let mut plain = Interruptible(plain, budget.cancel.clone());
     let mut unpacked = untar(&mut plain, tree, budget);
     if unpacked.is_ok() {
         // Archives are filled up to a round length, and the program ends well only if somebody reads that.

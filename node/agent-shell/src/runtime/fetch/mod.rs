@@ -5,6 +5,7 @@
 
 mod archive;
 mod cache;
+mod interruptible;
 mod source;
 mod tree;
 

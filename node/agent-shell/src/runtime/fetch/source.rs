@@ -2,6 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -14,6 +16,7 @@ use shoal_keeper::protocol::Identity;
 use tokio::runtime::Handle;
 
 use super::cache::Version;
+use super::interruptible::Interruptible;
 use super::{Budget, Counted, shown};
 use crate::limits;
 
@@ -40,19 +43,27 @@ pub fn copy(
     budget: &mut Budget,
 ) -> io::Result<Fetched> {
     if is_remote(uri) {
-        return Handle::current().block_on(download(uri, known, to, budget));
+        let cancel = budget.cancel.clone();
+        let download = cancel.interrupt(download(uri, known, to, budget));
+        let done = Handle::current().block_on(download);
+        return done.map_err(io::Error::other)?;
     }
     let path = uri.strip_prefix("file://").unwrap_or(uri);
     let copied = match owner {
-        None => copy_from(File::open(path)?, to, budget),
+        None => {
+            // Without the flag, opening a FIFO would block until it has a writer.
+            let mut options = File::options();
+            options.read(true).custom_flags(libc::O_NONBLOCK);
+            copy_from(options.open(path)?, to, budget)
+        }
         Some(owner) => copy_as(owner, path, to, budget),
     };
     copied.map(|()| Fetched::Whole(Version::default()))
 }
 
-fn copy_from(from: impl io::Read, to: &mut File, budget: &mut Budget) -> io::Result<()> {
+fn copy_from(from: impl io::Read + AsFd, to: &mut File, budget: &mut Budget) -> io::Result<()> {
     let mut from = Counted {
-        inner: from,
+        inner: Interruptible(from, budget.cancel.clone()),
         budget,
     };
     io::copy(&mut from, to)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{EntryType, Header};
+use tokio::task::JoinHandle;
 use zip::write::SimpleFileOptions;
 
 use super::*;
@@ -558,4 +559,56 @@ fn folders_on_the_way_to_a_file_count_for_the_quota() {
         Cancel::default(),
     );
     assert!(why.unwrap_err().contains("exceeds the task's quota"));
+}
+
+/// Starts a fetch through a cache, and returns the flag that cancels it.
+fn start(cache: &Arc<Cache>, value: &str) -> (Cancel, JoinHandle<Result<(), String>>) {
+    let (cache, uri, cancel) = (Arc::clone(cache), uri(value), Cancel::default());
+    let flag = cancel.clone();
+    let work = tokio::task::spawn_blocking(move || {
+        let (sandbox, kept) = (tempfile::tempdir().unwrap(), [Arc::clone(&uri.value)]);
+        let order = Order {
+            cache: Some(&cache),
+            kept: &kept,
+            ..PLAIN
+        };
+        fetch(&[uri], sandbox.path(), order, flag)
+    });
+    (cancel, work)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_interrupts_a_download_and_another_task_takes_it_over() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let folder = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(folder.path().to_owned(), 1024));
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/file", server.local_addr().unwrap());
+    let (kill, killed) = start(&cache, &url);
+    let _silent = server.accept().await.unwrap();
+    let (_, waiting) = start(&cache, &url);
+    kill.cancel();
+    let error = tokio::time::timeout(limits::FETCH_STALL / 2, killed).await;
+    let error = error.unwrap().unwrap().unwrap_err();
+    assert!(error.contains("cancelled"), "{error}");
+    let (mut second, _) = server.accept().await.unwrap();
+    assert!(second.read(&mut [0; 1024]).await.unwrap() > 0);
+    let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\nx";
+    second.write_all(answer).await.unwrap();
+    assert_eq!(waiting.await.unwrap(), Ok(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_interrupts_a_local_source_that_blocks() {
+    let folder = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(folder.path().to_owned(), 0));
+    let fifo = folder.path().join("fifo");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, rustix::fs::Mode::RWXU).unwrap();
+    let (kill, killed) = start(&cache, fifo.to_str().unwrap());
+    // Returns once the fetcher has opened the other end.
+    let _silent = File::options().write(true).open(&fifo).unwrap();
+    kill.cancel();
+    let error = killed.await.unwrap().unwrap_err();
+    assert!(error.contains("cancelled"), "{error}");
 }
