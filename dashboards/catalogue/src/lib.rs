@@ -234,6 +234,10 @@ catalogue! {
         "Processes that the keeper knows and the agent of this node does not.";
     AGENT_RESTARTED = Kind::Counter, "shoal_agent_restarted_tasks_total", [],
         "Processes of tasks that the agent of this node started again by itself, as no master heard of their end.";
+    AGENT_CHECKS_SKIPPED = Kind::Counter, "shoal_agent_checks_skipped_total", [],
+        "Checks that this agent could not run, for example for lack of file descriptors. They do not count against tasks.";
+    AGENT_CHECK_FALLBACKS = Kind::Counter, "shoal_agent_check_loopback_fallbacks_total", [],
+        "Checks that failed on the host address of a task and passed on loopback.";
     AGENT_CLOCK_UNTRUSTED = Kind::Gauge, "shoal_agent_clock_untrusted", [],
         "Whether the clock of this agent is before the last time that it knew, or far from those of others: 1 or 0.";
     TASK_CPU = Kind::Scraped, "shoal_task_cpu_seconds_total", ["framework", "task"],

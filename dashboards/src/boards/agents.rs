@@ -93,6 +93,16 @@ fn tasks() -> Row {
                 format!("sum by (kind) ({updates})"),
             ),
             lines(
+                "Check warnings",
+                Unit::PerSecond,
+                "skipped by {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_CHECKS_SKIPPED, &[])),
+            )
+            .with(
+                "loopback only on {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_CHECK_FALLBACKS, &[])),
+            ),
+            lines(
                 "Stray processes",
                 Unit::PerSecond,
                 "{{instance}}",

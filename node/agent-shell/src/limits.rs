@@ -48,6 +48,14 @@ pub const ROOM_AGAIN: u64 = 2 * ROOM_LEAST;
 pub const FILES_LEAST: u64 = 64;
 /// Tasks that are looked at at one time. Full: the next one waits. Ours.
 pub const PROBES: usize = 128;
+/// The agent runs at most one check for this many descriptors of its limit, so that checks cannot use them up. Ours.
+pub const DESCRIPTORS_PER_PROBE: u64 = 4;
+/// How long a check waits for a connection to the host address before it also tries loopback. Ours.
+pub const PROBE_HEAD_START: Duration = Duration::from_millis(500);
+/// A timeout that the agent notices this much too late does not count: the agent itself was stalled. Ours.
+pub const PROBE_STALL: Duration = Duration::from_secs(2);
+/// The longest pause between two polls for the exit of a check command. Ours.
+pub const PROBE_POLL: Duration = Duration::from_millis(50);
 /// How often the answer to a check may point to another path. Ours.
 pub const REDIRECTS: usize = 10;
 /// Tasks whose files are fetched at one time. Full: the next one waits. Ours.

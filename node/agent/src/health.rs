@@ -122,25 +122,35 @@ impl Agent {
         self.timers
             .set(Timer::Check(task.clone(), kind), self.now + wait);
         match kind {
-            CheckKind::State => self.state_found(task, found),
-            CheckKind::Health(place) if found.is_good() => self.health_good(task, place),
+            CheckKind::State => self.state_found(task, found, why),
+            CheckKind::Health(place) if found.is_good() => self.health_good(task, place, why),
             CheckKind::Health(place) => self.health_bad(task, place, why),
         }
     }
 
-    fn state_found(&mut self, task: &TaskKey, found: Found) {
+    /// The agent could not run a check. The task keeps its health and its count of failures.
+    pub(crate) fn not_probed(&mut self, task: &TaskKey, kind: CheckKind) {
+        if let Some((_, pace)) = self.watched(task, kind) {
+            let wait = (pace.interval).clamp(limits::CHECK_WAIT_MIN, limits::CHECK_RETRY);
+            self.timers
+                .set(Timer::Check(task.clone(), kind), self.now + wait);
+        }
+    }
+
+    fn state_found(&mut self, task: &TaskKey, found: Found, why: &str) {
         let findings = self.findings(task);
         if findings.check != Some(found) {
             let findings = Findings {
                 check: Some(found),
                 ..findings
             };
-            self.say_found(task, findings, Reason::CheckStatusUpdated, "");
+            let warning = if found.is_good() { why } else { "" };
+            self.say_found(task, findings, Reason::CheckStatusUpdated, warning);
         }
     }
 
     /// Told once, and again after failures.
-    fn health_good(&mut self, task: &TaskKey, place: u8) {
+    fn health_good(&mut self, task: &TaskKey, place: u8, warning: &str) {
         let findings = self.findings(task);
         let look = self.look(task, place);
         (look.failures, look.good) = (0, Some(true));
@@ -150,7 +160,7 @@ impl Agent {
                 healthy,
                 ..findings
             };
-            self.say_found(task, findings, Reason::HealthCheckStatusUpdated, "");
+            self.say_found(task, findings, Reason::HealthCheckStatusUpdated, warning);
         }
     }
 
@@ -216,12 +226,15 @@ impl Agent {
         self.mint(task, minted);
     }
 
-    /// A task ran for as long as it may: it fails, without any grace.
+    /// A task ran for as long as it may: it fails. A job's run gets its grace period. As in Mesos, the task of an
+    /// external framework gets none.
     pub(crate) fn completion_due(&mut self, task: &TaskKey) {
         let running = |runtime: &crate::process::Runtime| runtime.stage == Stage::Running;
         if self.runtime.get(task).is_some_and(running) {
             self.record(Record::Overdue { task: task.clone() });
-            self.kill(self.book.fence, task, Some(Duration::ZERO), Saying::Nothing);
+            let is_job = task.framework.as_str() == shoal_api::job::FRAMEWORK_ID;
+            let grace = (!is_job).then_some(Duration::ZERO);
+            self.kill(self.book.fence, task, grace, Saying::Nothing);
         }
     }
 }

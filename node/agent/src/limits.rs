@@ -34,6 +34,8 @@ pub const KILL_GRACE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 pub const KILL_AGAIN: Duration = Duration::from_secs(5);
 /// A shorter pause between two checks of a task is made as long as this. Ours.
 pub const CHECK_WAIT_MIN: Duration = Duration::from_millis(100);
+/// A check that the agent could not run is retried after this time, or after its interval if that is shorter. Ours.
+pub const CHECK_RETRY: Duration = Duration::from_secs(5);
 /// A longer wait for a check or for the end of a task's time is cut to this. Ours.
 pub const CHECK_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A task is measured for at least so long until something of what it holds is lent; what counts is the most

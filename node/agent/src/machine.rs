@@ -200,6 +200,7 @@ impl Agent {
                 found,
                 why,
             } => self.probed(&task, kind, found, &why),
+            Input::NotProbed { task, kind } => self.not_probed(&task, kind),
             Input::FileRead {
                 connection,
                 request,

@@ -16,6 +16,12 @@ impl Agent {
         }
     }
 
+    /// The networks that a task has for itself, with its addresses in them.
+    pub fn networks_of(&self, task: &TaskKey) -> &[Joined] {
+        let runtime = self.runtime.get(task);
+        runtime.map_or(&[], |runtime| &runtime.networks)
+    }
+
     /// The source of an update with what is part of all that follows once it is known: what checks found, and where the
     /// task is.
     pub(crate) fn complete(&self, task: &TaskKey, source: Source) -> Source {

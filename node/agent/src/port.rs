@@ -116,8 +116,15 @@ pub enum Input {
         kind: CheckKind,
         /// The result; none if it took too long.
         found: Found,
-        /// For people, if that is not good.
+        /// The reason for a bad result, or a warning about a good one. May be empty.
         why: Arc<str>,
+    },
+    /// The answer to [`Output::Probe`] if the agent could not run the check. It says nothing about the task.
+    NotProbed {
+        /// The task.
+        task: TaskKey,
+        /// The check.
+        kind: CheckKind,
     },
     /// The answer to [`Output::ReadFile`].
     FileRead {
@@ -272,7 +279,7 @@ pub enum Output {
         /// Which.
         task: TaskKey,
     },
-    /// Have the keeper send a signal to the task's whole process group.
+    /// Have the keeper send a signal to all processes of the task.
     Signal {
         /// Which task.
         task: TaskKey,
@@ -284,7 +291,7 @@ pub enum Output {
         /// Which.
         task: TaskKey,
     },
-    /// Look at a running task once; answer `Probed`, whatever becomes of it.
+    /// Look at a running task once; answer `Probed` or `NotProbed`, whatever becomes of it.
     Probe {
         /// Which task.
         task: TaskKey,

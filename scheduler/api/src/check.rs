@@ -21,6 +21,9 @@ pub enum CheckKind {
 }
 
 /// One way to look at a task.
+///
+/// From release 0.2, an unspecified IP address (`0.0.0.0` or `::`) stands for the task's host address, with the loopback
+/// address of that family as the fallback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Probe {
     /// Run a command in the task's sandbox; exit code 0 is good.

@@ -19,6 +19,9 @@ use crate::time::Timestamp;
 /// What is said of a run that was ended for its [`JobSpec::limit`].
 pub const OVERDUE: &str = "it ran for longer than its maxCompletionTime";
 
+/// The id of the built-in framework that runs jobs.
+pub const FRAMEWORK_ID: &str = "shoal-jobs";
+
 /// A job's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Arc<str>", into = "Arc<str>")]

@@ -36,7 +36,7 @@ pub fn services_framework() -> FrameworkId {
 
 /// The framework of jobs; the same holds for it.
 pub fn jobs_framework() -> FrameworkId {
-    FrameworkId::new("shoal-jobs").expect("the id is well formed")
+    FrameworkId::new(shoal_api::job::FRAMEWORK_ID).expect("the id is well formed")
 }
 
 /// Whether nobody outside speaks for a framework.

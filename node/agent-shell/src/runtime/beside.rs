@@ -88,13 +88,13 @@ impl Hold {
         let runtime = Handle::current();
         // A thread never gets back what it gives away here, and its children have what it has.
         let spawned = std::thread::scope(|scope| {
-            let thread = scope.spawn(|| {
+            let thread = std::thread::Builder::new().spawn_scoped(scope, || {
                 let _entered = runtime.enter();
                 rustix::thread::set_no_new_privs(true)?;
                 command.spawn()
             });
-            thread.join()
-        });
+            thread.map(std::thread::ScopedJoinHandle::join)
+        })?;
         spawned.unwrap_or_else(|_| Err(io::Error::other("the thread that starts it panicked")))
     }
 

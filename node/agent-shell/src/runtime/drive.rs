@@ -7,32 +7,27 @@ use shoal_agent::frames::Frames;
 use shoal_agent::{
     Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Start, Ticket,
 };
-use shoal_api::check::{CheckKind, Probe};
 use shoal_api::session::FileError;
-use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
 use shoal_failpoint::{Point, pass};
 use shoal_host::clock;
 use shoal_host::stop::Stop;
 use shoal_keeper::protocol::Request;
 use shoal_peer::Stream;
-use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::callers::{Caller, Callers, Visit};
+use super::checks::Checks;
 use super::keeper::{self, KeeperNews, Life, Order};
 use super::prepare::Preparer;
-use super::probe::{self, Subject};
 use super::storage::{Caretaker, Running};
 use super::store::{Store, StoreEvent};
 use super::window::{Asks, Seen};
 use super::wire::Wires;
-use super::{ExecutorError, Status, command, oversubscription};
+use super::{ExecutorError, Status, oversubscription};
 use crate::limits;
-
-/// Turns for those who look at tasks.
-static PROBES: Semaphore = Semaphore::const_new(limits::PROBES);
 
 /// Everything that the loop holds.
 pub struct Driver {
@@ -47,8 +42,8 @@ pub struct Driver {
     pub unwritten: Unwritten,
     /// The first process of each task that runs, for whoever looks; bounded by what the keeper has.
     pub pids: BTreeMap<TaskKey, u32>,
-    /// The latest look at each task by each of its checks; of tasks that run.
-    pub looks: BTreeMap<(TaskKey, CheckKind), AbortHandle>,
+    /// The checks of running tasks.
+    pub checks: Checks,
     /// Executors of frameworks that wait for an answer, or listen.
     pub callers: Callers,
     /// Whether the machine wants to know what tasks use.
@@ -496,69 +491,7 @@ impl Driver {
 
     fn give_up(&mut self, task: &TaskKey) {
         self.preparer.give_up(task);
-        let all = (task.clone(), CheckKind::Health(0))..=(task.clone(), CheckKind::State);
-        let looks: Vec<_> = self.looks.range(all).map(|(key, _)| key.clone()).collect();
-        for key in looks {
-            if let Some(look) = self.looks.remove(&key) {
-                look.abort();
-            }
-        }
-    }
-
-    /// Looks at a task away from this loop.
-    fn probe(
-        &mut self,
-        task: TaskKey,
-        container: ContainerId,
-        assignment: Arc<Assignment>,
-        kind: CheckKind,
-    ) {
-        let (workshop, pid) = (
-            self.preparer.workshop.clone(),
-            self.pids.get(&task).copied(),
-        );
-        let sandbox = (workshop.sandboxes).path(assignment.agent, &task, container);
-        let key = (task.clone(), kind);
-        let look = tokio::spawn(async move {
-            let pid = workshop.around.first(&assignment, pid).await;
-            let _turn = PROBES.acquire().await;
-            let (probe, pace) = assignment.spec.probe(kind).expect("it has such a check");
-            let (whose, place) = (Arc::clone(&assignment), sandbox.clone());
-            let (http, events) = (workshop.around.http.clone(), workshop.events.clone());
-            let runs = matches!(probe, Probe::Command { .. });
-            let ready = tokio::task::spawn_blocking(move || {
-                let identity = command::identity(&whose, workshop.root)?;
-                let way = pid
-                    .filter(|_| runs)
-                    .map(|pid| workshop.way(&whose, pid, &place));
-                Ok::<_, String>((identity, way.transpose()?.flatten()))
-            });
-            let (found, why) = match ready.await {
-                Ok(Ok((identity, way))) => {
-                    let subject = Subject {
-                        assignment: &assignment,
-                        sandbox: &sandbox,
-                        agent: &http,
-                        identity: identity.as_ref(),
-                        pid,
-                        way: way.as_ref().map(|(program, entry)| (&**program, entry)),
-                    };
-                    probe::look(subject, probe, pace.timeout).await
-                }
-                Ok(Err(why)) => (probe.nothing(), why),
-                Err(error) => (probe.nothing(), error.to_string()),
-            };
-            let why = Arc::from(why);
-            let probed = Input::Probed {
-                task,
-                kind,
-                found,
-                why,
-            };
-            // An error means that the agent has stopped.
-            let _stopped = events.send(probed).await;
-        });
-        self.looks.insert(key, look.abort_handle());
+        self.checks.cancel(task);
     }
 
     fn remove_volume(&self, terms: &Arc<Terms>) {

@@ -7,6 +7,7 @@
 mod apart;
 mod beside;
 pub mod callers;
+mod checks;
 mod command;
 pub mod controllers;
 mod docker;
@@ -35,6 +36,7 @@ mod prepare;
 mod pressure;
 mod private;
 mod probe;
+mod reach;
 #[doc(hidden)]
 pub mod sample;
 mod sandbox;
@@ -218,7 +220,7 @@ impl Executor {
             status: show,
             life: None,
             unwritten: drive::Unwritten::default(),
-            looks: BTreeMap::new(),
+            checks: checks::Checks::new(),
             pids: BTreeMap::new(),
             inquests: tokio::task::JoinSet::new(),
             callers: callers::Callers::default(),

@@ -3,14 +3,14 @@
 //! What deliberately does not live here: when a task is looked at and what a result means; those are the
 //! agent machine's to decide.
 
-use std::fs::{self, File};
+use std::fmt::Display;
+use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::header::{HOST, LOCATION, USER_AGENT};
@@ -19,8 +19,8 @@ use http_body_util::Empty;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use rustix::io::Errno;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
-use rustix::thread::LinkNameSpaceType;
 use rustls::pki_types::ServerName;
 use shoal_api::HostPort;
 use shoal_api::check::{Found, Probe};
@@ -30,14 +30,18 @@ use shoal_client::exec::Outcome;
 use shoal_host::scripts::Group;
 use shoal_keeper::protocol::Identity;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::beside::Hold;
 use super::command;
+use super::reach::{self, Connection, Host};
 use crate::exec::attend;
 use crate::exec::enter::Entry;
 use crate::limits;
+
+/// The exit codes of common shells that cannot fork or load a program.
+const FORK_FAILURES: [i32; 5] = [2, 126, 127, 128, 254];
 
 /// A task, as far as its probes need it.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +49,7 @@ pub struct Subject<'a> {
     pub assignment: &'a Assignment,
     pub sandbox: &'a Path,
     pub agent: &'a HostPort,
+    pub host: &'a Host,
     pub identity: Option<&'a Identity>,
     /// Its first process, if that is known.
     pub pid: Option<u32>,
@@ -52,83 +57,156 @@ pub struct Subject<'a> {
     pub way: Option<(&'a Path, &'a Entry)>,
 }
 
-/// Looks once; with why the result is not good, for people.
-pub async fn look(subject: Subject<'_>, probe: &Probe, timeout: Duration) -> (Found, String) {
-    let looked = tokio::time::timeout(timeout, look_for_long(subject, probe));
-    let found = match looked.await {
-        Ok(Ok(found)) => found,
-        Ok(Err((found, why))) => return (found, why),
-        Err(_) => return (probe.nothing(), format!("it takes longer than {timeout:?}")),
+/// The result of a check that ran.
+#[derive(Debug)]
+pub struct Report {
+    pub found: Found,
+    /// Why the result is not good. Empty if it is good.
+    pub why: String,
+    /// Why the host address was not used, if the result is from loopback.
+    pub fallback: Option<String>,
+}
+
+/// The agent could not run a check, so nothing is known about the task.
+#[derive(Debug)]
+pub struct AgentFault(pub String);
+
+/// Why a check has no answer from its task.
+#[derive(Debug)]
+pub enum Miss {
+    /// This counts as a failed check.
+    Task(String),
+    Agent(AgentFault),
+}
+
+impl Miss {
+    /// Blames the task unless the error is a shortage on the agent.
+    pub fn of(error: &io::Error, why: String) -> Miss {
+        match is_shortage(error) {
+            true => Miss::Agent(AgentFault(why)),
+            false => Miss::Task(why),
+        }
+    }
+}
+
+/// Whether the agent has run out of descriptors, memory, processes, ports or disk space.
+pub fn is_shortage(error: &io::Error) -> bool {
+    use Errno as E;
+    let descriptors = [E::MFILE, E::NFILE, E::TOOMANYREFS];
+    let others = [
+        E::NOMEM,
+        E::NOBUFS,
+        E::AGAIN,
+        E::ADDRINUSE,
+        E::NOSPC,
+        E::DQUOT,
+    ];
+    E::from_io_error(error)
+        .is_some_and(|code| descriptors.contains(&code) || others.contains(&code))
+}
+
+/// Runs a check once.
+///
+/// # Errors
+/// The agent could not run it.
+pub async fn look(
+    subject: Subject<'_>,
+    probe: &Probe,
+    timeout: Duration,
+) -> Result<Report, AgentFault> {
+    let allowed = match probe {
+        Probe::Tcp { to } | Probe::Http { to, .. } | Probe::Https { to, .. }
+            if to.ip().is_unspecified() =>
+        {
+            timeout.saturating_add(limits::PROBE_HEAD_START)
+        }
+        Probe::Tcp { .. } | Probe::Http { .. } | Probe::Https { .. } | Probe::Command { .. } => {
+            timeout
+        }
     };
-    let why = match found {
+    let begun = Instant::now();
+    let (found, why, fallback) = match tokio::time::timeout(allowed, ask(subject, probe)).await {
+        Ok(Ok((found, fallback))) => (found, describe(found), fallback),
+        Ok(Err(Miss::Agent(fault))) => return Err(fault),
+        Ok(Err(Miss::Task(why))) if matches!(probe, Probe::Tcp { .. }) => {
+            (Found::Tcp(Some(false)), why, None)
+        }
+        Ok(Err(Miss::Task(why))) => (probe.nothing(), why, None),
+        Err(_) if begun.elapsed().saturating_sub(allowed) > limits::PROBE_STALL => {
+            return Err(AgentFault("the agent stalled during the check".to_owned()));
+        }
+        Err(_) => {
+            let why = format!("it takes longer than {timeout:?}");
+            (probe.nothing(), why, None)
+        }
+    };
+    Ok(Report {
+        found,
+        why,
+        fallback,
+    })
+}
+
+fn describe(found: Found) -> String {
+    match found {
+        _ if found.is_good() => String::new(),
         Found::Command(Some(code)) => format!("the command exited with status {code}"),
         Found::Http(Some(status)) => format!("the answer has status {status}"),
         Found::Command(None) | Found::Http(None) | Found::Tcp(_) => String::new(),
-    };
-    (found, why)
+    }
 }
 
-async fn look_for_long(subject: Subject<'_>, probe: &Probe) -> Result<Found, (Found, String)> {
-    let failed = |error: String| (probe.nothing(), error);
+/// A result, and [`Report::fallback`].
+type Answer = (Found, Option<String>);
+
+async fn ask(subject: Subject<'_>, probe: &Probe) -> Result<Answer, Miss> {
     match probe {
-        Probe::Tcp { to } => match connect(*to, subject.pid).await {
-            Ok(_) => Ok(Found::Tcp(Some(true))),
-            Err(error) => Err((Found::Tcp(Some(false)), no_connection(*to, &error))),
-        },
-        Probe::Http { to, path } => {
-            let status = get(*to, path, Scheme::Http, subject.pid)
-                .await
-                .map_err(failed)?;
-            Ok(Found::Http(Some(status)))
-        }
-        Probe::Https { to, path } => {
-            let status = get(*to, path, Scheme::Https, subject.pid)
-                .await
-                .map_err(failed)?;
-            Ok(Found::Http(Some(status)))
-        }
+        Probe::Tcp { to } => Ok((Found::Tcp(Some(true)), open(subject, *to).await?.fallback)),
+        Probe::Http { to, path } => ask_server(subject, *to, path, Scheme::Http).await,
+        Probe::Https { to, path } => ask_server(subject, *to, path, Scheme::Https).await,
         Probe::Command {
             command,
             environment,
         } => {
             let code = match subject.way {
-                Some((program, entry)) => run_inside(program, entry, command, environment).await,
-                None => run(subject, command, environment).await.map(code_of),
+                Some((program, entry)) => run_inside(program, entry, command, environment).await?,
+                None => code_of(run(subject, command, environment).await?),
             };
-            let code =
-                code.map_err(|error| failed(format!("the command cannot be run: {error}")))?;
-            Ok(Found::Command(Some(code)))
+            if FORK_FAILURES.contains(&code) {
+                try_fork().await.map_err(not_run)?;
+            }
+            Ok((Found::Command(Some(code)), None))
         }
     }
 }
 
-/// A connection as a task with this first process makes it: in its own network, if it has one.
-async fn connect(to: SocketAddr, pid: Option<u32>) -> io::Result<TcpStream> {
-    let path = |of: &str| PathBuf::from(format!("/proc/{of}/ns/net"));
-    let theirs = pid.map(|pid| path(&pid.to_string()));
-    let own = fs::read_link(path("self")).ok();
-    let apart = |theirs: &PathBuf| fs::read_link(theirs).is_ok_and(|link| Some(link) != own);
-    let Some(theirs) = theirs.filter(apart) else {
-        return TcpStream::connect(to).await;
-    };
-    // A socket stays in the network in which it was made, and a thread would stay there, too.
-    let made = std::thread::spawn(move || {
-        let network = File::open(theirs)?;
-        let kind = Some(LinkNameSpaceType::Network);
-        rustix::thread::move_into_link_name_space(network.as_fd(), kind)?;
-        match to {
-            SocketAddr::V4(_) => TcpSocket::new_v4(),
-            SocketAddr::V6(_) => TcpSocket::new_v6(),
-        }
-    });
-    let made = tokio::task::spawn_blocking(|| made.join()).await?;
-    let socket =
-        made.map_err(|_| io::Error::other("the thread that makes a socket panicked"))??;
-    socket.connect(to).await
+async fn open(subject: Subject<'_>, to: SocketAddr) -> Result<Connection, Miss> {
+    match reach::fallback_of(to) {
+        Some(fallback) => subject.host.reach(fallback, subject.pid).await,
+        None => reach::connect(to, subject.pid).await,
+    }
 }
 
-fn no_connection(to: SocketAddr, error: &io::Error) -> String {
-    format!("{to} takes no connection: {error}")
+async fn ask_server(
+    subject: Subject<'_>,
+    to: SocketAddr,
+    path: &str,
+    scheme: Scheme,
+) -> Result<Answer, Miss> {
+    let mut connection = open(subject, to).await?;
+    let (peer, mut fallback) = (connection.to, connection.fallback.take());
+    let loopback = reach::fallback_of(to).filter(|to| *to != peer || connection.name.is_some());
+    let mut found = Found::Http(Some(get(connection, path, scheme, subject.pid).await?));
+    // A server may accept the check only from loopback, or only with that Host header.
+    if let (Found::Http(Some(status @ 400..500)), Some(loopback)) = (found, loopback)
+        && let Ok(connection) = reach::connect(loopback, subject.pid).await
+        && let Ok(second) = get(connection, path, scheme, subject.pid).await
+        && Found::Http(Some(second)).is_good()
+    {
+        found = Found::Http(Some(second));
+        fallback = Some(format!("{peer} answers with status {status}"));
+    }
+    Ok((found, fallback))
 }
 
 /// How a listener is spoken to.
@@ -150,29 +228,40 @@ impl Scheme {
 
 /// Asks and follows where the answer points to, as long as that is the same listener; an answer that
 /// points elsewhere counts by its own status.
-async fn get(to: SocketAddr, path: &str, scheme: Scheme, pid: Option<u32>) -> Result<u16, String> {
-    let mut path = path.to_owned();
+async fn get(first: Connection, path: &str, scheme: Scheme, pid: Option<u32>) -> Result<u16, Miss> {
+    let (to, name) = (first.to, first.name.as_deref());
+    let (mut path, mut stream) = (path.to_owned(), first.stream);
     for _ in 0..limits::REDIRECTS {
-        let answer = get_once(to, &path, scheme, pid).await?;
+        let answer = get_once((to, name), stream, &path, scheme).await;
+        let answer = answer.map_err(Miss::Task)?;
         let status = answer.status();
         let next = status
             .is_redirection()
-            .then(|| next_path(to, scheme, &answer));
+            .then(|| next_path((to, name), scheme, &answer));
         match next.flatten() {
             Some(next) => path = next,
             None => return Ok(status.as_u16()),
         }
+        stream = reach::connect(to, pid).await?.stream;
     }
-    Err(format!("{to} points on and on"))
+    Err(Miss::Task(format!("{to} points on and on")))
 }
 
-fn next_path(to: SocketAddr, scheme: Scheme, answer: &Response<Incoming>) -> Option<String> {
+/// The address of a listener, and the host name that led to it.
+type Listener<'a> = (SocketAddr, Option<&'a str>);
+
+fn next_path(
+    (to, own): Listener<'_>,
+    scheme: Scheme,
+    answer: &Response<Incoming>,
+) -> Option<String> {
     let (name, port) = scheme.parts();
     let location = answer.headers().get(LOCATION)?.to_str().ok()?;
     let uri: Uri = location.parse().ok()?;
     let same = uri.authority().is_none_or(|there| {
         let host = there.host().trim_matches(['[', ']']);
-        let here = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip == to.ip());
+        let is_named = host == "localhost" || Some(host) == own;
+        let here = is_named || host.parse().is_ok_and(|ip: IpAddr| ip == to.ip());
         here && there.port_u16().unwrap_or(port) == to.port()
     });
     let alike = uri.scheme_str().is_none_or(|scheme| scheme == name);
@@ -181,30 +270,29 @@ fn next_path(to: SocketAddr, scheme: Scheme, answer: &Response<Incoming>) -> Opt
 }
 
 async fn get_once(
-    to: SocketAddr,
+    (to, name): Listener<'_>,
+    stream: TcpStream,
     path: &str,
     scheme: Scheme,
-    pid: Option<u32>,
 ) -> Result<Response<Incoming>, String> {
+    let host = name.map_or_else(|| to.to_string(), |name| format!("{name}:{}", to.port()));
     let request = Request::get(path)
-        .header(HOST, to.to_string())
+        .header(HOST, host)
         .header(USER_AGENT, "shoal")
         .body(Empty::<Bytes>::new())
         .map_err(|error| format!("the path {path} cannot be asked for: {error}"))?;
-    let stream = connect(to, pid).await;
-    let stream = stream.map_err(|error| no_connection(to, &error))?;
     match scheme {
-        Scheme::Http => ask(to, stream, request).await,
+        Scheme::Http => send(to, stream, request).await,
         Scheme::Https => {
             let connector = TlsConnector::from(tls::unverified());
             let stream = connector.connect(ServerName::from(to.ip()), stream).await;
             let stream = stream.map_err(|error| format!("{to} does not speak TLS: {error}"))?;
-            ask(to, stream, request).await
+            send(to, stream, request).await
         }
     }
 }
 
-async fn ask(
+async fn send(
     to: SocketAddr,
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Empty<Bytes>>,
@@ -228,8 +316,8 @@ async fn run_inside(
     entry: &Entry,
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
-) -> io::Result<i32> {
-    let mut entry = entry.clone();
+) -> Result<i32, Miss> {
+    let (groups, mut entry) = (&entry.groups, entry.clone());
     let (name, arguments) = command::words(what);
     entry.command = [name]
         .into_iter()
@@ -237,10 +325,43 @@ async fn run_inside(
         .collect();
     let more = more.iter();
     (entry.environment).extend(more.map(|(name, value)| (name.to_string(), value.to_string())));
-    match attend::run(program, entry).await? {
+    match attend::run(program, entry).await.map_err(not_run)? {
         Outcome::Code(code) => Ok(code.into()),
         Outcome::Signal(signal) => Ok(128 + i32::from(signal)),
-        Outcome::Failed(why) => Err(io::Error::other(why)),
+        Outcome::Failed(why) if is_out_of_processes(groups) => Err(Miss::Task(cannot_run(why))),
+        Outcome::Failed(why) => Err(not_run(why)),
+    }
+}
+
+fn cannot_run(error: impl Display) -> String {
+    format!("the command cannot be run: {error}")
+}
+
+fn not_run(error: impl Display) -> Miss {
+    Miss::Agent(AgentFault(cannot_run(error)))
+}
+
+/// Whether the task's own process limit leaves no room for a command and its supervisor.
+fn is_out_of_processes(cgroups: &[PathBuf]) -> bool {
+    let read = |file: PathBuf| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
+    let free = |group: &PathBuf| {
+        let (limit, used) = (
+            read(group.join("pids.max"))?,
+            read(group.join("pids.current"))?,
+        );
+        Some(limit.saturating_sub(used))
+    };
+    cgroups.iter().filter_map(free).any(|free| free < 2)
+}
+
+/// Tests whether a shell outside the task can fork. If it cannot, the failure of a check's shell proves nothing.
+async fn try_fork() -> io::Result<()> {
+    let mut shell = tokio::process::Command::new("/bin/sh");
+    shell.args(["-c", "(:) && :"]).stderr(Stdio::null());
+    match shell.status().await {
+        Ok(status) if !status.success() => Err(io::Error::other("the agent cannot fork")),
+        Err(error) if is_shortage(&error) => Err(error),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -250,7 +371,7 @@ async fn run(
     subject: Subject<'_>,
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
-) -> io::Result<ExitStatus> {
+) -> Result<ExitStatus, Miss> {
     let (program, arguments) = command::words(what);
     let directory = subject.sandbox.display().to_string();
     let hold = Hold::of(subject.pid);
@@ -266,25 +387,30 @@ async fn run(
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .process_group(0);
-    let mut child = hold.spawn(&mut process)?;
+    let child = hold.spawn(&mut process);
+    let mut child = child.map_err(|error| Miss::of(&error, cannot_run(&error)))?;
     let group = Group::of(&child);
     if let Some(id) = child.id() {
         shoal_host::descriptors::restore(id);
     }
-    hold.begin(&mut child).await?;
+    hold.begin(&mut child).await.map_err(not_run)?;
     // What it left behind ends with it, before it is reaped and its number may be another's.
     if let Some(leader) = group.leader() {
         exited(leader).await;
     }
     drop(group);
-    child.wait().await
+    child.wait().await.map_err(not_run)
 }
 
-/// Waits until a child has exited, and leaves it to be reaped.
+/// Waits until a child has exited, and leaves it to be reaped. Polling needs neither a thread nor a descriptor, so a
+/// shortage of those cannot turn into a timeout.
 async fn exited(child: Pid) {
-    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-    // It has exited if it is no child any more, and its group is killed if nobody waits here any more.
-    let _exited = tokio::task::spawn_blocking(move || waitid(WaitId::Pid(child), options)).await;
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+    let mut pause = Duration::from_millis(1);
+    while let Ok(None) = waitid(WaitId::Pid(child), options) {
+        tokio::time::sleep(pause).await;
+        pause = (2 * pause).min(limits::PROBE_POLL);
+    }
 }
 
 fn code_of(status: ExitStatus) -> i32 {
@@ -310,16 +436,22 @@ mod tests {
     const LONG: Duration = Duration::from_secs(60);
 
     async fn found(probe: Probe, timeout: Duration) -> (Found, String) {
+        let report = on_host("127.0.0.1", probe, timeout).await;
+        (report.found, report.why)
+    }
+
+    async fn on_host(host: &str, probe: Probe, timeout: Duration) -> Report {
         let assignment = sample::assignment(None, &[("A", "3")]);
         let subject = Subject {
             assignment: &assignment,
             sandbox: Path::new("/"),
             agent: &HostPort::new("127.0.0.1", 5051),
+            host: &Host::named(&Arc::from(host)),
             identity: None,
             pid: None,
             way: None,
         };
-        look(subject, &probe, timeout).await
+        look(subject, &probe, timeout).await.unwrap()
     }
 
     fn shell(line: &str) -> Probe {
@@ -381,7 +513,11 @@ mod tests {
 
     /// Answers each connection with the next of these heads.
     async fn serve(heads: Vec<String>, scheme: Scheme) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        serve_at("127.0.0.1:0", heads, scheme).await
+    }
+
+    async fn serve_at(address: &str, heads: Vec<String>, scheme: Scheme) -> SocketAddr {
+        let listener = TcpListener::bind(address).await.unwrap();
         let to = listener.local_addr().unwrap();
         tokio::spawn(async move {
             for head in heads {
@@ -475,6 +611,50 @@ mod tests {
         let (status, why) = found(Probe::Https { to, path }, LONG).await;
         assert_eq!(status, Found::Http(None));
         assert!(why.contains("does not speak TLS"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn a_host_check_falls_back_to_loopback() {
+        let (ok, denied, broken) = ("/ 200 OK", "/ 403 No", "/ 500 No");
+        for (host, listens, heads, status, falls_back) in [
+            ("127.0.0.2", "127.0.0.2:0", vec![ok], Some(200), false),
+            ("localhost", "127.0.0.1:0", vec![ok], Some(200), false),
+            ("127.0.0.2", "127.0.0.1:0", vec![ok], Some(200), true),
+            ("127.0.0.2", "0.0.0.0:0", vec![denied, ok], Some(200), true),
+            (
+                "127.0.0.2",
+                "0.0.0.0:0",
+                vec![denied, broken],
+                Some(403),
+                false,
+            ),
+            ("127.0.0.2", "0.0.0.0:0", vec![broken, ok], Some(500), false),
+            ("127.0.0.2", "127.0.0.3:0", vec![ok], None, false),
+        ] {
+            let case = format!("{host} {listens} {heads:?}");
+            let heads = heads.into_iter().map(str::to_owned).collect();
+            let port = serve_at(listens, heads, Scheme::Http).await.port();
+            let (to, path) = (([0, 0, 0, 0], port).into(), Arc::from("/"));
+            let report = on_host(host, Probe::Http { to, path }, LONG).await;
+            assert_eq!(report.found, Found::Http(status), "{case}");
+            assert_eq!(report.fallback.is_some(), falls_back, "{case}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_missing_program_counts_against_the_task_and_a_shortage_does_not() {
+        let probe = Probe::Command {
+            command: Command::Exec {
+                program: Arc::from("/no/such/program"),
+                arguments: Vec::new(),
+            },
+            environment: Vec::new(),
+        };
+        assert_eq!(found(probe, LONG).await.0, Found::Command(None));
+        for code in [Errno::MFILE, Errno::NOMEM, Errno::AGAIN, Errno::NOSPC] {
+            let miss = Miss::of(&code.into(), String::new());
+            assert!(matches!(miss, Miss::Agent(_)), "{code}");
+        }
     }
 
     #[tokio::test]

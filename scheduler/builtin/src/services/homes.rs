@@ -257,7 +257,7 @@ fn come_back<'a>(
 ) -> Option<&'a AgentInfo> {
     let (ports, taken) = choose_ports(&open.free, definition.spec, instance)?;
     let wanted = with_ports(&kept(&open.free, home), &taken)?;
-    let place = (open.offer.agent, &open.agent.http.host);
+    let place = (open.offer.agent, open.agent);
     let launch = launch(id, definition, instance, &ports, wanted.clone(), place)?;
     open.free.subtract(&wanted).ok()?;
     open.placement.launches.push(launch);
@@ -280,7 +280,7 @@ fn settle_in<'a>(
     }
     let (ports, taken) = choose_ports(&open.free, definition.spec, instance)?;
     let wanted = with_ports(&plot.whole, &taken)?;
-    let place = (open.offer.agent, &open.agent.http.host);
+    let place = (open.offer.agent, open.agent);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
     // Nothing else is taken of this offer: what is left of it is offered again at once.
     open.placement.changes = vec![Change::Reserve(plot.reserved), Change::Create(plot.volumes)];

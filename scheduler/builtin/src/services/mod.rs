@@ -8,6 +8,7 @@ mod balance;
 #[cfg(test)]
 mod chance;
 mod change;
+mod check_target;
 mod containers;
 mod context;
 mod eligible;

@@ -78,7 +78,7 @@ impl<'a> Open<'a> {
         wanted: Resources,
     ) -> bool {
         let taken = self.free.subtract(&wanted);
-        let place = (self.offer.agent, &self.agent.http.host);
+        let place = (self.offer.agent, self.agent);
         let launch = launch(id, definition, instance, &ports, wanted, place);
         let (Ok(()), Some(launch)) = (taken, launch) else {
             return false;
@@ -364,8 +364,9 @@ pub(super) fn launch(
     instance: InstanceId,
     ports: &[u16],
     resources: Resources,
-    (agent, host): (AgentId, &Arc<str>),
+    (agent, info): (AgentId, &AgentInfo),
 ) -> Option<Launch> {
+    let host = &info.http.host;
     if definition.spec.is_pod() {
         return pods::launch(
             service,
@@ -376,7 +377,8 @@ pub(super) fn launch(
             (agent, host),
         );
     }
-    let spec = task_spec(service, definition, instance, ports, resources, host)?;
+    let mut spec = task_spec(service, definition, instance, ports, resources, host)?;
+    super::check_target::direct_to_host(&mut spec.demands, definition.spec, &info.version);
     Some(Launch::Task {
         agent: AgentName::Id(agent),
         spec: Arc::new(spec),

@@ -241,6 +241,11 @@ fn found(words: &Words<'_>) -> Input {
     let (kind, found) = match words.plain[1] {
         "good" => (CheckKind::Health(0), Found::Tcp(Some(true))),
         "bad" => (CheckKind::Health(0), Found::Tcp(Some(false))),
+        "warned" => (CheckKind::Health(0), Found::Tcp(Some(true))),
+        "skipped" => {
+            let (task, kind) = (key(words.plain[0]), CheckKind::Health(0));
+            return Input::NotProbed { task, kind };
+        }
         "good2" => (CheckKind::Health(1), Found::Tcp(Some(true))),
         "bad2" => (CheckKind::Health(1), Found::Tcp(Some(false))),
         "late" => (CheckKind::State, Found::Command(None)),
@@ -250,7 +255,11 @@ fn found(words: &Words<'_>) -> Input {
         task: key(words.plain[0]),
         kind,
         found,
-        why: Arc::from("no connection"),
+        why: Arc::from(match words.plain[1] {
+            "warned" => "loopback only",
+            _ if found.is_good() => "",
+            _ => "no connection",
+        }),
     }
 }
 
@@ -508,8 +517,12 @@ fn key(text: &str) -> TaskKey {
         origin: Origin(1),
         number: 0,
     };
+    let framework = match task.starts_with("run-") {
+        true => shoal_api::job::FRAMEWORK_ID,
+        false => "f",
+    };
     TaskKey {
-        framework: FrameworkId::new("f").unwrap(),
+        framework: FrameworkId::new(framework).unwrap(),
         task: match task.strip_prefix('!') {
             Some(executor) => TaskId::of_executor(&ExecutorId::new(executor).unwrap(), agent),
             None => TaskId::new(task).unwrap(),

@@ -1,0 +1,166 @@
+//! Runs the checks that the agent requests, and reports their results, warnings and metrics.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::process::{Resource, getrlimit};
+use shoal_agent::Input;
+use shoal_api::check::{CheckKind, Probe};
+use shoal_api::task::Assignment;
+use shoal_api::{ContainerId, TaskKey};
+use shoal_telemetry::metrics::{catalogue, counter};
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, spawn_blocking};
+
+use super::command;
+use super::drive::Driver;
+use super::prepare::Workshop;
+use super::probe::{self, AgentFault, Report, Subject};
+use super::reach::Host;
+use crate::limits;
+
+/// The checks of all running tasks.
+#[derive(Debug)]
+pub struct Checks {
+    /// The latest run of each check.
+    runs: BTreeMap<(TaskKey, CheckKind), (AbortHandle, Arc<Warnings>)>,
+    slots: Arc<Semaphore>,
+    /// The address that the agent advertises.
+    host: Option<Arc<Host>>,
+}
+
+/// The conditions of one check that are already logged. Each is logged once until it clears.
+#[derive(Debug, Default)]
+struct Warnings {
+    fallback: AtomicBool,
+    skipped: AtomicBool,
+}
+
+impl Checks {
+    pub fn new() -> Checks {
+        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let slots = usize::try_from(descriptors / limits::DESCRIPTORS_PER_PROBE);
+        let slots = slots.unwrap_or(usize::MAX).clamp(1, limits::PROBES);
+        Checks {
+            runs: BTreeMap::new(),
+            slots: Arc::new(Semaphore::new(slots)),
+            host: None,
+        }
+    }
+
+    /// Aborts and forgets the checks of a task.
+    pub fn cancel(&mut self, task: &TaskKey) {
+        let all = (task.clone(), CheckKind::Health(0))..=(task.clone(), CheckKind::State);
+        let keys: Vec<_> = self.runs.range(all).map(|(key, _)| key.clone()).collect();
+        for (run, _) in keys.iter().filter_map(|key| self.runs.remove(key)) {
+            run.abort();
+        }
+    }
+}
+
+impl Driver {
+    /// Runs one check of a task outside the agent's loop.
+    pub(super) fn probe(
+        &mut self,
+        task: TaskKey,
+        container: ContainerId,
+        assignment: Arc<Assignment>,
+        kind: CheckKind,
+    ) {
+        let workshop = self.preparer.workshop.clone();
+        let host = match assignment.spec.networks() {
+            [] => {
+                let advertised = || Arc::new(Host::named(&workshop.around.http.host));
+                Arc::clone(self.checks.host.get_or_insert_with(advertised))
+            }
+            _ => {
+                let networks = self.agent.networks_of(&task).iter();
+                let addresses = networks.flat_map(|network| &network.addresses);
+                Arc::new(Host::at(addresses.copied().collect()))
+            }
+        };
+        let pid = self.pids.get(&task).copied();
+        let sandbox = (workshop.sandboxes).path(assignment.agent, &task, container);
+        let key = (task.clone(), kind);
+        let warnings = self.checks.runs.remove(&key).map(|(_, warnings)| warnings);
+        let warnings = warnings.unwrap_or_default();
+        let (slots, logged) = (Arc::clone(&self.checks.slots), Arc::clone(&warnings));
+        let run = tokio::spawn(async move {
+            let pid = workshop.around.first(&assignment, pid).await;
+            let _slot = slots.acquire().await;
+            let result = run(&workshop, (&assignment, kind), sandbox, pid, &host).await;
+            // An error means that the agent has stopped.
+            let _stopped = (workshop.events.send(logged.report(task, kind, result))).await;
+        });
+        self.checks.runs.insert(key, (run.abort_handle(), warnings));
+    }
+}
+
+async fn run(
+    workshop: &Workshop,
+    (assignment, kind): (&Arc<Assignment>, CheckKind),
+    sandbox: PathBuf,
+    pid: Option<u32>,
+    host: &Host,
+) -> Result<Report, AgentFault> {
+    let (probe, pace) = assignment.spec.probe(kind).expect("it has such a check");
+    let (mut identity, mut way) = (None, None);
+    if matches!(probe, Probe::Command { .. }) {
+        let (workshop, task, sandbox) = (workshop.clone(), Arc::clone(assignment), sandbox.clone());
+        let prepared = spawn_blocking(move || {
+            let identity = command::identity(&task, workshop.root)?;
+            let way = pid.map(|pid| workshop.way(&task, pid, &sandbox));
+            Ok((identity, way.transpose()?.flatten()))
+        });
+        let prepared = prepared
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
+        (identity, way) = prepared.map_err(AgentFault)?;
+    }
+    let subject = Subject {
+        assignment,
+        sandbox: &sandbox,
+        agent: &workshop.around.http,
+        host,
+        identity: identity.as_ref(),
+        pid,
+        way: way.as_ref().map(|(program, entry)| (&**program, entry)),
+    };
+    probe::look(subject, probe, pace.timeout).await
+}
+
+impl Warnings {
+    /// Logs and counts a result, and converts it into the agent's input.
+    fn report(&self, task: TaskKey, kind: CheckKind, result: Result<Report, AgentFault>) -> Input {
+        let was_skipped = self.skipped.swap(result.is_err(), Ordering::Relaxed);
+        let report = match result {
+            Ok(report) => report,
+            Err(AgentFault(error)) => {
+                counter(&catalogue::AGENT_CHECKS_SKIPPED, &[]).increment(1);
+                if !was_skipped {
+                    tracing::warn!(%task, error, "the agent cannot run a check; the task's health is unchanged");
+                }
+                return Input::NotProbed { task, kind };
+            }
+        };
+        let warning = report.fallback.filter(|_| report.found.is_good());
+        let was_logged = self.fallback.swap(warning.is_some(), Ordering::Relaxed);
+        let warning = warning.map(|why| {
+            counter(&catalogue::AGENT_CHECK_FALLBACKS, &[]).increment(1);
+            format!(
+                "the check passes only on loopback ({why}): listen on $HOST or on all addresses"
+            )
+        });
+        if let Some(warning) = warning.as_ref().filter(|_| !was_logged) {
+            tracing::warn!(%task, "{warning}");
+        }
+        Input::Probed {
+            task,
+            kind,
+            found: report.found,
+            why: Arc::from(warning.unwrap_or(report.why)),
+        }
+    }
+}
