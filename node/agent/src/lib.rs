@@ -33,6 +33,7 @@ mod quota;
 mod record;
 mod restart;
 mod session;
+mod shrink;
 mod text;
 mod timer;
 mod updates;

@@ -429,12 +429,12 @@ impl Agent {
 
     /// Looks for a master, now that it is known what runs; not with less than that needs.
     fn begin(&mut self) {
-        let total = &self.config.info.resources;
-        if total.contains(&self.allocated.lasting()) {
+        let (total, held) = (&self.config.info.resources, self.held_by_live_tasks());
+        if total.contains(&held) {
             self.dial_soon();
             return;
         }
-        let why = format!("it has {total}, and its tasks hold {}", self.allocated);
+        let why = format!("it has {total}, and its tasks hold {held}");
         let refusal = SessionRefusal::ResourcesShrunk(Arc::from(why));
         self.output(Output::Fatal(refusal));
     }

@@ -514,6 +514,7 @@ impl Agent {
         if self.book.boot != Some(self.config.boot) {
             self.record(Record::Booted(self.config.boot));
         }
+        self.shed_excess();
         // Last, as it is known by then what became of their runs.
         for pin in pins {
             if self.runtime[&pin].stage == Stage::Recovered {
@@ -540,7 +541,7 @@ impl Agent {
             | TaskState::Unknown => true,
         };
         let killed = self.book.tasks[task].kill.is_some();
-        let now = self.timestamp();
+        let (now, overcommitted) = (self.timestamp(), self.is_overcommitted());
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         match runtime.stage {
             Stage::Writing | Stage::Down | Stage::Ended => {}
@@ -551,6 +552,7 @@ impl Agent {
             Stage::Recovered | Stage::Asked | Stage::Running if killed => {
                 self.end_unlaunched(task);
             }
+            Stage::Recovered if overcommitted => self.shed(task),
             Stage::Recovered | Stage::Asked | Stage::Running => {
                 runtime.stage = Stage::Asked;
                 self.spawn(task, Start::First);

@@ -48,6 +48,8 @@ struct Attempt {
     to: HostPort,
     /// What the hello reported, once it is sent: the highest update of each task with any.
     reported: Option<Vec<(TaskKey, u64)>>,
+    /// Whether the hello claimed resources for a task without a process.
+    reported_dead: bool,
 }
 
 impl Session {
@@ -110,6 +112,7 @@ impl Agent {
             connection,
             to: to.clone(),
             reported: None,
+            reported_dead: false,
         });
         let deadline = self.now + limits::DIAL_TIMEOUT;
         self.timers.set(Timer::Attempt, deadline);
@@ -152,6 +155,7 @@ impl Agent {
             self.session_closed("the agent moves to another master");
         }
         let (tasks, reported) = self.report();
+        let reported_dead = self.reports_dead_tasks(&tasks);
         let hello = Hello {
             info: self.config.info.clone(),
             generation: self.config.generation,
@@ -163,6 +167,7 @@ impl Agent {
         };
         let attempt = self.session.attempt.as_mut().expect("checked above");
         attempt.reported = Some(reported);
+        attempt.reported_dead = reported_dead;
         self.output(Output::Send {
             connection,
             message: AgentMessage::Hello(Box::new(hello)),
@@ -485,7 +490,11 @@ impl Agent {
 
     fn refused(&mut self, connection: ConnectionId, refusal: SessionRefusal) {
         self.output(Output::Close { connection });
+        let attempt = self.session.attempt.as_ref();
+        let reported_dead = attempt.is_some_and(|attempt| attempt.reported_dead);
         match &refusal {
+            // The next hello reports that those tasks have ended.
+            SessionRefusal::ResourcesShrunk(_) if reported_dead => self.shed_dormant(),
             SessionRefusal::Unavailable | SessionRefusal::Superseded(_) => {
                 self.output(Output::Session(SessionChange::Refused(refusal)));
             }

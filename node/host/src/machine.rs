@@ -19,8 +19,8 @@ pub struct Machine {
     pub cpus: u32,
     /// Main memory, in MB.
     pub mem: u64,
-    /// Size of the disk where tasks would write, in MB. What is free of it changes with every task, and an agent
-    /// that offers less than is reserved on it is refused.
+    /// Size of the disk where tasks would write, in MB. The free space changes with every task, so it is
+    /// not used.
     pub disk: u64,
 }
 

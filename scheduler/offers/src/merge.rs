@@ -23,6 +23,7 @@ use crate::operate;
 use crate::report as reports;
 use crate::row::{AgentRow, KillOrder, Report, Standing, TaskRow};
 use crate::state::Offers;
+use crate::{level1, shrink};
 
 /// What a hello will do, decided and checked before anything changes.
 pub(crate) struct Merge {
@@ -36,8 +37,17 @@ pub(crate) struct Merge {
     pub(crate) keeps_offers: bool,
     /// Reports of tasks that get a row, by their place in the hello.
     pub(crate) strangers: Vec<usize>,
-    /// Whether the ledger was restored since the agent's last session.
-    pub(crate) restored: bool,
+    /// Whether launches that never reached the agent are dropped.
+    drops_launches: bool,
+}
+
+/// How a merge treats an agent's resources.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    /// All reservations and all launches must fit.
+    Strict,
+    /// Only running tasks must fit.
+    Shrink,
 }
 
 impl Offers {
@@ -46,6 +56,22 @@ impl Offers {
         &self,
         context: &Context<'_>,
         hello: &Hello,
+    ) -> Result<Merge, SessionRefusal> {
+        match self.plan_fit(context, hello, Fit::Strict) {
+            Err(SessionRefusal::ResourcesShrunk(_))
+                if !level1::refuses_shrunk_agents(context.header.level()) =>
+            {
+                self.plan_fit(context, hello, Fit::Shrink)
+            }
+            planned => planned,
+        }
+    }
+
+    fn plan_fit(
+        &self,
+        context: &Context<'_>,
+        hello: &Hello,
+        fit: Fit,
     ) -> Result<Merge, SessionRefusal> {
         if let Some(id) = hello.agent.filter(|id| self.gone.contains(id)) {
             return Err(SessionRefusal::Gone(id));
@@ -67,9 +93,10 @@ impl Offers {
             (None, None) => hello.agent.is_some_and(|id| id.origin != context.origin),
         };
         let strangers = self.find_strangers(agent, hello, restored)?;
+        let drops_launches = restored || fit == Fit::Shrink;
         let mut held = Resources::new();
         if let Some(agent) = agent {
-            self.hold_after(agent, hello, restored, &mut held)?;
+            self.hold_after(agent, hello, drops_launches, &mut held)?;
         }
         let new = strangers.iter().map(|at| &hello.tasks[*at]);
         for report in new.filter(|report| !report.state.is_terminal()) {
@@ -82,7 +109,11 @@ impl Offers {
         );
         let (lasting, borrowed) = (held.lasting(), held.revocable());
         check_amounts(&borrowed)?;
-        let total = operate::carried_over(configured, before, &lasting).and_then(|total| {
+        let total = match fit {
+            Fit::Strict => operate::carried_over(configured, before, &lasting),
+            Fit::Shrink => shrink::fitted(configured, before, &lasting),
+        };
+        let total = total.and_then(|total| {
             total.clone().subtract(&lasting)?;
             total.clone().add(&borrowed)?;
             Ok(total)
@@ -103,7 +134,7 @@ impl Offers {
             keeps_offers: row.is_some_and(same) && strangers.is_empty(),
             total,
             strangers,
-            restored,
+            drops_launches,
         })
     }
 
@@ -131,14 +162,14 @@ impl Offers {
         &self,
         agent: AgentId,
         hello: &Hello,
-        restored: bool,
+        drops_launches: bool,
         held: &mut Resources,
     ) -> Result<(), SessionRefusal> {
         let reports = by_key(&hello.tasks);
         for task in self.held_on(agent).filter(|task| task.row.holds()) {
             let ends = match reports.get(task.key) {
                 Some(report) => report.state.is_terminal(),
-                None => end_of_missing(task.row, restored).is_some(),
+                None => end_of_missing(task.row, drops_launches).is_some(),
             };
             if !ends {
                 hold(held, &task.row.assignment.spec.resources)?;
@@ -220,7 +251,7 @@ impl Offers {
         merge: &Merge,
         effects: &mut Vec<Effect>,
     ) {
-        self.merge_missing(context, agent, hello, merge.restored, effects);
+        self.merge_missing(context, agent, hello, merge.drops_launches, effects);
         for (at, report) in hello.tasks.iter().enumerate() {
             if merge.strangers.binary_search(&at).is_err() {
                 self.merge_report(context, agent, report, effects);
@@ -306,14 +337,14 @@ impl Offers {
         context: &Context<'_>,
         agent: AgentId,
         hello: &Hello,
-        restored: bool,
+        drops_launches: bool,
         effects: &mut Vec<Effect>,
     ) {
         let reports = by_key(&hello.tasks);
         let mut ends = Vec::new();
         for task in self.held_on(agent).filter(|task| task.row.holds()) {
             if !reports.contains_key(task.key)
-                && let Some(state) = end_of_missing(task.row, restored)
+                && let Some(state) = end_of_missing(task.row, drops_launches)
             {
                 ends.push((task.key.clone(), state));
             }
@@ -394,14 +425,14 @@ fn by_key(tasks: &[TaskReport]) -> BTreeMap<&TaskKey, &TaskReport> {
 ///
 /// What the agent never confirmed and is still wanted will be launched. What it had and does not
 /// know any more, or was given up meanwhile, must never run again. After a restore nobody can tell
-/// whether a task ran and was forgotten.
-fn end_of_missing(row: &TaskRow, restored: bool) -> Option<TaskState> {
+/// whether a task ran and was forgotten, and after a shrink it may not fit: both set `drops_launches`.
+fn end_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
     let never_ran = row.sequence == 0;
     if !never_ran {
         Some(TaskState::Gone)
     } else if row.kill.is_some() {
         Some(TaskState::Killed)
-    } else if restored || row.unreachable_since.is_some() {
+    } else if drops_launches || row.unreachable_since.is_some() {
         Some(TaskState::Dropped)
     } else {
         None

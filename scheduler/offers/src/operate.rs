@@ -134,16 +134,28 @@ pub(crate) fn carried_over(
     if before.is_plain() && held.is_plain() {
         return Ok(configured.clone());
     }
-    let by_operations =
-        |r: &Resource| terms(r).is_some_and(|terms| *terms != terms.as_configured());
-    let mut changed = before.filter(by_operations);
-    for resource in &held.filter(by_operations) {
-        changed.add(&beyond(resource, &changed))?;
-    }
+    let changed = made_by_operations(before, held)?;
     let mut all = configured.clone();
     all.remove(&changed.as_configured())?;
     all.add(&changed)?;
     Ok(all)
+}
+
+/// Whether a resource is a dynamic reservation or a volume.
+pub(crate) fn is_by_operations(resource: &Resource) -> bool {
+    terms(resource).is_some_and(|terms| *terms != terms.as_configured())
+}
+
+/// The dynamic reservations and volumes that an agent had `before`, or that its tasks hold.
+pub(crate) fn made_by_operations(
+    before: &Resources,
+    held: &Resources,
+) -> Result<Resources, ResourceError> {
+    let mut changed = before.filter(is_by_operations);
+    for resource in &held.filter(is_by_operations) {
+        changed.add(&beyond(resource, &changed))?;
+    }
+    Ok(changed)
 }
 
 /// What of a resource is not among others: of ranges and sets all or nothing.

@@ -241,6 +241,29 @@ fn a_task_runs_on_what_the_same_accept_reserved() {
 }
 
 #[test]
+fn from_level_2_a_smaller_agent_keeps_the_reservations_that_fit() {
+    let mut stage = Stage::bare(None);
+    stage.operate(Change::Reserve(reserved("cpus:3", "web")));
+    let offer = stage.offer();
+    let launch = Launch::Task {
+        agent: AgentName::Id(stage.agent()),
+        spec: world::spec("t", "cpus:1"),
+    };
+    stage.operated(offer, vec![Step::Launch(Box::new(launch))]);
+    let agent = stage.world.agents.get_mut("a").unwrap();
+    // The launch never reached the agent.
+    agent.tasks.clear();
+    agent.resources = Resources::parse("cpus:2;mem:512").unwrap();
+    let refused = stage.world.open("a", NodeId(2)).0;
+    assert!(matches!(refused, Err(Refusal::Session(_))), "{refused:?}");
+    stage.world.level = 2;
+    stage.world.open("a", NodeId(2)).0.unwrap();
+    stage.world.offers.check().unwrap();
+    let left = "cpus(reservations: [(DYNAMIC,web)]):2; mem:512";
+    assert_eq!((stage.total(), stage.free()), (left.into(), left.into()));
+}
+
+#[test]
 fn after_a_restore_a_task_keeps_what_it_holds() {
     let mut stage = Stage::bare(None);
     let saved = stage.world.offers.clone();

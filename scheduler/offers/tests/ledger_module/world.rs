@@ -55,6 +55,8 @@ pub struct World {
     pub index: u64,
     pub time: u64,
     pub incarnation: u64,
+    /// The format level of the commands.
+    pub level: u8,
     pub agents: BTreeMap<String, Agent>,
     pub log: Vec<(Position, OffersCommand)>,
     pub starts: BTreeMap<TaskKey, u32>,
@@ -86,6 +88,7 @@ impl World {
     pub fn new() -> World {
         World {
             incarnation: 1,
+            level: 1,
             ..World::default()
         }
     }
@@ -114,7 +117,7 @@ impl World {
     fn position(&self) -> Position {
         Position {
             header: Header {
-                version: 1,
+                version: self.level.into(),
                 time: Instant::from_nanos(self.time),
                 wall: Timestamp::from_nanos(1_000_000_000_000 + self.time as i64),
                 principal: None,
