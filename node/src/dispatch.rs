@@ -40,7 +40,7 @@ pub async fn handle(
             unreadable(request.uri().path())
         }
         (Some(endpoint), Ok(principal)) => {
-            answer(&api, &Caller { principal, from }, endpoint, request).await
+            answer(&api, door, &Caller { principal, from }, endpoint, request).await
         }
     };
     let reply = match gzip {
@@ -55,6 +55,7 @@ pub async fn handle(
 
 async fn answer(
     api: &Arc<Api>,
+    door: Door,
     caller: &Caller,
     endpoint: Endpoint,
     request: Request<Incoming>,
@@ -69,13 +70,14 @@ async fn answer(
     match (&endpoint, api.master.get()) {
         (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,
         // This future is as large as the largest answer's, and would be moved about with each call of a framework.
-        _ => Box::pin(dispatch(api, caller, endpoint, request)).await,
+        _ => Box::pin(dispatch(api, door, caller, endpoint, request)).await,
     }
 }
 
 /// Answers what may be asked.
 async fn dispatch(
     api: &Arc<Api>,
+    door: Door,
     caller: &Caller,
     endpoint: Endpoint,
     request: Request<Incoming>,
@@ -83,7 +85,7 @@ async fn dispatch(
     let read = request.method() == Method::GET || request.method() == Method::HEAD;
     let master = api.master.get();
     match endpoint {
-        Endpoint::Health => basics::health(),
+        Endpoint::Health => basics::health(api, door),
         Endpoint::Version => basics::version(request.uri().query()),
         Endpoint::Driver(door) => basics::driver(door, caller.from),
         Endpoint::Page(_) | Endpoint::Metrics | Endpoint::Leader if !read => {

@@ -6,6 +6,7 @@ use shoal_api::Timestamp;
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
 use shoal_master::{Leadership, MasterInfo};
+use tokio::sync::watch;
 
 use crate::events::ring::Ring;
 
@@ -19,6 +20,7 @@ pub struct Board {
     leadership: RwLock<Option<Leadership>>,
     elected: RwLock<Option<Timestamp>>,
     events: Ring,
+    disk_full: watch::Sender<bool>,
 }
 
 impl Board {
@@ -32,7 +34,23 @@ impl Board {
             leadership: RwLock::default(),
             elected: RwLock::default(),
             events: Ring::default(),
+            disk_full: watch::Sender::new(false),
         }
+    }
+
+    /// Whether the master on this node is waiting for disk space.
+    pub fn is_disk_full(&self) -> bool {
+        *self.disk_full.borrow()
+    }
+
+    /// Follows [`Board::is_disk_full`].
+    pub fn watch_disk_full(&self) -> watch::Receiver<bool> {
+        self.disk_full.subscribe()
+    }
+
+    /// Sets [`Board::is_disk_full`].
+    pub fn set_disk_full(&self, is_full: bool) {
+        self.disk_full.send_replace(is_full);
     }
 
     /// Recent events of the ledger, as the master on this node applied it.

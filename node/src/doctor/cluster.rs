@@ -10,6 +10,7 @@ use shoal_api::agent::HostPort;
 use shoal_client::client::Client;
 use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
+use shoal_gossip_shell::tags;
 use shoal_host::address::parse_host_port;
 
 use super::data::Running;
@@ -70,6 +71,7 @@ pub fn look(
         gossip(config, id.as_deref(), running, &members, findings);
     }
     streams(id.as_deref(), &members, findings);
+    findings.extend(full_disks(&members));
     quorum(own, &members, findings);
     clocks(id.as_deref(), &members, findings);
 }
@@ -81,6 +83,7 @@ struct Member {
     id: String,
     status: String,
     master: bool,
+    disk_full: bool,
     http: Option<HostPort>,
     gossip: Option<SocketAddr>,
 }
@@ -97,6 +100,7 @@ fn members(document: &Value) -> Vec<Member> {
         master: text(&row["tags"]["roles"])
             .split(',')
             .any(|role| role == "master"),
+        disk_full: row["tags"][tags::DISK_FULL].is_string(),
         http: parse_host_port(&text(&row["tags"]["http"])).ok(),
         gossip: text(&row["addr"]).parse().ok(),
     };
@@ -214,6 +218,19 @@ fn streams(id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
             "let TCP pass to their gossip ports, too: what is too much for datagrams goes there",
         ),
     });
+}
+
+/// The masters that cannot write their log.
+fn full_disks(members: &[Member]) -> Option<Finding> {
+    let full = members.iter().filter(|one| one.lives() && one.disk_full);
+    let full: Vec<&str> = full.map(|member| member.name.as_str()).collect();
+    (!full.is_empty()).then(|| {
+        wrong(
+            "master disks",
+            format!("the disk is full on {}", some(&full)),
+            "free space in the data directory; the master resumes by itself",
+        )
+    })
 }
 
 fn quorum(own: Option<ClusterId>, members: &[Member], findings: &mut Vec<Finding>) {

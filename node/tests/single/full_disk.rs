@@ -10,7 +10,7 @@ use std::time::Instant;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::process::{Node, PATIENCE, Place, metric, run};
+use crate::process::{Node, PATIENCE, Place, ask, metric, run};
 
 /// Mounts a disk of that size with that much taken, then runs a node on it, once for each life.
 const SCRIPT: &str = "mount -t tmpfs -o size=\"$2\" tmpfs \"$1\" && \
@@ -120,8 +120,19 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
         acknowledged.len()
     );
     assert!(
-        refusal.contains("shoal doctor"),
-        "it says where to look: {refusal}"
+        refusal.contains("disk is full") && refusal.contains("shoal doctor"),
+        "it names the cause and where to look: {refusal}"
+    );
+    let health = || {
+        ask(
+            &place.http(),
+            "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
+        )
+    };
+    let unhealthy = health();
+    assert!(
+        unhealthy.contains(" 503 ") && unhealthy.contains("disk is full"),
+        "{unhealthy}"
     );
     node.until(&["the disk is full"]);
     assert_eq!(metric(&place.http(), "shoal_disk_full "), "1");
@@ -137,6 +148,7 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
     fs::remove_file(seen(&node, &place).join("filler")).expect("it is there");
     node.until(&["the disk has room again"]);
     acknowledged.push(order(&place, 1).expect("there is room"));
+    assert!(health().contains(" 200 "));
     let have = tasks(&place);
     assert!(
         acknowledged.iter().all(|task| have.contains(task)),

@@ -1,9 +1,11 @@
 //! A master whose disk has no room steps aside: its log takes nothing, so it applies nothing, and would tell
 //! agents and frameworks nothing of what others commit.
 
+use std::sync::Arc;
+
 use shoal_offers::DisconnectCause;
 
-use crate::input::Output;
+use crate::input::{Output, Refused};
 use crate::master::Master;
 
 impl Master {
@@ -12,9 +14,42 @@ impl Master {
         self.disk_full && self.status.membership.voters.len() > 1
     }
 
+    /// Why a request must be refused at once, if this master's disk is full or full disks cost the quorum its
+    /// majority.
+    pub(crate) fn disk_refusal(&self) -> Option<Refused> {
+        match self.disk_full {
+            true => Some(Refused::NoRoom),
+            false => self.full_disks.clone().map(Refused::QuorumDiskFull),
+        }
+    }
+
+    /// Whether this master is the only voter and cannot write. Its state is then current without a read index.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.disk_full && self.status.membership.voters == [self.config.raft] && self.is_known()
+    }
+
+    /// Checks by gossip whether full disks on other masters block the quorum.
+    pub(crate) fn watch_disks(&mut self) {
+        let voters = &self.status.membership.voters;
+        self.full_disks = self.members.blocking_disks(voters, self.config.raft);
+        if let Some(masters) = self.full_disks.clone() {
+            self.refuse_waiting(masters);
+        }
+    }
+
+    /// Answers the requests that would otherwise wait for a full disk until they time out.
+    fn refuse_waiting(&mut self, masters: Arc<str>) {
+        let refused = Refused::StalledByFullDisk(masters);
+        for outstanding in self.proposals.take_asked() {
+            self.refuse(outstanding.waiter, refused.clone());
+        }
+        self.retry_reads();
+    }
+
     /// The disk is full: who is attached here goes to another master, as if this one had died.
     pub(crate) fn step_aside(&mut self) {
         self.disk_full = true;
+        self.refuse_waiting(Arc::from(format!("master {}", self.config.name)));
         if !self.stands_aside() {
             return;
         }

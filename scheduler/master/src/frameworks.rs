@@ -21,6 +21,10 @@ pub(crate) struct Pending {
 
 impl Master {
     pub(crate) fn subscribe(&mut self, conn: Conn, framework: FrameworkUpdate) {
+        if let Some(refused) = self.disk_refusal() {
+            self.refuse_stream(conn, &refused);
+            return;
+        }
         if !self.is_known() || self.status.leader.is_none() {
             self.refuse_stream(conn, &Refused::Unavailable);
             return;

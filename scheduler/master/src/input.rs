@@ -234,8 +234,8 @@ pub enum Refused {
     /// The request was sent to a leader, and nothing came back in time. It may have taken effect, or may yet.
     #[error("no leader answered in time; it may have been carried out")]
     Unanswered,
-    /// This master's disk is full, others do better. Nothing changed.
-    #[error("this master's disk is full; ask another one")]
+    /// This master's disk is full. Nothing changed.
+    #[error("this master's disk is full; free space in its data directory, or ask another master")]
     NoRoom,
     /// Too much waits already. Nothing changed; ask again later.
     #[error("too many requests wait for the leader; ask again later")]
@@ -273,9 +273,22 @@ pub enum Refused {
         "this request needs format level {0}; upgrade every master, then run `shoal upgrade finalize`"
     )]
     NeedsLevel(FormatLevel),
+    /// A disk filled up while the request was in progress, so it may still take effect. Masters never send this
+    /// to each other.
+    #[error("the disk is full on {0}; the request may still take effect once there is free space")]
+    StalledByFullDisk(Arc<str>),
+    /// Too few voters can write, because the disks of the named masters are full. Nothing changed. Masters never
+    /// send this to each other.
+    #[error("the disk is full on {0}, so no majority of masters can write; free space there")]
+    QuorumDiskFull(Arc<str>),
 }
 
 impl Refused {
+    /// Whether a full disk is the cause, and nothing changed.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Refused::NoRoom | Refused::QuorumDiskFull(_))
+    }
+
     /// Whether a subscriber is told by an ERROR event; else the subscription is not answered at all.
     pub fn is_event(&self) -> bool {
         match self {
@@ -297,6 +310,8 @@ impl Refused {
             | Refused::NoSuchTask(_)
             | Refused::TaskEnded(_)
             | Refused::NeedsLevel(_)
+            | Refused::StalledByFullDisk(_)
+            | Refused::QuorumDiskFull(_)
             | Refused::Quorum(_) => false,
         }
     }

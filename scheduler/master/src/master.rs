@@ -71,6 +71,8 @@ pub struct Master {
     pub(crate) bytes_since_image: u64,
     pub(crate) imaging: bool,
     pub(crate) disk_full: bool,
+    /// The other masters whose full disks leave no majority that can write.
+    pub(crate) full_disks: Option<Arc<str>>,
 }
 
 /// Counters of one master, for the shell to export.
@@ -167,6 +169,7 @@ impl Master {
             bytes_since_image: 0,
             imaging: false,
             disk_full: false,
+            full_disks: None,
             config,
         };
         master.hear_quorum();
@@ -358,8 +361,8 @@ impl Master {
             self.refuse(waiter, Refused::Busy);
             return;
         }
-        if asked && self.stands_aside() {
-            self.refuse(waiter, Refused::NoRoom);
+        if asked && let Some(refused) = self.disk_refusal() {
+            self.refuse(waiter, refused);
             return;
         }
         let (module, body) = command.encode();
@@ -494,6 +497,7 @@ impl Master {
         self.keep_streams();
         self.announce();
         self.watch_voters();
+        self.watch_disks();
         self.share_hash();
         if self.stopping.is_some_and(|by| by <= self.now) {
             self.stopping = None;

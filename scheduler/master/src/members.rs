@@ -2,7 +2,8 @@
 //!
 //! Gossip is a hint: a node is a master only because the Raft configuration says so.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
@@ -29,6 +30,8 @@ const TRY_EVERY: Duration = Duration::from_secs(1);
 pub const RAFT_TAG: &str = "raft_id";
 /// The tag that carries a node's cluster, in hexadecimal; empty while it belongs to none.
 pub const CLUSTER_TAG: &str = "cluster";
+/// The tag that a master carries while its disk is full.
+pub const DISK_FULL_TAG: &str = "shoal_disk_full";
 
 /// A node as the gossip saw it last.
 #[derive(Clone, Debug)]
@@ -47,6 +50,8 @@ pub(crate) struct Members {
     /// The voters that no living node carries, and since when. Each master looks for itself, so that
     /// the watch outlives a leader.
     missing: BTreeMap<RaftId, Instant>,
+    /// The nodes that carry [`DISK_FULL_TAG`].
+    full: BTreeSet<NodeId>,
     /// A change that an operator asked for and that has no answer yet.
     pub(crate) asked: Option<(MembershipChange, Ask)>,
     try_at: Instant,
@@ -95,6 +100,23 @@ impl Members {
         self.missing.get(&raft).map(|since| now.since(*since))
     }
 
+    /// Names the other living voters with a full disk, if the remaining voters are no majority.
+    pub(crate) fn blocking_disks(&self, voters: &[RaftId], own: RaftId) -> Option<Arc<str>> {
+        let full = self.full.iter().filter(|node| self.is_alive(**node));
+        let full: Vec<String> = full
+            .filter_map(|node| {
+                let seen = self.by_node.get(node)?;
+                let raft = seen.raft.filter(|id| *id != own && voters.contains(id))?;
+                let name = seen.name.as_ref();
+                Some(name.map_or_else(|| raft.to_string(), Name::to_string))
+            })
+            .collect();
+        let writable = voters.len().saturating_sub(self.missing.len() + full.len());
+        let noun = if full.len() == 1 { "master" } else { "masters" };
+        (!full.is_empty() && writable <= voters.len() / 2)
+            .then(|| Arc::from(format!("{noun} {}", full.join(", "))))
+    }
+
     /// Looks which voters a living node carries.
     fn look_for(&mut self, voters: &[RaftId], own: RaftId, now: Instant) {
         self.missing.retain(|raft, _| voters.contains(raft));
@@ -116,12 +138,17 @@ impl Master {
             | MemberEvent::Updated(member) => self.member_seen(member),
             MemberEvent::Reaped(node) => {
                 self.members.by_node.remove(&node);
+                self.members.full.remove(&node);
             }
         }
     }
 
     fn member_seen(&mut self, member: Member) {
         let before = self.members.status(member.id);
+        match member.tags.contains_key(DISK_FULL_TAG) {
+            true => self.members.full.insert(member.id),
+            false => self.members.full.remove(&member.id),
+        };
         let tag = |name: &str| member.tags.get(name).map(|value| value.to_string());
         let seen = Seen {
             status: member.status,

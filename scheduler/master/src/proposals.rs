@@ -169,6 +169,12 @@ impl Proposals {
             .retain(|_, o| !matches!(o.waiter, Waiter::Decision(_)));
     }
 
+    /// Removes the commands that a client waits for. Facts and decisions stay.
+    pub fn take_asked(&mut self) -> Vec<Outstanding> {
+        let asked = (self.outstanding).extract_if(.., |_, one| one.expires != Instant::NEVER);
+        asked.map(|(_, outstanding)| outstanding).collect()
+    }
+
     /// What is to be sent to the leader at this moment, in order.
     pub fn take_unsent(&mut self, now: Instant) -> Vec<Forwarded> {
         let mut taken = Vec::with_capacity(self.unsent.len());

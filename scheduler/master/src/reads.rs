@@ -54,8 +54,12 @@ impl Master {
             self.not_certain(then, Refused::Busy);
             return;
         }
-        if self.stands_aside() {
-            self.not_certain(then, Refused::NoRoom);
+        if self.is_read_only() {
+            self.certain(then);
+            return;
+        }
+        if let Some(refused) = self.disk_refusal() {
+            self.not_certain(then, refused);
             return;
         }
         self.reads.number += 1;
@@ -66,23 +70,35 @@ impl Master {
     }
 
     pub(crate) fn read_ready(&mut self, context: ReadId) {
-        match self.reads.waiting.remove(&context) {
-            None => {}
-            Some(Then::Show(ask)) => {
+        if let Some(then) = self.reads.waiting.remove(&context) {
+            self.certain(then);
+        }
+    }
+
+    /// Starts all waiting reads again, so that a full disk answers them.
+    pub(crate) fn retry_reads(&mut self) {
+        for then in std::mem::take(&mut self.reads.waiting).into_values() {
+            self.when_certain(then);
+        }
+    }
+
+    fn certain(&mut self, then: Then) {
+        match then {
+            Then::Show(ask) => {
                 let view = self.view();
                 self.answer(ask, Answer::State(view));
             }
-            Some(Then::Call(ask, call)) => self.call_again(ask, call),
-            Some(Then::Reconcile(ask, framework, stream, tasks)) => {
+            Then::Call(ask, call) => self.call_again(ask, call),
+            Then::Reconcile(ask, framework, stream, tasks) => {
                 self.reconcile_certain(ask, framework, stream, tasks);
             }
-            Some(Then::ReconcileHere(framework, stream, tasks)) => {
+            Then::ReconcileHere(framework, stream, tasks) => {
                 self.reconcile_here(&framework, stream, &tasks);
             }
-            Some(Then::ReadFile(ask, framework, task, read)) => {
+            Then::ReadFile(ask, framework, task, read) => {
                 self.read_file_again(ask, &framework, &task, read);
             }
-            Some(Then::Kill(ask, framework, task, grace)) => {
+            Then::Kill(ask, framework, task, grace) => {
                 self.kill_again(ask, &framework, &task, grace);
             }
         }

@@ -246,8 +246,14 @@ impl Machine {
             }
             Reply::SnapshotSaved(index) => Input::SnapshotSaved(index),
             Reply::SnapshotReady { index, chunks } => Input::SnapshotReady { index, chunks },
-            Reply::DiskFull => Input::DiskFull,
-            Reply::DiskHasRoom => Input::DiskHasRoom,
+            Reply::DiskFull => {
+                self.board.set_disk_full(true);
+                Input::DiskFull
+            }
+            Reply::DiskHasRoom => {
+                self.board.set_disk_full(false);
+                Input::DiskHasRoom
+            }
             Reply::DiskFailed(why) => {
                 self.halt(Arc::from(why));
                 return;

@@ -55,9 +55,18 @@ fn embedded(path: &str) -> bytes::Bytes {
     bytes::Bytes::from_static(page.expect("the parts of the page are built in"))
 }
 
-/// Whether the node works: it does if it answers.
-pub fn health() -> Reply {
-    reply::empty(StatusCode::OK)
+/// Whether the node works. A master with a full disk does not; the agent's port ignores that.
+pub fn health(api: &Api, door: Door) -> Reply {
+    match door == Door::Node && api.board.is_disk_full() {
+        true => disk_full(),
+        false => reply::empty(StatusCode::OK),
+    }
+}
+
+/// The answer to a health check of a master whose disk is full.
+pub fn disk_full() -> Reply {
+    let why = shoal_master::Refused::NoRoom.to_string();
+    reply::text(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 
 /// Mesos' `/version`.

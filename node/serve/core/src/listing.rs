@@ -90,13 +90,35 @@ pub fn finished(callback: Option<String>, mut pieces: Vec<Bytes>, held: Option<H
 /// The ledger, current.
 ///
 /// # Errors
-/// 503: there is no leader.
+/// 503: there is no leader, or a disk is full.
 pub async fn view(master: &Mailbox) -> Result<View, Box<Reply>> {
-    let Answer::State(view) = master.ask(shoal_master::Request::Read).await else {
-        let why = "No leader can be reached";
-        return Err(Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why)));
-    };
-    Ok(view)
+    let view = read(master, "No leader can be reached").await;
+    view.map_err(|why| Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why)))
+}
+
+/// The ledger, current.
+///
+/// # Errors
+/// The message about a full disk if that is the cause, and otherwise `no_leader`.
+pub async fn read(master: &Mailbox, no_leader: &str) -> Result<View, String> {
+    match master.ask(shoal_master::Request::Read).await {
+        Answer::State(view) => Ok(view),
+        Answer::Refused(refused) if refused.is_disk_full() => Err(refused.to_string()),
+        Answer::Refused(_)
+        | Answer::Done
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::File(_)
+        | Answer::Explained(_) => Err(no_leader.to_owned()),
+    }
+}
+
+/// Why this master knows no leader: its full disk if it has one, and otherwise `usual`.
+pub fn why_no_leader(api: &Api, usual: &str) -> String {
+    match api.board.is_disk_full() {
+        true => shoal_master::Refused::NoRoom.to_string(),
+        false => usual.to_owned(),
+    }
 }
 
 /// The right to hold a long answer in memory.

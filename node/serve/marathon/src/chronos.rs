@@ -115,7 +115,8 @@ impl Call<'_> {
     /// Every master answers for the leader.
     fn leader(&self) -> Outcome {
         let leader = listing::leader(self.api).ok_or_else(|| {
-            let why = "there is no leader at the moment: ask again";
+            let usual = "there is no leader at the moment: ask again";
+            let why = listing::why_no_leader(self.api, usual);
             Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
         })?;
         let document = json!({ "leader": leader.http.to_string() });

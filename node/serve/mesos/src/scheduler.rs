@@ -183,11 +183,9 @@ async fn ask(
 
 /// The ledger, current.
 async fn current(master: &Mailbox) -> Result<View, Refusal> {
-    let Answer::State(view) = master.ask(shoal_master::Request::Read).await else {
-        let why = "No leader can be reached at the moment";
-        return Err(Refusal::Unavailable(why.to_owned()));
-    };
-    Ok(view)
+    let no_leader = "No leader can be reached at the moment";
+    let view = shoal_serve_core::listing::read(master, no_leader).await;
+    view.map_err(Refusal::Unavailable)
 }
 
 /// Whether an update leaves alone what stays, as far as the ledger cannot read it. A call on another

@@ -33,7 +33,10 @@ pub fn redirect(api: &Api) -> Reply {
             let why = "The leader's address cannot be written in a header";
             reply::text(StatusCode::SERVICE_UNAVAILABLE, why)
         }
-        None => reply::text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected"),
+        None => {
+            let why = shoal_serve_core::listing::why_no_leader(api, "No leader elected");
+            reply::text(StatusCode::SERVICE_UNAVAILABLE, why)
+        }
     }
 }
 

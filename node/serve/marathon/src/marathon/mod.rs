@@ -187,8 +187,8 @@ impl Call<'_> {
     }
 
     async fn view(&self) -> Result<View, Box<Reply>> {
-        let view = listing::view(self.master).await;
-        view.map_err(|_| Box::new(told(StatusCode::SERVICE_UNAVAILABLE, "There is no leader")))
+        let view = listing::read(self.master, "There is no leader").await;
+        view.map_err(|why| Box::new(unchanged(&why)))
     }
 
     /// A listing, written aside: neither the machine nor other connections wait for it.
@@ -254,6 +254,9 @@ impl Call<'_> {
             Answer::Deployed(deployed) => Ok(Some(deployed)),
             Answer::Done => Ok(None),
             Answer::Refused(Refused::Service(refusal)) => Err(Unchanged::Ledger(refusal)),
+            Answer::Refused(refused) if refused.is_disk_full() => {
+                Err(Unchanged::Other(Box::new(unchanged(&refused.to_string()))))
+            }
             Answer::Refused(refused) => {
                 let status = match matches!(refused, Refused::NeedsLevel(_)) {
                     true => StatusCode::CONFLICT,
@@ -301,6 +304,12 @@ fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
 /// An answer with a text. Source: 1.1.
 fn told(status: StatusCode, message: &str) -> Reply {
     reply::json(status, &json!({ "message": message }))
+}
+
+/// A 503 for a request that changed nothing, so that the CLI tries the next master.
+fn unchanged(message: &str) -> Reply {
+    let document = json!({ "message": message, "unchanged": true });
+    reply::json(StatusCode::SERVICE_UNAVAILABLE, &document)
 }
 
 fn refused(problem: &Problem) -> Box<Reply> {

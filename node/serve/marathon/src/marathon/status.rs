@@ -224,7 +224,7 @@ impl Call<'_> {
     }
 
     pub(super) fn leader(&self) -> Outcome {
-        let leader = listing::leader(self.api).ok_or_else(no_leader)?;
+        let leader = listing::leader(self.api).ok_or_else(|| no_leader(self.api))?;
         let document = json!({ "leader": leader.http.to_string() });
         Ok(reply::json(StatusCode::OK, &document))
     }
@@ -253,7 +253,7 @@ impl Call<'_> {
 
     /// The leader is another master, which hands over if its own API is asked.
     async fn have_abdicated(&self) -> Outcome {
-        let leader = listing::leader(self.api).ok_or_else(no_leader)?;
+        let leader = listing::leader(self.api).ok_or_else(|| no_leader(self.api))?;
         let path = "/shoal/v1/quorum/transfer";
         let asked = forward::forward(self.headers, leader.http.to_string(), path, b"{}").await;
         let unavailable = |why: &str| Box::new(told(StatusCode::SERVICE_UNAVAILABLE, why));
@@ -325,8 +325,9 @@ fn queued(view: &View, id: &ServiceId, row: &ServiceRow) -> Option<Value> {
     }))
 }
 
-fn no_leader() -> Box<Reply> {
-    Box::new(told(StatusCode::NOT_FOUND, "There is no leader"))
+fn no_leader(api: &shoal_serve_core::state::Api) -> Box<Reply> {
+    let why = listing::why_no_leader(api, "There is no leader");
+    Box::new(told(StatusCode::NOT_FOUND, &why))
 }
 
 /// Source: 7.

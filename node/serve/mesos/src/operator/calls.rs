@@ -79,6 +79,9 @@ pub async fn answer(
 ) -> Reply {
     let Asked { codec, call } = asked;
     let of_ledger = match call.r#type() {
+        Type::GetHealth if api.board.is_disk_full() => {
+            return shoal_serve_core::basics::disk_full();
+        }
         Type::GetHealth => return message(codec, &answers::health()),
         Type::GetFlags => return message(codec, &answers::flags(&api.facts.master_flags)),
         Type::GetLoggingLevel => {

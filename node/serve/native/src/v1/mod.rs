@@ -266,15 +266,15 @@ pub fn refusal(refused: &Refused) -> Reply {
     let hint = match refused {
         Refused::Unavailable => {
             "tasks keep running; `shoal quorum list` and /shoal/v1/members show which masters are \
-             there, `shoal doctor` on a master what ails it (a full disk, for one), and ?stale=ok \
+             there, `shoal doctor` on a master what ails it, and ?stale=ok \
              lists without a leader"
         }
         Refused::Unanswered => {
             "look before you ask again: `shoal tasks --all` lists what was launched, `shoal events` what was done, \
-             and `shoal doctor` on a master says what ails it (a full disk, for one)"
+             and `shoal doctor` on a master says what ails it"
         }
-        Refused::NoRoom => {
-            "`shoal doctor` there says how much room is missing; SHOAL_ADDR takes several masters"
+        Refused::NoRoom | Refused::QuorumDiskFull(_) | Refused::StalledByFullDisk(_) => {
+            "tasks keep running; `shoal doctor` on that master shows its free space, and SHOAL_ADDR takes several masters"
         }
         Refused::Busy => "ask again in a moment",
         Refused::Run(RunRefusal::TooMany(_)) => "wait until some of them have ended",
@@ -289,10 +289,10 @@ pub fn refusal(refused: &Refused) -> Reply {
         | Refused::TooLarge => "",
     };
     let status = match refused {
-        Refused::Busy | Refused::NoRoom | Refused::Unavailable => {
+        Refused::Busy | Refused::NoRoom | Refused::QuorumDiskFull(_) | Refused::Unavailable => {
             return reply::unchanged(refused.to_string(), hint);
         }
-        Refused::Unanswered => StatusCode::SERVICE_UNAVAILABLE,
+        Refused::Unanswered | Refused::StalledByFullDisk(_) => StatusCode::SERVICE_UNAVAILABLE,
         Refused::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         Refused::NoSuchTask(_) | Refused::Run(RunRefusal::NotFound(_)) => StatusCode::NOT_FOUND,
         Refused::Run(RunRefusal::TooMany(_)) => StatusCode::TOO_MANY_REQUESTS,

@@ -35,7 +35,7 @@ pub fn leader(api: &Api) -> Reply {
         ),
         None => reply::problem(
             StatusCode::SERVICE_UNAVAILABLE,
-            "no leader is known",
+            shoal_serve_core::listing::why_no_leader(api, "no leader is known"),
             "",
             "an election takes about a second; without a majority of the masters there is none",
         ),
