@@ -157,6 +157,7 @@ impl Membership {
             identity: self.swim.identity().to_bytes(),
             name: self.config.name.as_str().to_owned(),
             challenge: self.challenges[0],
+            seeks: None,
         }
     }
 
@@ -183,6 +184,7 @@ impl Membership {
                     version: 0,
                 })
             }),
+            ..wire::Welcome::default()
         };
         self.send_message(to, kind::WELCOME, &welcome);
         self.ask_back(to);

@@ -116,6 +116,8 @@ pub(crate) enum Part {
         identity: Identity,
         name: Name,
         challenge: u64,
+        /// The sender does not want to join, only to locate this node.
+        seeks: Option<NodeId>,
     },
     /// The answer; with a holder, the name is taken.
     Welcome {
@@ -438,6 +440,8 @@ pub(crate) mod wire {
         pub name: String,
         #[prost(fixed64, tag = "3")]
         pub challenge: u64,
+        #[prost(message, optional, tag = "4")]
+        pub seeks: Option<Life>,
     }
 
     impl Hello {
@@ -446,6 +450,7 @@ pub(crate) mod wire {
                 identity: Identity::decode_all(&self.identity)?,
                 name: Name::new(&self.name).ok()?,
                 challenge: self.challenge,
+                seeks: self.seeks.and_then(|life| life.node()),
             })
         }
     }
@@ -458,6 +463,11 @@ pub(crate) mod wire {
         pub challenge: u64,
         #[prost(message, optional, tag = "3")]
         pub holder: Option<Life>,
+        /// The identity of the node that the hello seeks; empty if it is unknown.
+        #[prost(bytes = "bytes", tag = "4")]
+        pub sought: Bytes,
+        #[prost(bool, tag = "5")]
+        pub sought_is_up: bool,
     }
 
     impl Welcome {

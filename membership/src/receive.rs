@@ -154,9 +154,15 @@ impl Membership {
             Part::Pull(nodes) => self.answer_pull(via, &nodes),
             Part::Meta(metas) => metas.iter().for_each(|meta| self.learn(meta)),
             Part::Hello {
+                challenge,
+                seeks: Some(node),
+                ..
+            } => self.answer_locator(via, node, challenge),
+            Part::Hello {
                 identity,
                 name,
                 challenge,
+                seeks: None,
             } => self.answer_hello(via, &identity, &name, challenge),
             Part::Welcome {
                 identity,

@@ -10,6 +10,7 @@ pub mod commands;
 pub mod dev;
 pub mod dispatch;
 pub mod doctor;
+mod duplicate;
 pub mod facts;
 pub mod limits;
 pub mod node;

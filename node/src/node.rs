@@ -43,7 +43,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::{dispatch, facts, limits};
+use crate::{dispatch, duplicate, facts, limits};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -53,12 +53,17 @@ use crate::{dispatch, facts, limits};
 pub async fn run(
     config: NodeConfig,
     lifeline: Option<OwnedFd>,
-    stop: Stop,
+    mut stop: Stop,
     reload: impl FnOnce(Gossip, Handlers, Arc<Keys>),
 ) -> Result<(), Failure> {
     descriptors::raise();
     let isolation = isolation(&config)?;
-    let (mut node, handlers) = Node::open(config, isolation).await?;
+    let found = keyring::find(&config.data, &config.keys)?;
+    tokio::select! {
+        checked = duplicate::refuse(&config, found.secrecy.clone()) => checked?,
+        () = stop.wanted() => return Ok(()),
+    }
+    let (mut node, handlers) = Node::open(config, isolation, found).await?;
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
     let outcome = node.live(lifeline, stop).await;
     node.close().await;
@@ -173,10 +178,10 @@ impl Node {
     async fn open(
         config: NodeConfig,
         isolation: Arc<Isolation>,
+        found: keyring::Found,
     ) -> Result<(Node, Handlers), Failure> {
         shoal_telemetry::metrics::registry();
         let started = clock::calendar();
-        let found = keyring::find(&config.data, &config.keys)?;
         let mut data = DataDirectory::open(&config.data, mint)?;
         if config.roles.master {
             data.renew_voter(mint)?;
@@ -248,6 +253,7 @@ impl Node {
             () = stop.wanted() => return Ok(()),
             () = leaving.wanted() => return Ok(()),
         }
+        self.data.record_address(self.config.gossip_advertise)?;
         self.remember();
         if self.config.roles.agent {
             self.start_agent(lifeline)?;
@@ -365,10 +371,8 @@ impl Node {
             started,
         );
         let tags = tags.map_err(|error| refused(&error))?;
-        self.gossip
-            .set_tags(tags)
-            .await
-            .map_err(|error| refused(&error))?;
+        let disk_full = self.api.board.watch_disk_full();
+        tokio::spawn(tags::publish(self.gossip.clone(), tags, disk_full));
         running.until_stopped(&self.config.data, stop).await
     }
 
@@ -675,7 +679,7 @@ async fn gossip_over(
                 return Failure::new(
                     Exit::Failed,
                     format!("another process runs as this node, in its life {by}"),
-                    "two processes must not share a data folder or a copy of one",
+                    "if this data directory is a copy or an old snapshot, `shoal reset DIR` makes it a new node",
                 );
             }
             Standing::Ended(End::Left | End::Abandoned) => {
@@ -710,8 +714,8 @@ fn agent_ended(error: &ExecutorError) -> Failure {
             "choose another --data, or --join members of its own cluster"
         }
         ExecutorError::Refused(SessionRefusal::ResourcesShrunk(_)) => {
-            "offer at least as much by --resources; then end its tasks, or take back what is reserved there: \
-             `shoal kill`, `shoal unreserve`"
+            "start it with its previous --resources, stop its tasks with `shoal drain` or `shoal kill`, \
+             then restart it with less; before `shoal upgrade finalize`, also `shoal unreserve` what does not fit"
         }
         ExecutorError::Refused(SessionRefusal::Gone(_)) => GONE,
         ExecutorError::Refused(_)

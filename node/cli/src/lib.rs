@@ -28,6 +28,7 @@ pub mod offline;
 pub mod output;
 pub mod quorum;
 pub mod recover;
+pub mod reset;
 pub mod resource_flags;
 pub mod resources;
 pub mod restore;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use shoal_api::{ClusterId, FormatLevel, Generation, NodeId, RaftId};
 use thiserror::Error;
 
+use crate::copy::{COPY, refuse_copy};
 use crate::file::atomic_write;
 use crate::log::mark_path;
 use crate::recovery::segments;
@@ -21,8 +22,8 @@ const TOO_OLD: [&str; 2] = [
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const HALTED: &str = "halted";
 pub(crate) const LOCK: &str = "lock";
-const MASTER: &str = "master";
-const AGENT: &str = "agent";
+pub(crate) const MASTER: &str = "master";
+pub(crate) const AGENT: &str = "agent";
 
 /// Who a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +137,18 @@ pub enum DirectoryError {
         /// As it was written down.
         why: String,
     },
+    /// The directory is a copy of a running node's.
+    #[error(
+        "{dir} is a copy of the data directory of another node, which was found running at {original}; \
+         to use it as a new node, run `shoal reset {dir}` and start it under a name of its own; to replace that \
+         node with this older copy, stop the node permanently and remove {dir}/{COPY}", dir = folder.display()
+    )]
+    Copy {
+        /// The directory.
+        folder: PathBuf,
+        /// The gossip address of the running node.
+        original: String,
+    },
 }
 
 /// An open data directory; no other process can open it meanwhile.
@@ -187,6 +200,7 @@ impl DataDirectory {
     /// [`DirectoryError`] if a node could not start there.
     pub fn look(folder: &Path) -> Result<Option<Identity>, DirectoryError> {
         refuse_halted(folder)?;
+        refuse_copy(folder)?;
         read_identity(folder)
     }
 
@@ -400,7 +414,10 @@ fn write_identity(folder: &Path, identity: &Identity) -> Result<(), DirectoryErr
         .map_err(io_error(folder, "write the identity"))
 }
 
-fn io_error(folder: &Path, what: &'static str) -> impl FnOnce(io::Error) -> DirectoryError {
+pub(crate) fn io_error(
+    folder: &Path,
+    what: &'static str,
+) -> impl FnOnce(io::Error) -> DirectoryError {
     let folder = folder.to_owned();
     move |error| DirectoryError::Io {
         what,
@@ -410,7 +427,7 @@ fn io_error(folder: &Path, what: &'static str) -> impl FnOnce(io::Error) -> Dire
 }
 
 /// Locks a directory of a node that is there.
-fn lock_existing(folder: &Path) -> Result<File, DirectoryError> {
+pub(crate) fn lock_existing(folder: &Path) -> Result<File, DirectoryError> {
     if !folder.join(IDENTITY).exists() {
         return Err(DirectoryError::NotOfANode(folder.to_owned()));
     }

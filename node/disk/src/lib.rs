@@ -6,6 +6,7 @@
 
 mod append;
 mod backup;
+mod copy;
 mod directory;
 #[cfg(feature = "faults")]
 pub mod faulty;

@@ -120,3 +120,12 @@ pub const HANDLER_OUTPUT_BYTES: usize = 8 * 1024;
 pub const HANDLER_COALESCE: Duration = Duration::from_secs(1);
 /// How long it is gathered at most. Source: Serf.
 pub const HANDLER_COALESCE_MOST: Duration = Duration::from_secs(3);
+
+/// How long a starting node waits for answers to one search for a duplicate of itself. Ours.
+pub const DUPLICATE_ROUND: Duration = Duration::from_secs(1);
+/// The same wait for a node that starts at its previous address, which is an ordinary restart. Ours.
+pub const DUPLICATE_ROUND_IN_PLACE: Duration = Duration::from_millis(500);
+/// How often a question of that search is sent again over UDP. Ours.
+pub const DUPLICATE_RESEND: Duration = Duration::from_millis(100);
+/// How long an inconclusive search is repeated. Ours: longer than gossip needs to detect a failure.
+pub const DUPLICATE_PATIENCE: Duration = Duration::from_secs(30);

@@ -309,6 +309,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["restore"],
         &["shoal restore /backups/shoal-1 --data /var/lib/shoal"],
     ),
+    (&["reset"], &["shoal reset /var/lib/shoal"]),
     (
         &["inspect"],
         &[

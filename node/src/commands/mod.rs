@@ -124,6 +124,7 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Upgrade { command } => upgrade::run(&client()?, form, command),
         Command::Version => version::run(form),
         Command::Restore(flags) => restore::run(form, flags),
+        Command::Reset(data) => shoal_cli::reset::run(form, data.path()),
         Command::Inspect(flags) => inspect::run(form, flags),
         Command::Quorum { command } => quorum::run(&flags.addr, form, command),
         Command::Keyring { command } => return keyring::run(&flags.addr, form, command),

@@ -192,6 +192,8 @@ pub enum Command {
     Backup(BackupFlags),
     /// Make a data directory, which must be empty or not there, out of a backup, when the cluster is lost.
     Restore(RestoreFlags),
+    /// Make a stopped node's data directory, such as a cloned one, start as a new node; deletes nothing.
+    Reset(shoal_cli::flags::DataFolder),
     /// Check or finalize an upgrade of the cluster.
     Upgrade {
         /// What to do.

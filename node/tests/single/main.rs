@@ -4,6 +4,7 @@
 
 mod acls;
 mod config;
+mod copies;
 mod credentials;
 mod discovery;
 mod doctor;

@@ -42,6 +42,11 @@ pub async fn watch(gossip: Gossip, file: PathBuf) {
     }
 }
 
+/// The seeds that a file has now; none if it cannot be read.
+pub async fn seeds(file: PathBuf) -> Vec<HostPort> {
+    parse(&look(file).await.unwrap_or_default()).0
+}
+
 /// What the file says, on a thread that may wait for a slow disk.
 async fn look(file: PathBuf) -> Result<String, String> {
     let reading = tokio::task::spawn_blocking(move || read(&file));

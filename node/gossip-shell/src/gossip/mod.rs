@@ -6,6 +6,7 @@
 
 mod counts;
 mod drive;
+pub mod duplicate;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod introductions;

@@ -143,3 +143,27 @@ async fn without_handles_it_ends() {
     let end = timeout(PATIENCE, one.task).await.expect("it ends");
     assert_eq!(end.expect("no panic"), End::Abandoned);
 }
+
+#[tokio::test]
+async fn a_running_node_is_found_through_a_member_and_a_crashed_one_is_not() {
+    use duplicate::{Search, Verdict};
+    let (member, seed) = start_node(1, 1);
+    let (original, _) = start_node(2, 1);
+    let address = original.gossip.members()[0].gossip;
+    let joined = original.gossip.join(vec![seed.clone()]).await;
+    joined.expect("running");
+    until(&member.gossip, "both alive", |members| members.len() == 2).await;
+    let search = Search {
+        node: NodeId(2),
+        label: Label::new("driver").expect("a label"),
+        secrecy: Secrecy::default(),
+        own: "127.0.0.1:1".parse().expect("an address"),
+        previous: None,
+        members: vec![seed],
+    };
+    assert_eq!(search.run().await.unwrap(), Verdict::Duplicate(address));
+    assert_eq!(member.gossip.members().len(), 2, "a search does not join");
+    original.task.abort();
+    original.task.await.expect_err("it was aborted");
+    assert_eq!(search.run().await.unwrap(), Verdict::Unique);
+}
