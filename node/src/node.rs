@@ -22,7 +22,7 @@ use shoal_gossip_shell::gossip::memory::{self, Memory};
 use shoal_gossip_shell::gossip::{self, End, Given, Gossip, Standing};
 use shoal_gossip_shell::handlers::{self, Handlers};
 use shoal_gossip_shell::keyring::{self, Keys};
-use shoal_gossip_shell::{masters, tags};
+use shoal_gossip_shell::{master_tags, masters, tags};
 use shoal_host::entropy::{self, mint};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stop, Stopper};
@@ -372,7 +372,7 @@ impl Node {
         );
         let tags = tags.map_err(|error| refused(&error))?;
         let disk_full = self.api.board.watch_disk_full();
-        tokio::spawn(tags::publish(self.gossip.clone(), tags, disk_full));
+        tokio::spawn(master_tags::publish(self.gossip.clone(), tags, disk_full));
         running.until_stopped(&self.config.data, stop).await
     }
 

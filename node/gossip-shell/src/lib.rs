@@ -8,5 +8,6 @@ pub mod gossip;
 pub mod handlers;
 pub mod keyring;
 pub mod limits;
+pub mod master_tags;
 pub mod masters;
 pub mod tags;

@@ -8,10 +8,8 @@ use shoal_api::{ClusterId, FaultDomain, RaftId, Timestamp};
 use shoal_host::address::parse_host_port;
 use shoal_host::roles::NodeRoles;
 use shoal_membership::{NodeTags, TagsError};
-use tokio::sync::watch;
 
 use crate::domain;
-use crate::gossip::Gossip;
 
 const ROLES: &str = "roles";
 const HTTP: &str = "http";
@@ -82,20 +80,6 @@ pub fn of(
         }
     }
     NodeTags::new(tags)
-}
-
-/// Publishes a master's `own` tags, and adds a tag while its disk is full. Runs until the gossip ends.
-pub async fn publish(gossip: Gossip, own: NodeTags, mut disk_full: watch::Receiver<bool>) {
-    loop {
-        let mut tags = own.get().clone();
-        if *disk_full.borrow_and_update() {
-            tags.insert(Arc::from(DISK_FULL), Arc::from("true"));
-        }
-        let tags = NodeTags::new(tags).unwrap_or_else(|_| own.clone());
-        if gossip.set_tags(tags).await.is_err() || disk_full.changed().await.is_err() {
-            return;
-        }
-    }
 }
 
 fn text<'a>(member: &'a Member, key: &str) -> Option<&'a str> {

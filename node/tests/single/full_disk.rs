@@ -74,6 +74,11 @@ fn order(place: &Place, size: usize) -> Result<String, String> {
     }
 }
 
+fn health(place: &Place) -> String {
+    let request = "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    ask(&place.http(), request)
+}
+
 /// The tasks that the ledger has.
 fn tasks(place: &Place) -> Vec<String> {
     let mut command = place.shoal(&["ps", "--all", "-o", "json"]);
@@ -123,13 +128,7 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
         refusal.contains("disk is full") && refusal.contains("shoal doctor"),
         "it names the cause and where to look: {refusal}"
     );
-    let health = || {
-        ask(
-            &place.http(),
-            "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
-        )
-    };
-    let unhealthy = health();
+    let unhealthy = health(&place);
     assert!(
         unhealthy.contains(" 503 ") && unhealthy.contains("disk is full"),
         "{unhealthy}"
@@ -148,7 +147,7 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
     fs::remove_file(seen(&node, &place).join("filler")).expect("it is there");
     node.until(&["the disk has room again"]);
     acknowledged.push(order(&place, 1).expect("there is room"));
-    assert!(health().contains(" 200 "));
+    assert!(health(&place).contains(" 200 "));
     let have = tasks(&place);
     assert!(
         acknowledged.iter().all(|task| have.contains(task)),

@@ -14,6 +14,7 @@ use shoal_mesos::proto::v1::master::Call;
 use shoal_mesos::proto::v1::master::call::Type;
 use shoal_mesos::refusal::Refusal;
 use shoal_serve_core::access::Wanted;
+use shoal_serve_core::basics::disk_full;
 use shoal_serve_core::lines::Written;
 use shoal_serve_core::listing::{self, aside, with_identity};
 use shoal_serve_core::moment::{self, Moment};
@@ -79,9 +80,7 @@ pub async fn answer(
 ) -> Reply {
     let Asked { codec, call } = asked;
     let of_ledger = match call.r#type() {
-        Type::GetHealth if api.board.is_disk_full() => {
-            return shoal_serve_core::basics::disk_full();
-        }
+        Type::GetHealth if api.board.is_disk_full() => return disk_full(),
         Type::GetHealth => return message(codec, &answers::health()),
         Type::GetFlags => return message(codec, &answers::flags(&api.facts.master_flags)),
         Type::GetLoggingLevel => {
