@@ -160,6 +160,10 @@ catalogue! {
         "How long ago this master last heard of a leader, in seconds; 0 when its ledger is current.";
     LEDGER_AGENTS = Kind::Gauge, "shoal_ledger_agents", ["status"],
         "Agents in the ledger of this master, by status.";
+    LEDGER_DRAINS = Kind::Gauge, "shoal_ledger_drains", ["phase"],
+        "Agents with a drain, by phase: migrating, overdue (migrating past the deadline), stopping or drained.";
+    LEDGER_MIGRATIONS = Kind::Gauge, "shoal_ledger_migrating_instances", ["state"],
+        "Instances that have to leave their agent: draining, blocked (cannot migrate) or rebalancing.";
     LEDGER_FRAMEWORKS = Kind::Gauge, "shoal_ledger_frameworks", ["status"],
         "Frameworks in the ledger of this master, by status.";
     LEDGER_TASKS = Kind::Gauge, "shoal_ledger_tasks", ["state"],

@@ -1,18 +1,14 @@
-//! The commands about agents: the list, `gone`, `drain`, `undrain`.
-
-use std::io::{self, IsTerminal, Write};
-use std::thread::sleep;
-use std::time::Instant;
+//! The commands about agents: the list, `gone`, `cordon`, `undrain`.
 
 use serde_json::{Value, json};
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
-use crate::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
+use crate::agents_flags::{AgentsFlags, GoneFlags, UndrainFlags};
+use crate::ask;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, print_list, printable, sums, text_at};
-use crate::{ask, limits};
 
 /// `shoal agents`.
 ///
@@ -72,6 +68,7 @@ pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<
 fn standing(row: &Value) -> String {
     let status = text_at(row, "/status");
     match (text_at(row, "/drain/state"), &row["deactivated"]) {
+        _ if row["drain"]["phase"] == "migrating" => format!("{status}, draining (migrating)"),
         (state, _) if !state.is_empty() => format!("{status}, {state}"),
         (_, Value::Bool(true)) => format!("{status}, deactivated"),
         (_, _) if row["disk_full"] == true => format!("{status}, disk full"),
@@ -94,87 +91,15 @@ pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), 
     confirm(form, &document, &line)
 }
 
-/// `shoal drain`.
+/// `shoal cordon`.
 ///
 /// # Errors
-/// What the API says; [`Exit::Failed`] if it takes longer than was to be waited for.
-pub fn drain(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), Failure> {
-    let agent = &flags.agent;
-    if flags.keep_tasks {
-        let document = order(client, agent, "deactivate", &json!({}))?;
-        let (id, tasks) = (text_at(&document, "/agent"), text_at(&document, "/tasks"));
-        let line = format!("agent {id} takes no new work; {tasks} tasks go on\n");
-        return confirm(form, &document, &line);
-    }
-    if flags.mark_gone && !flags.yes {
-        confirmed(client, agent, "Drain agent", "and mark it as gone")?;
-    }
-    let grace = flags.grace.map(|grace| grace.as_secs_f64());
-    let body = json!({ "grace": grace, "mark_gone": flags.mark_gone });
-    let document = order(client, agent, "drain", &body)?;
-    let id = text_at(&document, "/agent");
-    if !flags.wait {
-        let tasks = text_at(&document, "/tasks");
-        return confirm(
-            form,
-            &document,
-            &format!("draining {id}, ending {tasks} tasks\n"),
-        );
-    }
-    let document = wait_until_empty(client, &id, flags)?;
-    let word = match text_at(&document, "/drain/state").as_str() {
-        "" => "is gone",
-        _ => "is drained",
-    };
-    confirm(form, &document, &format!("agent {id} {word}\n"))
-}
-
-/// Looks again and again; on a terminal one line says how far it is. Gives the agent's row once it is
-/// empty; of one that is gone, what is left of it.
-fn wait_until_empty(client: &Client, id: &str, flags: &DrainFlags) -> Result<Value, Failure> {
-    let until = flags.timeout.map(|timeout| Instant::now() + timeout);
-    let shows = io::stderr().is_terminal();
-    loop {
-        let document = client.get("/shoal/v1/agents?gone=true")?;
-        let row = |list: &str| {
-            let rows = document[list].as_array().cloned().unwrap_or_default();
-            rows.into_iter().find(|row| row["id"] == id)
-        };
-        let found = row("agents");
-        let over = match &found {
-            Some(row) => row["drain"]["state"] == "drained" && !flags.mark_gone,
-            None => true,
-        };
-        let tasks = found.as_ref().map(|row| text_at(row, "/tasks"));
-        if shows {
-            let left = tasks.clone().unwrap_or_default();
-            let line = match over {
-                true => "\r\x1b[K".to_owned(),
-                false => format!("\r{id}: {left} tasks left\x1b[K"),
-            };
-            // Who has no standard error misses nothing but this.
-            let _ = write!(io::stderr(), "{line}");
-        }
-        if over {
-            let left = || row("gone").unwrap_or_else(|| json!({ "id": id }));
-            return Ok(found.unwrap_or_else(left));
-        }
-        if found.as_ref().is_some_and(|row| row["drain"].is_null()) {
-            let error = format!("agent {id} is not drained any more: somebody reactivated it");
-            return Err(Failure::new(Exit::Failed, error, ""));
-        }
-        if until.is_some_and(|until| until <= Instant::now()) {
-            let left = tasks.unwrap_or_default();
-            return Err(Failure::new(
-                Exit::Failed,
-                format!(
-                    "agent {id} is not empty: {left} tasks have not ended, or their ends are not acknowledged"
-                ),
-                "it goes on draining; `shoal tasks --agent` lists them, a smaller --grace hurries them",
-            ));
-        }
-        sleep(limits::CLIENT_POLL_MAX);
-    }
+/// The API refuses.
+pub fn cordon(client: &Client, form: OutputForm, agent: &str) -> Result<(), Failure> {
+    let document = order(client, agent, "deactivate", &json!({}))?;
+    let (id, tasks) = (text_at(&document, "/agent"), text_at(&document, "/tasks"));
+    let line = format!("agent {id} takes no new work; {tasks} tasks go on\n");
+    confirm(form, &document, &line)
 }
 
 /// `shoal undrain`.
@@ -187,12 +112,22 @@ pub fn undrain(client: &Client, form: OutputForm, flags: &UndrainFlags) -> Resul
     confirm(form, &document, &line)
 }
 
-fn order(client: &Client, agent: &str, verb: &str, body: &Value) -> Result<Value, Failure> {
+pub(crate) fn order(
+    client: &Client,
+    agent: &str,
+    verb: &str,
+    body: &Value,
+) -> Result<Value, Failure> {
     client.post(&format!("/shoal/v1/agents/{}/{verb}", encode(agent)), body)
 }
 
 /// Asks whoever sits at the terminal for the agent's name, so that nobody loses one by a habit.
-fn confirmed(client: &Client, agent: &str, before: &str, after: &str) -> Result<(), Failure> {
+pub(crate) fn confirmed(
+    client: &Client,
+    agent: &str,
+    before: &str,
+    after: &str,
+) -> Result<(), Failure> {
     let follows = "its tasks end, its volumes are lost, its id is never accepted again";
     ask::need_terminal(&format!("that agent '{agent}' is gone"), follows)?;
     let document = client.get("/shoal/v1/agents")?;

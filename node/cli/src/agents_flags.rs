@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::flags::seconds;
+use crate::flags::{ago, seconds};
 
 /// `shoal agents`.
 #[derive(Args, Clone, Debug)]
@@ -27,10 +27,22 @@ pub struct GoneFlags {
 /// `shoal drain`.
 #[derive(Args, Clone, Debug)]
 pub struct DrainFlags {
-    /// At most so long between TERM and KILL; each task's own time without it.
+    /// Refuse if an instance cannot migrate, and never take a service below its minimum healthy.
+    #[arg(long, conflicts_with_all = ["now", "grace", "keep_tasks"])]
+    pub safe: bool,
+    /// Stop the remaining tasks after this time, such as 90s or 30m. The default is 10m, or less to meet --timeout.
+    #[arg(long, value_name = "TIME", value_parser = ago, conflicts_with_all = ["now", "grace", "keep_tasks"])]
+    pub deadline: Option<Duration>,
+    /// Stop all tasks at once, without migrating services first.
+    #[arg(long, conflicts_with = "keep_tasks")]
+    pub now: bool,
+    /// Show the progress of the agent's drain, and change nothing.
+    #[arg(long, conflicts_with_all = ["safe", "deadline", "now", "grace", "keep_tasks", "mark_gone", "wait"])]
+    pub status: bool,
+    /// Allow at most this long between TERM and KILL. Implies --now.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, conflicts_with = "keep_tasks")]
     pub grace: Option<Duration>,
-    /// Only take no new work: tasks go on until somebody ends them.
+    /// Only stop scheduling on the agent, as `shoal cordon` does.
     #[arg(long)]
     pub keep_tasks: bool,
     /// Mark it as gone for ever once it is empty.
@@ -49,7 +61,7 @@ pub struct DrainFlags {
     pub agent: String,
 }
 
-/// `shoal undrain`.
+/// `shoal undrain`, `cordon` and `uncordon`.
 #[derive(Args, Clone, Debug)]
 pub struct UndrainFlags {
     /// The agent's id, or its name if no other has it.

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod client;
+pub mod drain;
 pub mod exec;
 pub mod limits;
 pub mod rollouts;

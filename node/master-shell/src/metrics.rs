@@ -7,12 +7,15 @@ use metrics::{Counter, Gauge};
 use shoal_api::job::Switch;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{Resources, TaskState};
+use shoal_master::drains::{Step, progress};
 use shoal_master::{MasterInfo, View};
-use shoal_offers::Presence;
+use shoal_offers::{DrainState, Presence};
 use shoal_telemetry::metrics::catalogue::{self, Metric};
 use shoal_telemetry::metrics::{counter, gauge};
 
 const AGENTS: [&str; 3] = ["connected", "disconnected", "unreachable"];
+const DRAINS: [&str; 4] = ["migrating", "overdue", "stopping", "drained"];
+const MIGRATIONS: [&str; 3] = ["draining", "blocked", "rebalancing"];
 const FRAMEWORKS: [&str; 2] = ["connected", "disconnected"];
 const TASKS: [&str; 6] = [
     "waiting",
@@ -32,6 +35,8 @@ pub struct Cluster {
     age: Gauge,
     voters: [Gauge; 2],
     agents: [Gauge; AGENTS.len()],
+    drains: [Gauge; DRAINS.len()],
+    migrations: [Gauge; MIGRATIONS.len()],
     frameworks: [Gauge; FRAMEWORKS.len()],
     tasks: [Gauge; TASKS.len()],
     instances: [Gauge; INSTANCES.len()],
@@ -92,6 +97,8 @@ impl Cluster {
             age: gauge(&catalogue::LEDGER_AGE, &[]),
             voters: ["alive", "absent"].map(|status| gauge(&catalogue::RAFT_VOTERS, &[status])),
             agents: AGENTS.map(|status| gauge(&catalogue::LEDGER_AGENTS, &[status])),
+            drains: DRAINS.map(|phase| gauge(&catalogue::LEDGER_DRAINS, &[phase])),
+            migrations: MIGRATIONS.map(|state| gauge(&catalogue::LEDGER_MIGRATIONS, &[state])),
             frameworks: FRAMEWORKS.map(|status| gauge(&catalogue::LEDGER_FRAMEWORKS, &[status])),
             tasks: TASKS.map(|state| gauge(&catalogue::LEDGER_TASKS, &[state])),
             instances: INSTANCES.map(|state| gauge(&catalogue::LEDGER_INSTANCES, &[state])),
@@ -121,6 +128,7 @@ impl Cluster {
         self.voters[0].set(here as f64);
         self.voters[1].set((voters.len() - here) as f64);
         self.show_offers(view);
+        self.show_drains(view);
         self.show_built_in(view);
     }
 
@@ -144,6 +152,28 @@ impl Cluster {
         set_all(&self.instances, &instances);
         self.rollbacks.absolute(services.rollbacks());
         set_all(&self.jobs, &jobs);
+    }
+
+    fn show_drains(&self, view: &View) {
+        let state = &*view.state;
+        let mut drains = [0_u32; DRAINS.len()];
+        for (_, row) in state.migrating_drains() {
+            drains[usize::from(row.deadline() <= view.time)] += 1;
+        }
+        for (agent, _) in state.offers.all_orders() {
+            match state.offers.drain_state(agent) {
+                Some(DrainState::Draining) => drains[2] += 1,
+                Some(DrainState::Drained) => drains[3] += 1,
+                None => {}
+            }
+        }
+        let moves = u32::try_from(state.services.moves().count()).unwrap_or(u32::MAX);
+        let mut migrations = [0, 0, moves];
+        for one in progress(state, view.time, None) {
+            migrations[usize::from(one.step.is_blocked())] += u32::from(one.step != Step::System);
+        }
+        set_all(&self.drains, &drains);
+        set_all(&self.migrations, &migrations);
     }
 
     fn show_offers(&self, view: &View) {

@@ -145,12 +145,24 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["drain"],
         &[
             "shoal drain AGENT",
+            "shoal drain --safe --wait AGENT",
+            "shoal drain --deadline 30m AGENT",
+            "shoal drain --status AGENT",
             "shoal drain --wait --timeout 600 --grace 30 AGENT",
             "shoal drain --mark-gone --yes AGENT",
             "shoal drain --keep-tasks AGENT",
         ],
     ),
     (&["undrain"], &["shoal undrain AGENT"]),
+    (&["cordon"], &["shoal cordon AGENT"]),
+    (&["uncordon"], &["shoal uncordon AGENT"]),
+    (
+        &["rebalance"],
+        &[
+            "shoal rebalance --dry-run",
+            "shoal rebalance --wait SERVICE",
+        ],
+    ),
     (&["gone"], &["shoal gone AGENT", "shoal gone --yes AGENT"]),
     (
         &["maintenance", "list"],

@@ -108,8 +108,12 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Tasks(flags) => list::tasks(&client()?, form, flags),
         Command::Offers(flags) => list::offers(&client()?, form, flags),
         Command::Agents(flags) => agents::agents(&client()?, form, flags),
-        Command::Drain(flags) => agents::drain(&client()?, form, flags),
-        Command::Undrain(flags) => agents::undrain(&client()?, form, flags),
+        Command::Drain(flags) => shoal_cli::drain::run(&client()?, form, flags),
+        Command::Cordon(flags) => agents::cordon(&client()?, form, &flags.agent),
+        Command::Rebalance(flags) => shoal_cli::rebalance::run(&client()?, form, flags),
+        Command::Undrain(flags) | Command::Uncordon(flags) => {
+            agents::undrain(&client()?, form, flags)
+        }
         Command::Gone(flags) => agents::gone(&client()?, form, flags),
         Command::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
         Command::Services(command) => services::run(&client()?, form, command),

@@ -95,10 +95,16 @@ pub enum Command {
     Offers(OffersFlags),
     /// List agents.
     Agents(AgentsFlags),
-    /// Empty an agent: it takes no new work, and its tasks end.
+    /// Empty an agent: migrate its service instances, then stop its other tasks.
     Drain(DrainFlags),
-    /// Let an agent take new work again.
+    /// Cancel a drain, and let the agent take new work again.
     Undrain(UndrainFlags),
+    /// Stop scheduling on an agent; its tasks keep running.
+    Cordon(UndrainFlags),
+    /// Resume scheduling on an agent; the same as `undrain`.
+    Uncordon(UndrainFlags),
+    /// Spread the instances of services evenly over the agents.
+    Rebalance(shoal_cli::rebalance::RebalanceFlags),
     /// Say that an agent will never come back: its tasks end at once.
     Gone(GoneFlags),
     /// Plan when machines are away, take them down and up.

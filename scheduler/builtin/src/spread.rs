@@ -87,11 +87,24 @@ impl<'a> Spread<'a> {
 
     /// Whether the next may be there.
     pub(crate) fn allows(&self, agent: &AgentInfo) -> bool {
+        self.satisfies(agent, |_| true)
+    }
+
+    /// Whether the next may be there by every rule but GROUP_BY.
+    pub(crate) fn allows_unbalanced(&self, agent: &AgentInfo) -> bool {
+        self.satisfies(agent, |rule| !is_group_by(rule))
+    }
+
+    fn satisfies(&self, agent: &AgentInfo, applies: impl Fn(&Rule) -> bool) -> bool {
         let regions = self.only_region.zip(agent.domain());
         if regions.is_some_and(|(home, domain)| *home != *domain.region) {
             return false;
         }
-        self.rules.iter().all(|(constraint, pattern, counts)| {
+        let mut rules = self
+            .rules
+            .iter()
+            .filter(|(constraint, ..)| applies(&constraint.rule));
+        rules.all(|(constraint, pattern, counts)| {
             let Some(value) = value_of(&constraint.field, agent) else {
                 return matches!(constraint.rule, Rule::Unlike(_));
             };

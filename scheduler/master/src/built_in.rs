@@ -202,6 +202,7 @@ impl Join<'_> {
                 if let Effect::AgentChanged { agent } | Effect::AgentGone { agent, .. } = effect {
                     let agent = *agent;
                     self.follow_homes(agent);
+                    self.forget_drain(agent);
                 } else if let Effect::SessionChanged { agent } = effect {
                     self.follow_address(*agent);
                 } else if let Effect::Notice {

@@ -82,6 +82,8 @@ pub enum Ordered {
     Deactivate,
     /// It takes new work again.
     Reactivate,
+    /// Its service instances migrate, and then its remaining tasks stop.
+    Migrate(crate::drains::DrainOptions),
 }
 
 /// What happened.

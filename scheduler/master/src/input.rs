@@ -145,6 +145,8 @@ pub enum Request {
     UpdateWeights(Vec<(Role, Weight)>),
     /// Order something of an agent as a whole, for an operator.
     OrderAgent(AgentOrder),
+    /// Start a migrating drain or a rebalance, for an operator.
+    Drain(crate::drains::DrainCommand),
     /// Change quotas of roles, for an operator.
     ChangeQuotas(QuotaChange),
     /// Plan a maintenance of machines, begin it or end it, for an operator.

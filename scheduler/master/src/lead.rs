@@ -27,6 +27,7 @@ use crate::built_in::{
     RUNS_STREAM, SERVICES_STREAM, is_built_in, runs_framework, services_framework,
 };
 use crate::charter::CharterCommand;
+use crate::drains::Supervisor;
 use crate::guests::Guests;
 use crate::leases::Leases;
 use crate::limits::COMMAND_BYTES;
@@ -48,6 +49,7 @@ pub(crate) struct Lead {
     pub(crate) leases: Leases,
     /// Askers that do not apply the ledger.
     pub(crate) guests: Guests,
+    pub(crate) migrations: Supervisor,
     allocator: Option<Allocator>,
     dice: Dice,
     promised: BTreeMap<RequestId, Vec<AgentId>>,
@@ -83,6 +85,7 @@ impl Lead {
             queue: Queue::default(),
             leases: Leases::default(),
             guests: Guests::default(),
+            migrations: Supervisor::default(),
             allocator: None,
             dice,
             promised: BTreeMap::new(),
@@ -220,6 +223,7 @@ impl Master {
             self.keep_region();
             self.keep_system_services();
             self.make_room();
+            self.supervise_migrations();
             self.pin_jobs();
         }
         self.fire_jobs();

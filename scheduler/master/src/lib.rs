@@ -12,6 +12,7 @@ mod aside;
 mod built_in;
 pub mod charter;
 pub mod config;
+pub mod drains;
 pub mod event;
 mod everywhere;
 mod files;

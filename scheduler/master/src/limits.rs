@@ -1,5 +1,13 @@
 //! Bounds of a master.
 
+/// How long a migration waits for capacity before it counts as infeasible. Ours: long enough for a preemption.
+pub const PLACEMENT_PATIENCE: std::time::Duration = std::time::Duration::from_secs(15);
+/// How long a rebalance of a service may go without a finished move before its other moves are given up. Ours.
+pub const MOVE_STALL: std::time::Duration = std::time::Duration::from_secs(600);
+/// Moves that one rebalance starts; a further rebalance plans the rest. Ours.
+pub const REBALANCE_MOVES: usize = 1_000;
+/// Instances for which a drain records why they did not migrate; further ones stop unrecorded. Ours.
+pub const UNMOVED_INSTANCES: usize = 1_000;
 /// How long a master must have heard of no leader before it believes a stranger that a newer life of the
 /// cluster began without it. Many elections, and less than an operator takes to notice. Ours.
 pub const ABANDONED: std::time::Duration = std::time::Duration::from_secs(60);

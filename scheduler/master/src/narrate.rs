@@ -576,7 +576,13 @@ fn tell_order(order: AgentOrder, effects: &[Effect], story: &mut Story<'_>) {
             mark_gone,
         } => (agent, Ordered::Drain { grace, mark_gone }),
         AgentOrder::Deactivate { agent } => (agent, Ordered::Deactivate),
-        AgentOrder::Reactivate { agent } => (agent, Ordered::Reactivate),
+        AgentOrder::Reactivate { agent } | AgentOrder::CancelDrain { agent } => {
+            (agent, Ordered::Reactivate)
+        }
+        AgentOrder::FinishDrain { agent, mark_gone } => {
+            let grace = None;
+            (agent, Ordered::Drain { grace, mark_gone })
+        }
     };
     story.tell(What::AgentOrdered { agent, order });
 }

@@ -68,6 +68,7 @@ impl Master {
                 self.order(ask, OffersCommand::WeightsUpdated { weights });
             }
             Request::OrderAgent(order) => self.order(ask, OffersCommand::AgentOrdered(order)),
+            Request::Drain(command) => self.founded(ask, LedgerCommand::Drains(command)),
             Request::ChangeQuotas(change) => self.order(ask, OffersCommand::QuotasChanged(change)),
             Request::Maintain(order) => {
                 let command = MaintenanceCommand::Ordered(order);

@@ -7,7 +7,7 @@ use shoal_api::FormatLevel;
 use shoal_api::service::Verdict;
 use shoal_builtin::services::ServiceChange;
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
-use shoal_offers::OffersCommand;
+use shoal_offers::{AgentOrder, OffersCommand};
 
 use crate::charter::CharterCommand;
 use crate::peer::LedgerMessage;
@@ -26,6 +26,7 @@ impl LedgerCommand {
             LedgerCommand::Jobs(command) => of_jobs(command),
             LedgerCommand::Charter(command) => of_charter(command),
             LedgerCommand::LevelRaised(level) => *level,
+            LedgerCommand::Drains(_) => FormatLevel(2),
         }
     }
 }
@@ -53,6 +54,9 @@ impl LedgerMessage {
 
 fn of_offers(command: &OffersCommand) -> FormatLevel {
     match command {
+        OffersCommand::AgentOrdered(
+            AgentOrder::FinishDrain { .. } | AgentOrder::CancelDrain { .. },
+        ) => FormatLevel(2),
         OffersCommand::SessionOpened { .. }
         | OffersCommand::SessionClosed { .. }
         | OffersCommand::LeaseEnded { .. }

@@ -23,10 +23,11 @@ use shoal_ledger::{
     Admission, Command, DecodeError, Entry, Header, Module, ModuleNumber, Outcomes, Snapshot,
     SnapshotError, StateHash, Violation, Writer,
 };
-use shoal_offers::{Context, DisconnectCause, Effect, Offers, OffersCommand, Refusal};
+use shoal_offers::{AgentOrder, Context, DisconnectCause, Effect, Offers, OffersCommand, Refusal};
 
 use crate::built_in::{Claims, RUNS_STREAM, of_built_in, runs_framework};
 use crate::charter::{Charter, CharterChange, CharterCommand};
+use crate::drains::{DrainCommand, Drains};
 use crate::event::{Event, What};
 use crate::format::Format;
 use crate::narrate::{Cue, Story};
@@ -54,6 +55,8 @@ pub enum LedgerCommand {
     Charter(CharterCommand),
     /// Raises the format level.
     LevelRaised(FormatLevel),
+    /// Migrating drains and rebalancing.
+    Drains(DrainCommand),
 }
 
 impl LedgerCommand {
@@ -72,6 +75,7 @@ impl LedgerCommand {
             Jobs::NUMBER => decoded(level, body).map(LedgerCommand::Jobs),
             Charter::NUMBER => decoded(level, body).map(LedgerCommand::Charter),
             Format::NUMBER => Format::decode(body).map(LedgerCommand::LevelRaised),
+            Drains::NUMBER => DrainCommand::decode(body).map(LedgerCommand::Drains),
             ModuleNumber(_) => None,
         };
         // The release of that level cannot decode a newer command, and all replicas must agree.
@@ -110,6 +114,7 @@ impl LedgerCommand {
             LedgerCommand::Jobs(command) => (Jobs::NUMBER, encoded(&command)),
             LedgerCommand::Charter(command) => (Charter::NUMBER, encoded(&command)),
             LedgerCommand::LevelRaised(level) => (Format::NUMBER, Format::encode(level)),
+            LedgerCommand::Drains(command) => (Drains::NUMBER, command.encode()),
         }
     }
 }
@@ -181,6 +186,8 @@ pub struct State {
     pub services: Services,
     /// Jobs.
     pub jobs: Jobs,
+    /// Migrating drains.
+    pub drains: Drains,
     format: Format,
     outcomes: Outcomes,
     pub(crate) plants: Plants,
@@ -237,6 +244,7 @@ impl State {
             .with(self.services.hash())
             .with(self.jobs.hash())
             .with(self.format.hash())
+            .with(self.drains.hash())
             .with(self.outcomes.hash())
     }
 
@@ -258,6 +266,7 @@ impl State {
         self.services.check()?;
         self.jobs.check()?;
         self.format.check()?;
+        self.check_drains()?;
         self.outcomes.check()
     }
 
@@ -330,6 +339,7 @@ impl State {
         self.jobs.write(&mut writer);
         self.charter.write(&mut writer);
         self.format.write(&mut writer);
+        self.drains.write(&mut writer);
         writer.finish(self.hash())
     }
 
@@ -348,6 +358,7 @@ impl State {
             services: Services::read(&mut snapshot)?,
             jobs: Jobs::read(&mut snapshot)?,
             charter: Charter::read(&mut snapshot)?,
+            drains: Drains::read(&mut snapshot)?,
             plants,
             scratch: Vec::new(),
             room: BytesMut::new(),
@@ -486,6 +497,7 @@ impl Join<'_> {
                 self.apply_services(command)
             }
             Some(LedgerCommand::Jobs(command)) => self.apply_jobs(command),
+            Some(LedgerCommand::Drains(command)) => self.apply_drains(command),
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
             Some(LedgerCommand::LevelRaised(level)) => {
                 self.state.format.raise(level);
@@ -538,6 +550,11 @@ impl Join<'_> {
         if of_built_in(&command) {
             let why = "the built-in framework is the cluster's own";
             return Outcome::Offers(Err(Refusal::InvalidFramework(Arc::from(why))));
+        }
+        if let OffersCommand::AgentOrdered(AgentOrder::Reactivate { agent }) = command
+            && self.state.drains.get(agent).is_some()
+        {
+            return self.cancel_drain(agent);
         }
         let (OffersCommand::Accepted {
             claim: Some(claim),

@@ -291,7 +291,10 @@ impl Offers {
     }
 
     /// Draining is no part of a maintenance: Mesos wants one or the other.
-    pub(crate) fn check_unscheduled(&self, agent: AgentId) -> Result<(), Refusal> {
+    ///
+    /// # Errors
+    /// The agent's machine is in the maintenance schedule.
+    pub fn check_unscheduled(&self, agent: AgentId) -> Result<(), Refusal> {
         match self.machine_of(agent) {
             Some(row)
                 if !self

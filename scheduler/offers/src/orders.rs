@@ -48,6 +48,18 @@ pub enum AgentOrder {
         /// Which.
         agent: AgentId,
     },
+    /// The last stage of a migrating drain: as `Drain`, even if a maintenance was scheduled since the drain began.
+    FinishDrain {
+        /// The draining agent.
+        agent: AgentId,
+        /// Whether it is marked gone once it is empty.
+        mark_gone: bool,
+    },
+    /// Cancels a migrating drain: as `Reactivate`, even while tasks are stopping.
+    CancelDrain {
+        /// The draining agent.
+        agent: AgentId,
+    },
 }
 
 /// How far the draining of an agent is.
@@ -82,15 +94,16 @@ impl Offers {
             } => {
                 self.check_known(agent)?;
                 self.check_unscheduled(agent)?;
-                let since = self.drain_of(agent).map(|before| before.since);
-                let drain = Drain {
-                    grace,
-                    mark_gone,
-                    since: since.unwrap_or(context.wall()),
-                };
-                self.orders.insert(agent, OrdersRow { drain: Some(drain) });
-                self.rescind_offers_on(agent, effects);
-                self.drain_tasks(agent, effects);
+                self.drain(context, agent, grace, mark_gone, effects);
+                Ok(Outcome::Done)
+            }
+            AgentOrder::FinishDrain { agent, mark_gone } => {
+                self.check_known(agent)?;
+                self.drain(context, agent, None, mark_gone, effects);
+                Ok(Outcome::Done)
+            }
+            AgentOrder::CancelDrain { agent } => {
+                self.orders.remove(&agent);
                 effects.push(Effect::AgentChanged { agent });
                 Ok(Outcome::Done)
             }
@@ -116,6 +129,26 @@ impl Offers {
                 Ok(Outcome::Done)
             }
         }
+    }
+
+    fn drain(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        grace: Option<Duration>,
+        mark_gone: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let since = self.drain_of(agent).map(|before| before.since);
+        let drain = Drain {
+            grace,
+            mark_gone,
+            since: since.unwrap_or(context.wall()),
+        };
+        self.orders.insert(agent, OrdersRow { drain: Some(drain) });
+        self.rescind_offers_on(agent, effects);
+        self.drain_tasks(agent, effects);
+        effects.push(Effect::AgentChanged { agent });
     }
 
     fn check_known(&self, agent: AgentId) -> Result<(), Refusal> {

@@ -247,6 +247,8 @@ fn module(section: SectionId) -> &'static str {
         "charter"
     } else if number == shoal_master::format::Format::NUMBER {
         "format"
+    } else if number == shoal_master::drains::Drains::NUMBER {
+        "drains"
     } else if number == Outcomes::NUMBER {
         "outcomes"
     } else {

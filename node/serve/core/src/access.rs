@@ -87,6 +87,7 @@ fn of_master(ours: &Ours) -> Wanted {
     match ours {
         Ours::Events
         | Ours::Agents
+        | Ours::Migrations
         | Ours::Maintenance
         | Ours::Frameworks
         | Ours::Offers
@@ -112,9 +113,11 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::RunKill(_)
         | Ours::TaskKill(_)
         | Ours::JobOrder(..)
+        | Ours::Rebalance
         | Ours::Deployments(Deployments::Steer(..)) => some(List::RunTasks),
         Ours::JobsPause | Ours::JobsResume => all(List::RunTasks),
         Ours::Teardown(_) => some(List::TeardownFrameworks),
+        Ours::Migrate(_) => all(List::DrainAgents),
         Ours::AgentOrder(verb, _) => all(match verb {
             AgentVerb::Gone => List::MarkAgentsGone,
             AgentVerb::Drain => List::DrainAgents,

@@ -214,11 +214,17 @@ pub fn order(policy: &Policy, caller: &Caller, order: &AgentOrder) -> Result<(),
     let lists: &[List] = match order {
         AgentOrder::Gone { .. } | AgentOrder::GoneDrained { .. } => &[List::MarkAgentsGone],
         AgentOrder::Deactivate { .. } => &[List::DeactivateAgents],
-        AgentOrder::Reactivate { .. } => &[List::ReactivateAgents],
+        AgentOrder::Reactivate { .. } | AgentOrder::CancelDrain { .. } => &[List::ReactivateAgents],
         AgentOrder::Drain {
+            mark_gone: false, ..
+        }
+        | AgentOrder::FinishDrain {
             mark_gone: false, ..
         } => &[List::DrainAgents],
         AgentOrder::Drain {
+            mark_gone: true, ..
+        }
+        | AgentOrder::FinishDrain {
             mark_gone: true, ..
         } => &[List::DrainAgents, List::MarkAgentsGone],
     };

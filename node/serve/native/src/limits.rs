@@ -7,6 +7,13 @@ pub(crate) use shoal_serve_core::limits::{
     EVENT_CLIENTS, EVENTS_AT_ONCE, EVENTS_HEARTBEAT, EVENTS_PIECES,
 };
 
+/// How long a drain migrates instances by default before it stops the remaining tasks. Ours.
+pub const DRAIN_DEADLINE: Duration = Duration::from_secs(600);
+/// The time, beyond the kill grace period, that a drain with a timeout reserves for stopping tasks. Ours.
+pub const DRAIN_MARGIN: Duration = Duration::from_secs(3);
+/// Instances that the refusal of a safe drain names; the others are counted. Ours.
+pub const NAMED_BLOCKERS: usize = 20;
+
 /// How often a leader looks at services that scale themselves, at most. Ours.
 pub const SCALE_LOOK: Duration = Duration::from_secs(1);
 /// How often at least: each look is an entry of the ledger. Ours.

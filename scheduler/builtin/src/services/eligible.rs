@@ -131,6 +131,10 @@ impl<'a> Eligibility<'a> {
 
     pub(super) fn allows(&self, instance: InstanceId, agent: AgentId, info: &AgentInfo) -> bool {
         let is_allowed = match self.affinity(instance) {
+            // A rebalance has chosen the group, and its moves may run in any order.
+            Some(Affinity::Only(own)) if !self.is_system => {
+                return own == agent && self.spread.allows_unbalanced(info);
+            }
             Some(Affinity::Only(own)) => own == agent,
             Some(Affinity::Except(own)) => own != agent,
             None => !self.is_pinned,

@@ -6,7 +6,29 @@ use std::sync::Arc;
 use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, InstanceId};
 
-use super::{Consequence, Fate, Heard, InstanceRow, Services, Stage};
+use super::{Consequence, Fate, Heard, InstanceRow, Move, Services, Stage};
+
+/// A change in the migration of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigrationEvent {
+    /// The instance is marked for migration.
+    Started,
+    /// The instance stays.
+    Cancelled,
+    /// A drain stops the instance without a healthy replacement.
+    Stopped,
+}
+
+impl MigrationEvent {
+    /// Its name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            MigrationEvent::Started => "started",
+            MigrationEvent::Cancelled => "cancelled",
+            MigrationEvent::Stopped => "stopped",
+        }
+    }
+}
 
 impl Services {
     /// Marks an instance for migration to `to`, or to any other agent. Returns false if it cannot move: it is
@@ -37,6 +59,41 @@ impl Services {
     pub fn is_migrating(&self, instance: InstanceId) -> bool {
         let row = self.indexes.identities.get(&instance);
         row.is_some_and(|row| row.0.is_migrating)
+    }
+
+    /// The agent that an instance migrates to, if its migration names one.
+    pub fn migration_target(&self, instance: InstanceId) -> Option<AgentId> {
+        Some(
+            self.indexes
+                .identities
+                .get(&instance)?
+                .0
+                .destination?
+                .into(),
+        )
+    }
+
+    /// The migrations that name an agent, as long as the old instance is not stopping.
+    pub fn moves(&self) -> impl Iterator<Item = Move> {
+        self.indexes.identities.iter().filter_map(|(id, row)| {
+            let (instance, to) = (*id, row.0.destination?.into());
+            let placed = self.instance(instance)?.placed()?;
+            (placed.fate == Fate::Stays).then_some(Move { instance, to })
+        })
+    }
+
+    /// Emits an event about the migration of a placed instance.
+    pub fn report_migration(
+        &self,
+        instance: InstanceId,
+        event: MigrationEvent,
+        message: &str,
+        out: &mut Vec<Consequence>,
+    ) {
+        if let Some(placed) = self.instance(instance).and_then(InstanceRow::placed) {
+            let what = (Heard::Migration(event), &Arc::from(message));
+            self.tell_of(instance, placed, what, None, out);
+        }
     }
 
     /// The pending or running instance that takes over the index of `instance`.

@@ -12,6 +12,7 @@ mod check_target;
 mod containers;
 mod context;
 mod eligible;
+mod forecast;
 mod groups;
 mod health;
 mod history;
@@ -26,6 +27,7 @@ mod plan;
 mod pods;
 mod ports;
 mod preemption;
+mod rebalance;
 mod reserved;
 mod rolling;
 mod rollout;
@@ -57,15 +59,18 @@ use shoal_ledger::{
 use change::Order;
 pub use containers::ContainerRow;
 pub use context::{Context, Moment};
+pub use forecast::{Forecast, NoPlacement};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
 pub use history::Revision;
 pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
+pub use migrate::MigrationEvent;
 pub use observe::Seen;
 use partial::Reach;
 pub use plan::{Claim, INDEX_VARIABLE, Obstacle, obstacles, place, places};
 pub use ports::PORTS;
 pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
+pub use rebalance::Move;
 pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,
@@ -275,6 +280,8 @@ pub enum Heard {
     CheckFailed,
     /// Its task was ended because its health checks failed too often.
     Condemned,
+    /// Its migration started or ended.
+    Migration(MigrationEvent),
 }
 
 /// What happened to a deployment.

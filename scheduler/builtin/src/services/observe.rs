@@ -132,7 +132,9 @@ impl Services {
             message: Arc::clone(message),
             definition: match what {
                 Heard::CheckFailed => self.definition_of(id),
-                Heard::State(_) | Heard::Health { .. } | Heard::Condemned => None,
+                Heard::State(_) | Heard::Health { .. } | Heard::Condemned | Heard::Migration(_) => {
+                    None
+                }
             },
         }));
     }

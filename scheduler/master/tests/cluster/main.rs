@@ -21,6 +21,7 @@ use shoal_offers::{OffersCommand, RemovalCause};
 mod aside;
 mod commits;
 mod declines;
+mod drains;
 mod everywhere;
 mod files;
 mod fleet;
@@ -240,13 +241,17 @@ impl Cluster {
     }
 
     fn agent(&mut self, on: RaftId, node: u128) -> Conn {
+        self.agent_with(on, node, Vec::new())
+    }
+
+    fn agent_with(&mut self, on: RaftId, node: u128, attributes: Vec<Attribute>) -> Conn {
         let conn = self.conn();
         let info = AgentInfo {
             node: NodeId(node),
             name: Name::new(&format!("a{node}")).unwrap(),
             http: HostPort::new("127.0.0.2", 5051),
-            resources: Resources::parse("cpus:4;mem:1024;ports:[31000-32000]").unwrap(),
-            attributes: Vec::new(),
+            resources: Resources::parse("cpus:4;mem:1024;disk:1024;ports:[31000-32000]").unwrap(),
+            attributes,
             version: Arc::from("0.1.0"),
         };
         let hello = Hello {

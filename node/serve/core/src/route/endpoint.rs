@@ -175,6 +175,12 @@ pub enum Ours {
     Agents,
     /// Order something of an agent.
     AgentOrder(AgentVerb, String),
+    /// Start a migrating drain of an agent.
+    Migrate(String),
+    /// The progress of drains and rebalances.
+    Migrations,
+    /// Spread the instances of services evenly.
+    Rebalance,
     /// When machines are away.
     Maintenance,
     /// Order something of a machine.
@@ -278,6 +284,7 @@ impl Endpoint {
         "leader",
         "events",
         "agents",
+        "migrations",
         "frameworks",
         "teardown",
         "offers",
@@ -391,6 +398,7 @@ impl Ours {
         match self {
             Ours::Events => "events",
             Ours::Agents | Ours::AgentOrder(..) => "agents",
+            Ours::Migrate(_) | Ours::Migrations | Ours::Rebalance => "migrations",
             Ours::Maintenance | Ours::Maintain(..) => "maintenance",
             Ours::Frameworks => "frameworks",
             Ours::Teardown(_) => "teardown",
@@ -431,6 +439,8 @@ impl Ours {
             | Ours::JobsResume
             | Ours::JobOrder(..)
             | Ours::AgentOrder(..)
+            | Ours::Migrate(_)
+            | Ours::Rebalance
             | Ours::Maintain(..)
             | Ours::TaskKill(_)
             | Ours::TaskExec(_)
@@ -442,6 +452,7 @@ impl Ours {
             | Ours::QuorumPromote => true,
             Ours::Events
             | Ours::Agents
+            | Ours::Migrations
             | Ours::Maintenance
             | Ours::Frameworks
             | Ours::Offers

@@ -197,6 +197,11 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("agents/{agent}/reactivate", |id| {
         order(AgentVerb::Reactivate, id)
     }),
+    ("agents/{agent}/migrate", |id| {
+        Endpoint::Ours(Ours::Migrate(id))
+    }),
+    ("migrations", |_| Endpoint::Ours(Ours::Migrations)),
+    ("rebalance", |_| Endpoint::Ours(Ours::Rebalance)),
     ("maintenance", |_| Endpoint::Ours(Ours::Maintenance)),
     ("maintenance/{machine}/schedule", |name| {
         maintain(MachineVerb::Schedule, name)

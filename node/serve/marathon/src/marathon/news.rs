@@ -41,6 +41,7 @@ fn with(kind: &str, at: Timestamp, more: Value) -> Value {
 fn instance(news: &News, at: Timestamp) -> Vec<Value> {
     let state = match news.what {
         Heard::State(state) => state,
+        Heard::Migration(_) => return Vec::new(),
         Heard::Health { .. } | Heard::CheckFailed | Heard::Condemned => return health(news, at),
     };
     let (app, name) = (news.service.as_str(), news.instance.name(&news.service));
@@ -87,7 +88,7 @@ fn health(news: &News, at: Timestamp) -> Vec<Value> {
     let (app, name) = (news.service.as_str(), news.instance.name(&news.service));
     let (task, version) = (task_of(news, &name), news.version.to_string());
     match news.what {
-        Heard::State(_) => Vec::new(),
+        Heard::State(_) | Heard::Migration(_) => Vec::new(),
         Heard::Health { healthy } => {
             let changed = json!({
                 "appId": app,

@@ -12,7 +12,7 @@ use shoal_offers::{AgentOrder, DrainState, Refusal};
 use shoal_serve_core::authorization;
 use shoal_serve_core::route::AgentVerb;
 
-use super::{Call, Outcome, allowed, done, names};
+use super::{Call, Outcome, allowed, done, drains, names};
 
 /// The body of a request to drain.
 #[derive(Debug, Default, Deserialize)]
@@ -103,9 +103,19 @@ pub(super) fn put_orders(state: &State, agent: AgentId, value: &mut Value) {
             "grace": drain.grace.map(|grace| grace.as_secs_f64()),
             "mark_gone": drain.mark_gone,
             "since": drain.since.as_seconds(),
+            "phase": drains::phase(state, agent),
         })
     });
-    value["drain"] = json!(drain);
+    let migrating = state.migrating_drain(agent).map(|row| {
+        json!({
+            "state": "draining",
+            "grace": null,
+            "mark_gone": row.mark_gone,
+            "since": row.since().as_seconds(),
+            "phase": drains::phase(state, agent),
+        })
+    });
+    value["drain"] = json!(drain.or(migrating));
 }
 
 /// All agents that will never come back.

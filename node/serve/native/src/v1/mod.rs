@@ -3,6 +3,7 @@
 mod agents;
 mod backup;
 mod deployments;
+mod drains;
 mod events;
 mod inside;
 mod jobs;
@@ -10,6 +11,7 @@ mod lists;
 mod maintenance;
 mod names;
 mod quorum;
+mod rebalance;
 mod roles;
 mod rollouts;
 mod runs;
@@ -106,6 +108,9 @@ impl Call<'_> {
             Ours::Events => self.events().await,
             Ours::Agents => self.agents().await,
             Ours::AgentOrder(verb, agent) => self.order_agent(verb, &agent).await,
+            Ours::Migrate(agent) => self.migrate(&agent).await,
+            Ours::Migrations => self.migrations().await,
+            Ours::Rebalance => self.rebalance().await,
             Ours::Maintenance => self.maintenance().await,
             Ours::Maintain(verb, machine) => self.maintain(verb, &machine).await,
             Ours::Frameworks => self.frameworks().await,

@@ -151,6 +151,7 @@ fn instance(news: &News) -> Value {
         Heard::Health { healthy } => object["healthy"] = json!(healthy),
         Heard::CheckFailed => object["health_check"] = json!("failed"),
         Heard::Condemned => object["health_check"] = json!("killed"),
+        Heard::Migration(event) => object["migration"] = json!(event.as_str()),
     }
     object
 }
@@ -162,6 +163,12 @@ fn ordered(order: Ordered) -> Value {
         }
         Ordered::Deactivate => json!({ "order": "deactivate" }),
         Ordered::Reactivate => json!({ "order": "reactivate" }),
+        Ordered::Migrate(options) => json!({
+            "order": "migrate",
+            "deadline": options.deadline.as_secs_f64(),
+            "safe": options.safe,
+            "mark_gone": options.mark_gone,
+        }),
     }
 }
 

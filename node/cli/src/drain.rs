@@ -1,0 +1,289 @@
+//! `shoal drain`: starts a drain, shows its progress and waits for it.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::Instant;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_client::drain::{
+    DrainRequest, DrainStatus, InstanceState, InstanceStatus, MIGRATIONS_PATH, Migrations,
+    NEEDS_UPGRADE, Phase, migrate_path,
+};
+use shoal_host::failure::{Exit, Failure};
+
+use crate::agents::{confirmed, cordon, order};
+use crate::agents_flags::DrainFlags;
+use crate::limits;
+use crate::list::confirm;
+use crate::output::{Column, OutputForm, printable, say, table, text_at};
+
+const COLUMNS: [Column; 4] = [
+    Column {
+        heading: "SERVICE",
+        cell: |row| text_at(row, "/service"),
+    },
+    Column {
+        heading: "INSTANCE",
+        cell: |row| text_at(row, "/instance"),
+    },
+    Column {
+        heading: "STATE",
+        cell: |row| text_at(row, "/state"),
+    },
+    Column {
+        heading: "DETAIL",
+        cell: |row| text_at(row, "/message"),
+    },
+];
+
+/// Runs `shoal drain`.
+///
+/// # Errors
+/// The API refuses, the drain is cancelled, or it does not finish within `--timeout`.
+pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), Failure> {
+    let agent = &flags.agent;
+    if flags.keep_tasks {
+        return cordon(client, form, agent);
+    }
+    if flags.status {
+        let status = status(client, agent)?.ok_or_else(|| {
+            let error = format!(
+                "no agent named '{}' is draining or drained",
+                printable(agent)
+            );
+            Failure::new(
+                Exit::NotFound,
+                error,
+                "`shoal agents` shows the state of each agent",
+            )
+        })?;
+        return confirm(form, &to_json(&status), &describe(&status));
+    }
+    if flags.mark_gone && !flags.yes {
+        confirmed(client, agent, "Drain agent", "and mark it as gone")?;
+    }
+    let (document, migration) = start(client, flags)?;
+    let id = text_at(&document, "/agent");
+    if !flags.wait {
+        let tasks = text_at(&document, "/tasks");
+        let text = match &migration {
+            Some(status) if status.phase == Phase::Migrating => format!(
+                "{}`shoal drain --status {}` shows the progress\n",
+                describe(status),
+                printable(agent)
+            ),
+            Some(status) => format!("draining {id}, ending {tasks} tasks\n{}", instances(status)),
+            None => format!("draining {id}, ending {tasks} tasks\n"),
+        };
+        return confirm(form, &document, &text);
+    }
+    let document = wait_until_empty(client, &id, flags, migration)?;
+    let word = match text_at(&document, "/drain/state").as_str() {
+        "" => "is gone",
+        _ => "is drained",
+    };
+    confirm(form, &document, &format!("agent {id} {word}\n"))
+}
+
+/// Starts the drain. Returns the API's answer, and the status if the drain is a migrating one.
+fn start(client: &Client, flags: &DrainFlags) -> Result<(Value, Option<DrainStatus>), Failure> {
+    let stop_now = || {
+        let grace = flags.grace.map(|grace| grace.as_secs_f64());
+        let body = json!({ "grace": grace, "mark_gone": flags.mark_gone });
+        order(client, &flags.agent, "drain", &body)
+    };
+    if flags.now || flags.grace.is_some() {
+        return Ok((stop_now()?, None));
+    }
+    let request = DrainRequest {
+        deadline: flags.deadline.map(|deadline| deadline.as_secs_f64()),
+        timeout: flags.timeout.map(|timeout| timeout.as_secs_f64()),
+        safe: flags.safe,
+        mark_gone: flags.mark_gone,
+    };
+    match client.post(&migrate_path(&flags.agent), &to_json(&request)) {
+        Ok(document) => Ok((document.clone(), Some(parse(document)?))),
+        Err(failure) if !is_unsupported(client, &failure) => Err(failure),
+        Err(_) if flags.safe || flags.deadline.is_some() => Err(unsupported()),
+        Err(_) => {
+            let document = stop_now()?;
+            say(format_args!(
+                "notice: {NEEDS_UPGRADE}, so all tasks stop now; see `shoal upgrade status`"
+            ));
+            Ok((document, None))
+        }
+    }
+}
+
+/// Whether a request failed because the cluster is at format level 1, or because the master is of release 0.1.
+pub(crate) fn is_unsupported(client: &Client, failure: &Failure) -> bool {
+    let lacks_route = || {
+        client
+            .get(MIGRATIONS_PATH)
+            .is_err_and(|why| why.exit == Exit::NotFound)
+    };
+    failure.error == NEEDS_UPGRADE || (failure.exit == Exit::NotFound && lacks_route())
+}
+
+pub(crate) fn unsupported() -> Failure {
+    let hint = "nothing changed; upgrade every master, then run `shoal upgrade finalize`";
+    Failure::new(Exit::Failed, NEEDS_UPGRADE, hint)
+}
+
+pub(crate) fn migrations(client: &Client) -> Result<Migrations, Failure> {
+    match client.get(MIGRATIONS_PATH) {
+        Err(failure) if failure.exit == Exit::NotFound => Err(unsupported()),
+        answer => parse(answer?),
+    }
+}
+
+fn status(client: &Client, agent: &str) -> Result<Option<DrainStatus>, Failure> {
+    let mut drains = migrations(client)?.drains.into_iter();
+    Ok(drains.find(|drain| drain.agent == agent || drain.name == agent))
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    serde_json::from_value(document).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot parse the API's answer: {error}"),
+            "",
+        )
+    })
+}
+
+pub(crate) fn to_json(document: &impl serde::Serialize) -> Value {
+    serde_json::to_value(document).expect("a document is plain data")
+}
+
+fn summary(status: &DrainStatus) -> String {
+    let (id, tasks) = (&status.agent, status.tasks);
+    let count = |state| {
+        status
+            .instances
+            .iter()
+            .filter(|one| one.state == state)
+            .count()
+    };
+    let (migrating, blocked) = (
+        count(InstanceState::Migrating),
+        count(InstanceState::Blocked),
+    );
+    match status.phase {
+        Phase::Migrating => format!(
+            "draining {id}: {migrating} instances migrating, {blocked} blocked, {tasks} tasks left"
+        ),
+        Phase::Stopping => format!("draining {id}: stopping {tasks} tasks"),
+        Phase::Drained => format!("agent {id} is drained"),
+    }
+}
+
+fn instances(status: &DrainStatus) -> String {
+    let rows: Vec<Value> = status.instances.iter().map(to_json).collect();
+    match rows.is_empty() {
+        true => String::new(),
+        false => table(&rows, &COLUMNS),
+    }
+}
+
+fn describe(status: &DrainStatus) -> String {
+    let deadline = match (status.deadline_in, status.safe) {
+        (None, _) => String::new(),
+        (Some(_), true) => {
+            "the remaining tasks stop only if every service keeps its minimum healthy\n".to_owned()
+        }
+        (Some(left), false) => format!(
+            "the remaining tasks stop when no instance can migrate any more, or in {left:.0} s\n"
+        ),
+    };
+    format!("{}\n{}{deadline}", summary(status), instances(status))
+}
+
+fn line(one: &InstanceStatus) -> String {
+    let state = match one.state {
+        InstanceState::Blocked => "cannot migrate: ",
+        InstanceState::Stopped => "stopped without a replacement: ",
+        InstanceState::Migrating | InstanceState::System => "",
+    };
+    format!("{} {}: {state}{}", one.service, one.instance, one.message)
+}
+
+/// Prints the lines of a status that the previous one did not have.
+fn report(status: &DrainStatus, shown: &mut BTreeSet<String>) {
+    let summary = (status.phase != Phase::Drained).then(|| summary(status));
+    let lines = summary.into_iter().chain(status.instances.iter().map(line));
+    let lines: Vec<String> = lines.collect();
+    lines
+        .iter()
+        .filter(|line| !shown.contains(*line))
+        .for_each(say);
+    *shown = lines.into_iter().collect();
+}
+
+/// Polls until the agent is empty, with progress on standard error. Returns its row in the list of agents, or in the
+/// list of gone agents.
+fn wait_until_empty(
+    client: &Client,
+    id: &str,
+    flags: &DrainFlags,
+    mut migration: Option<DrainStatus>,
+) -> Result<Value, Failure> {
+    let until = flags
+        .timeout
+        .and_then(|timeout| Instant::now().checked_add(timeout));
+    let (mut shown, mut tasks_shown) = (BTreeSet::new(), String::new());
+    loop {
+        let document = client.get("/shoal/v1/agents?gone=true")?;
+        let row = |list: &str| {
+            let mut rows = document[list].as_array().into_iter().flatten();
+            rows.find(|row| row["id"] == id).cloned()
+        };
+        // Fetched after the list, so that a finished drain is reported with its stopped instances.
+        if let Some(last) = &mut migration {
+            if let Some(next) = status(client, id)? {
+                *last = next;
+            }
+            report(last, &mut shown);
+        }
+        let Some(found) = row("agents") else {
+            return Ok(row("gone").unwrap_or_else(|| json!({ "id": id })));
+        };
+        if found["drain"]["state"] == "drained" && !flags.mark_gone {
+            return Ok(found);
+        }
+        if found["drain"].is_null() {
+            let error = format!("the drain of agent {id} was cancelled");
+            return Err(Failure::new(Exit::Failed, error, ""));
+        }
+        let tasks = text_at(&found, "/tasks");
+        if until.is_some_and(|until| until <= Instant::now()) {
+            return Err(timed_out(id, &tasks, migration.as_ref()));
+        }
+        if migration.is_none()
+            && std::io::IsTerminal::is_terminal(&std::io::stderr())
+            && tasks != tasks_shown
+        {
+            say(format_args!("draining {id}: stopping {tasks} tasks"));
+            tasks_shown = tasks;
+        }
+        sleep(limits::CLIENT_POLL_MAX);
+    }
+}
+
+fn timed_out(id: &str, tasks: &str, migration: Option<&DrainStatus>) -> Failure {
+    let hint = match migration.map(|status| status.phase) {
+        Some(Phase::Migrating) => {
+            "the drain continues; `shoal drain --status` shows what blocks it, `shoal drain --now` stops the tasks, \
+             and `shoal undrain` cancels it"
+        }
+        Some(Phase::Stopping | Phase::Drained) | None => {
+            "the drain continues; `shoal tasks --agent` lists the tasks, and a smaller --grace stops them sooner"
+        }
+    };
+    let error = format!(
+        "agent {id} is not empty: {tasks} tasks have not ended, or their ends are not acknowledged"
+    );
+    Failure::new(Exit::Failed, error, hint)
+}

@@ -1,0 +1,139 @@
+//! `shoal rebalance`: spreads the instances of services evenly again.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_client::drain::{REBALANCE_PATH, RebalancePlan, RebalanceRequest};
+use shoal_host::failure::{Exit, Failure};
+
+use crate::drain::{is_unsupported, migrations, parse, to_json, unsupported};
+use crate::flags::seconds;
+use crate::limits;
+use crate::list::confirm;
+use crate::output::{Column, OutputForm, print_text, say, table, text_at};
+
+/// `shoal rebalance`.
+#[derive(Args, Clone, Debug)]
+pub struct RebalanceFlags {
+    /// Print the moves without starting them.
+    #[arg(long, conflicts_with = "wait")]
+    pub dry_run: bool,
+    /// Wait until the moves have finished.
+    #[arg(long)]
+    pub wait: bool,
+    /// Wait at most this long. The moves continue afterwards.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "wait")]
+    pub timeout: Option<Duration>,
+    /// The service to rebalance; all services by default.
+    pub service: Option<String>,
+}
+
+const COLUMNS: [Column; 4] = [
+    Column {
+        heading: "SERVICE",
+        cell: |row| text_at(row, "/service"),
+    },
+    Column {
+        heading: "INSTANCE",
+        cell: |row| text_at(row, "/instance"),
+    },
+    Column {
+        heading: "FROM",
+        cell: |row| text_at(row, "/from"),
+    },
+    Column {
+        heading: "TO",
+        cell: |row| text_at(row, "/to"),
+    },
+];
+
+/// Runs `shoal rebalance`.
+///
+/// # Errors
+/// The API refuses. With `--wait`: a move is given up, or the moves do not finish within `--timeout`.
+pub fn run(client: &Client, form: OutputForm, flags: &RebalanceFlags) -> Result<(), Failure> {
+    let plan = request(client, flags.service.clone(), flags.dry_run)?;
+    confirm(form, &to_json(&plan), &describe(&plan, flags))?;
+    if !flags.wait || plan.moves.is_empty() {
+        return Ok(());
+    }
+    wait(client, &plan, flags.timeout)?;
+    check_moved(client, &plan)?;
+    match form {
+        OutputForm::Table => print_text("rebalance finished\n"),
+        OutputForm::Json => Ok(()),
+    }
+}
+
+fn request(
+    client: &Client,
+    service: Option<String>,
+    dry_run: bool,
+) -> Result<RebalancePlan, Failure> {
+    match client.post(
+        REBALANCE_PATH,
+        &to_json(&RebalanceRequest { service, dry_run }),
+    ) {
+        Err(failure) if is_unsupported(client, &failure) => Err(unsupported()),
+        answer => parse(answer?),
+    }
+}
+
+fn describe(plan: &RebalancePlan, flags: &RebalanceFlags) -> String {
+    let rows: Vec<Value> = plan.moves.iter().map(to_json).collect();
+    let count = rows.len();
+    let skipped = plan.skipped.iter();
+    let skipped = skipped.map(|one| format!("skipped {}: {}\n", one.service, one.reason));
+    let skipped: String = skipped.collect();
+    let moves = match flags.dry_run {
+        _ if count == 0 => "no instance to move\n".to_owned(),
+        true => format!("would move {count} instances\n{}", table(&rows, &COLUMNS)),
+        false => format!("moving {count} instances\n{}", table(&rows, &COLUMNS)),
+    };
+    moves + &skipped
+}
+
+fn wait(client: &Client, plan: &RebalancePlan, timeout: Option<Duration>) -> Result<(), Failure> {
+    let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let mut shown = plan.moves.len();
+    loop {
+        let moves = migrations(client)?.moves;
+        let left = plan.moves.iter().filter(|one| moves.contains(one)).count();
+        if left == 0 {
+            return Ok(());
+        }
+        if until.is_some_and(|until| until <= Instant::now()) {
+            let error = format!("{left} of {} moves have not finished", plan.moves.len());
+            return Err(Failure::new(Exit::Failed, error, "the moves continue"));
+        }
+        if left != shown {
+            say(format_args!("{left} moves left"));
+            shown = left;
+        }
+        sleep(limits::CLIENT_POLL_MAX);
+    }
+}
+
+/// Fails if an instance of the plan still runs and is not being stopped.
+fn check_moved(client: &Client, plan: &RebalancePlan) -> Result<(), Failure> {
+    let document = client.get("/shoal/v1/tasks")?;
+    let tasks = document["tasks"].as_array().into_iter().flatten();
+    let kept = tasks.filter(|task| task["killed"] == false && task["terminal"] == false);
+    let kept: Vec<String> = kept.map(|task| text_at(task, "/id")).collect();
+    let moves = plan.moves.iter();
+    let given_up = moves.filter(|one| kept.iter().any(|task| task.starts_with(&one.instance)));
+    match given_up.count() {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Failed,
+            format!(
+                "{count} of {} moves were given up; those instances keep running",
+                plan.moves.len()
+            ),
+            "`shoal events` shows the reasons",
+        )),
+    }
+}

@@ -1,0 +1,232 @@
+//! Starts migrating drains and reports their progress.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde::Serialize;
+use shoal_api::limits::KILL_GRACE;
+use shoal_api::{AgentId, ServiceId};
+use shoal_client::drain::{
+    DrainRequest, DrainStatus, InstanceState, InstanceStatus, Migrations, NEEDS_UPGRADE, Phase,
+};
+use shoal_http::reply::{self, Reply};
+use shoal_master::drains::{DrainCommand, DrainOptions, InstanceProgress, Step, progress};
+use shoal_master::{Answer, LedgerCommand, Refused, Request, State, View};
+use shoal_offers::{AgentOrder, DrainState, Refusal};
+use shoal_serve_core::authorization;
+use shoal_serve_core::visibility::Seen;
+
+use super::{Call, Outcome, allowed, done, names, rebalance};
+use crate::limits::{DRAIN_DEADLINE, DRAIN_MARGIN, NAMED_BLOCKERS};
+
+impl Call<'_> {
+    pub(super) async fn migrate(&self, name: &str) -> Outcome {
+        let request: DrainRequest = self.json()?;
+        let view = self.view().await?;
+        let agent = names::agent_named(&view.state, name)?;
+        let (grace, mark_gone) = (None, request.mark_gone);
+        let order = AgentOrder::Drain {
+            agent,
+            grace,
+            mark_gone,
+        };
+        allowed(authorization::order(&self.api.policy, self.caller, &order))?;
+        let options = DrainOptions {
+            deadline: deadline(&request, longest_grace(&view.state, agent))?,
+            safe: request.safe,
+            mark_gone,
+        };
+        let command = DrainCommand::Start(agent, options);
+        check_level(&view.state, &command)?;
+        if request.safe {
+            self.check_safe(&view, agent)?;
+        }
+        match self.master.ask(Request::Drain(command)).await {
+            Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
+                let hint = "`shoal maintenance cancel AGENT` takes its machine out of the schedule";
+                return Err(conflict(why.to_string(), "", hint));
+            }
+            answer => done(&answer)?,
+        };
+        // This master has applied the command, so its own state is recent enough.
+        let (after, sight) = (self.stale().await?, self.sight());
+        let name = agent_name(&view.state, agent);
+        self.written(after, move |view| {
+            let seen = Seen::new(&view.state, &sight);
+            let all = progress(&view.state, view.time, None);
+            let status = status(view, &seen, agent, &all);
+            to_json(&DrainStatus { name, ..status })
+        })
+        .await
+    }
+
+    pub(super) async fn migrations(&self) -> Outcome {
+        let (view, sight) = (self.view().await?, self.sight());
+        self.written(view, move |view| {
+            let state = &*view.state;
+            let (seen, all) = (Seen::new(state, &sight), progress(state, view.time, None));
+            let orders = state.offers.all_orders();
+            let draining =
+                orders.filter(|(id, row)| row.drain.is_some() || state.drains.get(*id).is_some());
+            to_json(&Migrations {
+                drains: draining
+                    .map(|(id, _)| status(view, &seen, id, &all))
+                    .collect(),
+                moves: rebalance::describe(state, &seen, state.services.moves()),
+            })
+        })
+        .await
+    }
+
+    /// Refuses a safe drain if an instance cannot migrate.
+    fn check_safe(&self, view: &View, agent: AgentId) -> Result<(), Box<Reply>> {
+        let (state, sight) = (&*view.state, self.sight());
+        let mut blocked = progress(state, view.time, Some(agent));
+        blocked.retain(|one| one.agent == agent && one.step.is_blocked());
+        if blocked.is_empty() {
+            return Ok(());
+        }
+        let seen = Seen::new(state, &sight);
+        let named = blocked
+            .iter()
+            .filter_map(|one| instance_status(state, &seen, one));
+        let named = named.take(NAMED_BLOCKERS);
+        let named =
+            named.map(|one| format!("{} of {} ({})", one.instance, one.service, one.message));
+        let mut named: Vec<String> = named.collect();
+        if named.len() < blocked.len() {
+            named.push(format!("{} more", blocked.len() - named.len()));
+        }
+        let name = agent_name(state, agent);
+        Err(conflict(
+            format!("cannot drain agent {name} safely, because instances cannot migrate"),
+            &named.join("; "),
+            "nothing changed; add capacity, or drain without --safe (`\"safe\": false`) to stop these instances",
+        ))
+    }
+}
+
+/// Refuses a command that the cluster's format level does not allow yet.
+pub(super) fn check_level(state: &State, command: &DrainCommand) -> Result<(), Box<Reply>> {
+    if LedgerCommand::Drains(command.clone()).required_level() <= state.level() {
+        return Ok(());
+    }
+    let hint = "upgrade every master, then run `shoal upgrade finalize`";
+    Err(conflict(NEEDS_UPGRADE.to_owned(), "", hint))
+}
+
+pub(super) fn agent_name(state: &State, agent: AgentId) -> String {
+    let row = state.offers.agent(agent);
+    row.map_or_else(|| agent.to_string(), |row| row.info.name.to_string())
+}
+
+pub(super) fn to_json(document: &impl Serialize) -> serde_json::Value {
+    serde_json::to_value(document).expect("a status is plain data")
+}
+
+fn conflict(error: String, detail: &str, hint: &str) -> Box<Reply> {
+    Box::new(reply::problem(StatusCode::CONFLICT, error, detail, hint))
+}
+
+fn longest_grace(state: &State, agent: AgentId) -> Duration {
+    let tasks = state.offers.tasks_of_agent(agent);
+    let graces = tasks.map(|task| task.row.assignment.spec.kill_grace.unwrap_or(KILL_GRACE));
+    graces.max().unwrap_or_default()
+}
+
+/// The requested deadline, or the latest one that leaves the tasks their grace period within the timeout.
+fn deadline(request: &DrainRequest, grace: Duration) -> Result<Duration, Box<Reply>> {
+    let duration = |field: &str, seconds: Option<f64>| {
+        seconds
+            .map(Duration::try_from_secs_f64)
+            .transpose()
+            .map_err(|_| {
+                let error = format!("`{field}` must be a number of seconds, 0 or more");
+                Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
+            })
+    };
+    let for_timeout = duration("timeout", request.timeout)?.map(|timeout| {
+        let left = timeout.saturating_sub(grace.saturating_add(DRAIN_MARGIN));
+        // If the grace period cannot fit, the timeout is met only by tasks that exit early.
+        if left.is_zero() { timeout / 2 } else { left }
+    });
+    let default = for_timeout.map_or(DRAIN_DEADLINE, |deadline| deadline.min(DRAIN_DEADLINE));
+    Ok(duration("deadline", request.deadline)?.unwrap_or(default))
+}
+
+fn status(view: &View, seen: &Seen<'_>, agent: AgentId, all: &[InstanceProgress]) -> DrainStatus {
+    let state = &*view.state;
+    let (row, migrating) = (state.drains.get(agent), state.migrating_drain(agent));
+    let here = all.iter().filter(|one| one.agent == agent);
+    let here = here.filter_map(|one| instance_status(state, seen, one));
+    let unmoved = row.into_iter().flat_map(|row| &row.unmoved);
+    let unmoved =
+        unmoved.filter(|one| ServiceId::new(&one.service).is_ok_and(|id| seen.service(&id)));
+    let unmoved = unmoved.map(|one| InstanceStatus {
+        service: one.service.clone(),
+        instance: one.instance.clone(),
+        state: InstanceState::Stopped,
+        message: one.reason.clone(),
+    });
+    let tasks = state.offers.tasks_of_agent(agent);
+    DrainStatus {
+        agent: agent.to_string(),
+        name: agent_name(state, agent),
+        phase: phase(state, agent),
+        tasks: tasks.filter(|task| task.row.holds()).count(),
+        deadline_in: migrating.map(|row| row.deadline().since(view.time).as_secs_f64()),
+        safe: row.is_some_and(|row| row.safe),
+        instances: here.chain(unmoved).collect(),
+    }
+}
+
+/// The stage of the drain of an agent that has one.
+pub(super) fn phase(state: &State, agent: AgentId) -> Phase {
+    match state.offers.drain_state(agent) {
+        None if state.drains.get(agent).is_some() => Phase::Migrating,
+        Some(DrainState::Draining) => Phase::Stopping,
+        Some(DrainState::Drained) | None => Phase::Drained,
+    }
+}
+
+fn instance_status(
+    state: &State,
+    seen: &Seen<'_>,
+    one: &InstanceProgress,
+) -> Option<InstanceStatus> {
+    let (service, _) = state.services.service_of(one.instance)?;
+    seen.service(service).then(|| InstanceStatus {
+        service: service.to_string(),
+        instance: one.instance.name(service),
+        state: match one.step.is_blocked() {
+            true => InstanceState::Blocked,
+            false if one.step == Step::System => InstanceState::System,
+            false => InstanceState::Migrating,
+        },
+        message: one.step.describe(state),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_deadline_leaves_time_to_stop_within_the_timeout() {
+        let seconds = |requested, timeout, grace| {
+            let request = DrainRequest {
+                deadline: requested,
+                timeout,
+                ..DrainRequest::default()
+            };
+            let found = deadline(&request, Duration::from_secs(grace));
+            found.ok().map(|found| found.as_secs())
+        };
+        assert_eq!(seconds(None, None, 3), Some(600));
+        assert_eq!(seconds(None, Some(3600.0), 3), Some(600));
+        assert_eq!(seconds(None, Some(60.0), 10), Some(47));
+        assert_eq!(seconds(None, Some(60.0), 300), Some(30));
+        assert_eq!(seconds(Some(900.0), Some(60.0), 3), Some(900));
+        assert_eq!(seconds(Some(-1.0), None, 3), None);
+    }
+}
