@@ -106,7 +106,6 @@ fn spec(dice: &mut Dice) -> ServiceSpec {
 }
 
 /// A service of so many instances that nothing ends by itself, and that all have to serve while they are replaced.
-#[cfg(test)]
 pub fn steady_service(dice: &mut Dice, instances: u32) -> ServiceSpec {
     ServiceSpec {
         instances,

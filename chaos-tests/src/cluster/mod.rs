@@ -6,6 +6,7 @@
 mod agent;
 mod alone;
 mod builtin;
+mod drains;
 mod echo;
 mod encore;
 pub mod framework;

@@ -13,7 +13,7 @@ use shoal_master::{Answer, Ask, Input, Request, State};
 use shoal_offers::{MachineMode, MaintenanceOrder, Offers};
 
 use super::processes::Script;
-use super::{Cluster, Event, FRAMEWORKS, MASTERS, NODES, Packet, builtin};
+use super::{Cluster, Event, FRAMEWORKS, MASTERS, NODES, Packet, builtin, drains};
 use crate::invariants::Fact;
 use crate::network::Host;
 
@@ -28,12 +28,14 @@ pub(super) enum Order {
     Maintain(MaintenanceOrder),
     Services(ServicesCommand),
     Jobs(JobsCommand),
+    Drains(Box<Request>),
 }
 
 /// The operator.
 #[derive(Debug)]
 pub(super) struct Operator {
     dice: Dice,
+    drain_dice: Dice,
     orders: u64,
     asked: BTreeMap<Ask, Order>,
     calm: bool,
@@ -45,6 +47,7 @@ pub(super) const DESK: Host = Host(NODES + FRAMEWORKS);
 impl Operator {
     pub(super) fn new(dice: Dice) -> Operator {
         Operator {
+            drain_dice: dice.child("drains"),
             dice,
             orders: 0,
             asked: BTreeMap::new(),
@@ -174,6 +177,10 @@ impl Cluster {
         let to = Host(operator.dice.below(MASTERS as u64) as usize);
         let pace = if operator.calm { PACE / 6 } else { PACE };
         let wait = Duration::from_nanos(operator.dice.below(pace.as_nanos() as u64));
+        if let Some(request) = drains::next_request(&mut operator.drain_dice, &self.newest.1, calm)
+        {
+            self.send_datagram(DESK, to, Packet::Order(Order::Drains(Box::new(request))));
+        }
         if let Some(order) = order {
             self.send_datagram(DESK, to, Packet::Order(order));
         }
@@ -192,6 +199,7 @@ impl Cluster {
             Order::Maintain(order) => Request::Maintain(order.clone()),
             Order::Services(command) => Request::ChangeServices(command.clone()),
             Order::Jobs(command) => Request::ChangeJobs(command.clone()),
+            Order::Drains(request) => Request::clone(request),
         };
         self.operator.asked.insert(ask, order);
         self.step_master(host, Input::Request { ask, request });
@@ -221,6 +229,7 @@ impl Cluster {
                 Order::Create(_)
                 | Order::Kill(_)
                 | Order::Maintain(_)
+                | Order::Drains(_)
                 | Order::Services(_)
                 | Order::Jobs(_),
                 _,

@@ -75,6 +75,9 @@ impl Cluster {
             if !row.is_connected() {
                 return Some(format!("agent {id} is {:?}", row.presence));
             }
+            if offers.orders(id).is_some() {
+                return Some(format!("agent {id} is still cordoned"));
+            }
             let mut sum = row.free.clone();
             for offer in offers.offers_on(id) {
                 if sum.add(&offer.offer.resources).is_err() {

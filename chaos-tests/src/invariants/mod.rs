@@ -4,6 +4,7 @@
 mod acknowledged_is_durable;
 mod applied_once;
 mod convergence;
+mod drains_keep_minimum;
 mod equal_hashes;
 mod given_up_jobs_rest;
 mod histories_merge;
@@ -52,6 +53,7 @@ use crate::report::Violation;
 pub use acknowledged_is_durable::NAME as ACKNOWLEDGED_IS_DURABLE;
 pub use applied_once::NAME as APPLIED_ONCE;
 pub use convergence::NAME as CONVERGENCE;
+pub use drains_keep_minimum::NAME as DRAINS_KEEP_MINIMUM;
 pub use equal_hashes::NAME as EQUAL_HASHES;
 pub use given_up_jobs_rest::NAME as GIVEN_UP_JOBS_REST;
 pub use histories_merge::NAME as HISTORIES_MERGE;
@@ -382,6 +384,7 @@ impl Watch {
                 Box::new(reports_are_durable::ReportsAreDurable),
                 Box::new(no_stale_command::NoStaleCommand::default()),
                 Box::new(instances_stay::InstancesStay::default()),
+                Box::new(drains_keep_minimum::DrainsKeepMinimum::default()),
                 Box::new(updates_are_orderly::UpdatesAreOrderly::default()),
                 Box::new(volumes_have_one_user::VolumesHaveOneUser),
                 Box::new(times_run_once::TimesRunOnce::default()),

@@ -176,6 +176,12 @@ impl Invariant for UpdatesAreOrderly {
             self.unwanted.extend(instances.iter().copied());
         }
         if let Fact::Ledger { index, state } = fact {
+            // `drains_keep_minimum` checks the instances on draining agents.
+            let tasks = state.offers.tasks();
+            let draining =
+                tasks.filter(|task| state.drains.get(task.row.assignment.agent).is_some());
+            self.unwanted
+                .extend(draining.filter_map(|task| InstanceId::parse(task.key.task.as_str())));
             return self.look(*index, state.charter.time(), &state.services);
         }
         Ok(())

@@ -53,6 +53,7 @@ fn bugs_in_the_cluster_are_found() {
         "OffersOutliveSession",
         "ReportBeforeCheckpoint",
         "RescindLost",
+        "StopBeforeReplacement",
     ];
     find_all(World::Cluster, &names);
 }

@@ -52,6 +52,8 @@ pub enum Plant {
     ReportBeforeCheckpoint,
     /// Agents that were restarted do not know which times they took of the jobs that they run by themselves.
     ForgetTimes,
+    /// A migrating instance stops without waiting for its replacement.
+    StopBeforeReplacement,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

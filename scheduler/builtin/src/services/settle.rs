@@ -86,6 +86,10 @@ impl Services {
             total: members.len(),
         };
         let mut actions = rollout.decide(Replica::all(self.index_rows(service), &members));
+        if now.plants.has(shoal_api::Plant::StopBeforeReplacement) {
+            let migrating = members.iter().filter(|member| member.is_migrating);
+            actions.stop.extend(migrating.map(|member| member.id));
+        }
         let mut active = self.indexes_of(service).peekable();
         let strays = members.iter().filter(|member| {
             while active.next_if(|index| *index < member.index).is_some() {}
