@@ -69,7 +69,7 @@ impl DrainsKeepMinimum {
             if self.unwanted.contains(&id) || may_stop(id, was.agent, before, after) {
                 return Ok(());
             }
-            let moves = before.services.is_migrating(id) || after.drains.get(was.agent).is_some();
+            let moves = after.services.is_migrating(id) || after.drains.get(was.agent).is_some();
             let is_healthy = Placed {
                 fate: Fate::Stays,
                 ..is.clone()
