@@ -153,10 +153,8 @@ impl Reader<'_> {
                     let batch = share(value).map(|batch| trial.batch = Some(batch));
                     batch.ok_or("is a number of instances, or a part of them such as 25%")
                 }
-                AUTO_ROLLBACK => match value {
-                    "true" | "false" => Ok(()),
-                    _ => Err("must be true or false"),
-                },
+                AUTO_ROLLBACK if matches!(value, "true" | "false") => Ok(()),
+                AUTO_ROLLBACK => Err("must be true or false"),
                 _ => Err("is no label that Shoal knows, and SHOAL_ begins its own only"),
             };
             if let Err(why) = read {

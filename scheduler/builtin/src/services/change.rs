@@ -1,5 +1,6 @@
 //! Changes of services: all of one command or none, by one deployment.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
@@ -79,14 +80,7 @@ impl Services {
         let were = changes.iter();
         let were = were.map(|change| (change.service.clone(), change.known));
         let were: Vec<_> = were.collect();
-        let mut actions = Vec::new();
-        for change in changes {
-            let layer = layers.get(&change.service).copied().unwrap_or_default();
-            let id = change.service.clone();
-            self.update_history(&id, *now);
-            self.write_change(version, change, layer, &mut actions, out);
-            self.update_history(&id, *now);
-        }
+        let actions = self.write_changes(version, changes, &layers, now, out);
         self.limit_updates(&before, &reach, undoes.is_some());
         let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();
         let groups = self.write_groups(version, &ids, groups);
@@ -210,6 +204,26 @@ impl Services {
         let last = last.unwrap_or(i64::MIN);
         let wall = now.wall.as_nanos() / MILLISECOND * MILLISECOND;
         Timestamp::from_nanos(wall.max(last.saturating_add(MILLISECOND)))
+    }
+
+    /// Writes the new versions and returns the actions that roll them out.
+    fn write_changes(
+        &mut self,
+        version: Timestamp,
+        changes: Vec<ServiceChange>,
+        layers: &BTreeMap<ServiceId, usize>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) -> Vec<(Phase, Action)> {
+        let mut actions = Vec::new();
+        for change in changes {
+            let layer = layers.get(&change.service).copied().unwrap_or_default();
+            let id = change.service.clone();
+            self.update_history(&id, *now);
+            self.write_change(version, change, layer, &mut actions, out);
+            self.update_history(&id, *now);
+        }
+        actions
     }
 
     fn write_change(
