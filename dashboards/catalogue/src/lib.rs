@@ -134,6 +134,14 @@ catalogue! {
         "Whether the agent of this node reaches its keeper: 1 or 0.";
     AGENT_DISK_FULL = Kind::Gauge, "shoal_agent_disk_full", [],
         "Whether the disk of the agent of this node is full or read-only, so that it takes no new task: 1 or 0.";
+    TRASH_ENTRIES = Kind::Gauge, "shoal_agent_trash_entries", [],
+        "Volumes in the trash of this node's agent.";
+    TRASH_BYTES = Kind::Gauge, "shoal_agent_trash_bytes", [],
+        "Disk usage of the trash of this node's agent.";
+    TRASH_PURGED = Kind::Counter, "shoal_agent_trash_purged_total", ["reason"],
+        "Trash entries that this node's agent deleted permanently, by reason: requested, expired or pressure.";
+    TRASH_RESTORED = Kind::Counter, "shoal_agent_trash_restored_total", [],
+        "Restores from the trash into a volume of this node's agent.";
     AGENT_TASKS = Kind::Gauge, "shoal_agent_tasks", ["state"],
         "Tasks of the agent of this node, running or all that are not forgotten.";
     AGENT_LAUNCHED = Kind::Counter, "shoal_agent_launched_tasks_total", [],

@@ -11,7 +11,7 @@ pub fn board() -> Board {
         name: "agents",
         title: "Shoal: agents",
         about: "Agents, their tasks, and the machines under them.",
-        rows: vec![sessions(), tasks(), machine()],
+        rows: vec![sessions(), tasks(), trash(), machine()],
     }
 }
 
@@ -107,6 +107,29 @@ fn tasks() -> Row {
                 Unit::PerSecond,
                 "{{instance}}",
                 of_agents(&rate(&catalogue::AGENT_STRAYS, &[])),
+            ),
+        ],
+    )
+}
+
+fn trash() -> Row {
+    let [entries, bytes] = [&catalogue::TRASH_ENTRIES, &catalogue::TRASH_BYTES];
+    let [entries, bytes] = [entries, bytes].map(|metric| of_agents(&shown(metric, &[])));
+    let purged = of_agents(&rate(&catalogue::TRASH_PURGED, &[]));
+    row(
+        "Volume trash",
+        vec![
+            areas("Entries in the trash", Unit::Count, "{{instance}}", entries),
+            areas("Size of the trash", Unit::Bytes, "{{instance}}", bytes),
+            lines(
+                "Purges and restores",
+                Unit::PerSecond,
+                "purged: {{reason}}",
+                format!("sum by (reason) ({purged})"),
+            )
+            .with(
+                "restored on {{instance}}",
+                of_agents(&rate(&catalogue::TRASH_RESTORED, &[])),
             ),
         ],
     )

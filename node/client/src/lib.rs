@@ -9,4 +9,5 @@ pub mod exec;
 pub mod limits;
 pub mod rollouts;
 pub mod stream;
+pub mod trash;
 pub mod upgrade;

@@ -1,0 +1,469 @@
+//! The trash on disk: one directory per entry, with `entry.json` and the volume's contents in `data`.
+//!
+//! An entry exists exactly while its `data` exists. Data enters and leaves by one rename, so after a
+//! crash it is whole, in the trash or in its volume. A sweep removes directories without `data`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use shoal_client::trash::Entry;
+use shoal_host::{clock, entropy};
+use shoal_images::remove_tree;
+use shoal_telemetry::metrics::{catalogue, counter, gauge};
+
+use crate::limits;
+
+const RECORD: &str = "entry.json";
+const DATA: &str = "data";
+/// Contents that are being deleted or received.
+const SCRATCH: &str = "scratch";
+/// Hexadecimal digits in an entry's id.
+const ID_DIGITS: usize = 12;
+
+/// Why an operation on the trash failed. No data was lost.
+#[derive(Debug, thiserror::Error)]
+pub enum TrashError {
+    /// The id is unknown.
+    #[error("trash entry {0} does not exist")]
+    NotFound(String),
+    /// Another operation has claimed the entry.
+    #[error("trash entry {0} is being restored or purged; try again when that has finished")]
+    Busy(String),
+    /// A task uses the target volume, or the volume was destroyed during the restore.
+    #[error("the target volume is in use or was destroyed; scale its service to 0 and try again")]
+    TargetInUse,
+    /// A disk or stream error.
+    #[error("the trash operation failed: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// Why an entry is purged: the `reason` label of the metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purge {
+    Requested,
+    Expired,
+    Pressure,
+}
+
+impl Purge {
+    fn count(self, entries: u64) {
+        let reason = match self {
+            Purge::Requested => "requested",
+            Purge::Expired => "expired",
+            Purge::Pressure => "pressure",
+        };
+        counter(&catalogue::TRASH_PURGED, &[reason]).increment(entries);
+    }
+}
+
+/// The trash of one agent. Clones share it. All methods block on the disk.
+#[derive(Clone, Debug)]
+pub struct Trash {
+    root: PathBuf,
+    retention: Duration,
+    /// The ids that have a [`Claim`].
+    claimed: Arc<Mutex<BTreeSet<String>>>,
+    /// Disk usage by id. The contents of an entry never change.
+    sizes: Arc<Mutex<BTreeMap<String, u64>>>,
+    /// Held during a [`Trash::put`], so that a listing that follows it includes the new entry.
+    adding: Arc<Mutex<()>>,
+}
+
+/// Exclusive use of one directory of the trash. Sweeps skip it.
+#[derive(Debug)]
+pub struct Claim {
+    trash: Trash,
+    id: String,
+}
+
+impl Trash {
+    /// The trash in `root`, which must be on the file system of the volumes. It is created on first use.
+    pub fn new(root: PathBuf, retention: Duration) -> Trash {
+        for reason in [Purge::Requested, Purge::Expired, Purge::Pressure] {
+            reason.count(0);
+        }
+        counter(&catalogue::TRASH_RESTORED, &[]).increment(0);
+        Trash {
+            root,
+            retention,
+            claimed: Arc::default(),
+            sizes: Arc::default(),
+            adding: Arc::default(),
+        }
+    }
+
+    /// Moves a directory into the trash, durably, and returns the id of the new entry.
+    ///
+    /// # Errors
+    /// The disk's. The data is whole, in one of the two places.
+    pub fn put(&self, directory: &Path, entry: Entry) -> io::Result<String> {
+        let _adding = lock(&self.adding);
+        let claim = self.create()?;
+        let entry = Entry {
+            deleted: now(),
+            ..entry
+        };
+        let mut record = File::create(claim.path(RECORD))?;
+        record.write_all(&serde_json::to_vec(&entry)?)?;
+        record.sync_all()?;
+        sync_parent(&claim.path(RECORD))?;
+        rename(directory, &claim.data())?;
+        Ok(claim.id.clone())
+    }
+
+    /// Claims a new, empty directory. Its [`Claim::scratch`] can receive an archive.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn create(&self) -> io::Result<Claim> {
+        let id = format!("{:032x}", entropy::bits())[..ID_DIGITS].to_owned();
+        let claim = self.claim_directory(&id).map_err(io::Error::other)?;
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o755).create(&self.root)?;
+        // The contents of an entry are private to the agent.
+        builder.recursive(false).mode(0o700);
+        builder.create(self.root.join(&id))?;
+        sync_parent(&self.root)?;
+        sync_parent(&self.root.join(&id))?;
+        Ok(claim)
+    }
+
+    /// Claims an entry.
+    ///
+    /// # Errors
+    /// [`TrashError::NotFound`] or [`TrashError::Busy`].
+    pub fn claim(&self, id: &str) -> Result<Claim, TrashError> {
+        let claim = self.claim_directory(id)?;
+        match claim.data().is_dir() {
+            true => Ok(claim),
+            false => Err(TrashError::NotFound(id.to_owned())),
+        }
+    }
+
+    fn claim_directory(&self, id: &str) -> Result<Claim, TrashError> {
+        let id = id.to_owned();
+        if !is_id(&id) {
+            return Err(TrashError::NotFound(id));
+        }
+        if !lock(&self.claimed).insert(id.clone()) {
+            return Err(TrashError::Busy(id));
+        }
+        let trash = self.clone();
+        Ok(Claim { trash, id })
+    }
+
+    /// All entries, oldest first.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn list(&self) -> io::Result<Vec<Entry>> {
+        drop(lock(&self.adding));
+        let ids = self.ids()?;
+        let mut entries: Vec<_> = ids.iter().filter_map(|id| self.entry(id)).collect();
+        entries.sort_by_key(|(entry, recorded)| (entry.deleted, *recorded));
+        let entries: Vec<Entry> = entries.into_iter().map(|(entry, _)| entry).collect();
+        lock(&self.sizes).retain(|id, _| ids.contains(id));
+        let bytes: u64 = entries.iter().map(|entry| entry.size_bytes).sum();
+        gauge(&catalogue::TRASH_ENTRIES, &[]).set(entries.len() as f64);
+        gauge(&catalogue::TRASH_BYTES, &[]).set(bytes as f64);
+        Ok(entries)
+    }
+
+    fn ids(&self) -> io::Result<BTreeSet<String>> {
+        let names = match fs::read_dir(&self.root) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+            names => names?.collect::<io::Result<Vec<_>>>()?,
+        };
+        let names = names.iter().map(|name| name.file_name().into_string());
+        Ok(names.flatten().filter(|name| is_id(name)).collect())
+    }
+
+    /// An entry, and the time of its directory, which orders the entries of one second.
+    fn entry(&self, id: &str) -> Option<(Entry, (i64, i64))> {
+        let directory = self.root.join(id);
+        let data = Some(directory.join(DATA)).filter(|data| data.is_dir())?;
+        let about = fs::metadata(&directory).ok()?;
+        let record = fs::read(directory.join(RECORD)).unwrap_or_default();
+        // Data with a damaged record stays restorable.
+        let entry = serde_json::from_slice(&record).unwrap_or_else(|_| Entry {
+            deleted: u64::try_from(about.mtime()).unwrap_or(0),
+            users: vec![String::new()],
+            ..Entry::default()
+        });
+        let known = lock(&self.sizes).get(id).copied();
+        let size_bytes = known.unwrap_or_else(|| disk_usage(&data));
+        lock(&self.sizes).insert(id.to_owned(), size_bytes);
+        let entry = Entry {
+            id: id.to_owned(),
+            size_bytes,
+            expires: entry.deleted.saturating_add(self.retention.as_secs()),
+            ..entry
+        };
+        Some((entry, (about.mtime(), about.mtime_nsec())))
+    }
+
+    /// Purges expired entries, and then the oldest ones for as long as `is_short_of_space` is true.
+    ///
+    /// # Errors
+    /// The trash cannot be listed.
+    pub fn sweep(&self, is_short_of_space: impl Fn() -> bool) -> io::Result<()> {
+        for id in self.ids()? {
+            if !self.root.join(&id).join(DATA).exists() {
+                // Dropping a claim removes what a crash left.
+                drop(self.claim_directory(&id));
+            }
+        }
+        let entries = self.list()?;
+        for (position, entry) in entries.iter().enumerate() {
+            let is_surplus = entries.len() - position > limits::TRASH_ENTRIES;
+            let why = match entry.expires <= now() {
+                true => Purge::Expired,
+                false if is_surplus || is_short_of_space() => Purge::Pressure,
+                false => continue,
+            };
+            let (id, service, bytes) = (&entry.id, &entry.service, entry.size_bytes);
+            let Ok(claim) = self.claim(id) else {
+                continue;
+            };
+            match (claim.delete(why), why) {
+                (Err(error), _) => tracing::warn!(id, %error, "cannot purge a trash entry"),
+                (Ok(()), Purge::Pressure) => tracing::warn!(
+                    id,
+                    service,
+                    bytes,
+                    "purged a trash entry before its expiry because of disk pressure"
+                ),
+                (Ok(()), Purge::Expired | Purge::Requested) => {
+                    tracing::info!(id, service, bytes, "purged an expired trash entry");
+                }
+            }
+        }
+        self.list().map(drop)
+    }
+}
+
+impl Claim {
+    /// The contents of the entry.
+    pub fn data(&self) -> PathBuf {
+        self.path(DATA)
+    }
+
+    /// A path for contents that are not an entry. They are removed with the claim.
+    pub fn scratch(&self) -> PathBuf {
+        self.path(SCRATCH)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.trash.root.join(&self.id).join(name)
+    }
+
+    /// Deletes the entry permanently.
+    ///
+    /// # Errors
+    /// The disk's. A later sweep removes what is left.
+    pub fn purge(self) -> io::Result<()> {
+        self.delete(Purge::Requested)
+    }
+
+    fn delete(self, why: Purge) -> io::Result<()> {
+        // A partly deleted entry must never look restorable.
+        rename(&self.data(), &self.scratch())?;
+        why.count(1);
+        remove_tree(&self.scratch())
+    }
+
+    /// Makes the claimed contents the contents of a volume. Existing contents become a new entry,
+    /// described by `previous`, whose id is returned.
+    ///
+    /// # Errors
+    /// The disk's. Both contents are whole, in the trash or in the volume.
+    pub fn install(&self, volume: &Path, previous: Entry) -> io::Result<Option<String>> {
+        let is_empty = match fs::read_dir(volume) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+            names => names?.next().is_none(),
+        };
+        let replaced = (!is_empty).then(|| self.trash.put(volume, previous));
+        let replaced = replaced.transpose()?;
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o755);
+        builder.create(volume.parent().unwrap_or(volume))?;
+        let data = Some(self.data()).filter(|data| data.is_dir());
+        // A rename replaces an empty directory, and no other.
+        rename(&data.unwrap_or_else(|| self.scratch()), volume)?;
+        counter(&catalogue::TRASH_RESTORED, &[]).increment(1);
+        Ok(replaced)
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let data = fs::symlink_metadata(self.data());
+        if data.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            && let Err(error) = remove_tree(&self.trash.root.join(&self.id))
+        {
+            tracing::warn!(id = self.id, %error, "cannot remove the remains of a trash entry");
+        }
+        lock(&self.trash.claimed).remove(&self.id);
+    }
+}
+
+fn is_id(text: &str) -> bool {
+    text.len() == ID_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn now() -> u64 {
+    u64::try_from(clock::calendar().as_nanos() / 1_000_000_000).unwrap_or(0)
+}
+
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_parent(to)?;
+    sync_parent(from)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+/// Bytes allocated below a directory. Links are not followed, and what cannot be read counts as 0.
+fn disk_usage(directory: &Path) -> u64 {
+    let (mut bytes, mut linked) = (0, BTreeSet::new());
+    let mut open = vec![directory.to_owned()];
+    while let Some(directory) = open.pop() {
+        for file in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(about) = file.metadata() else { continue };
+            if about.is_dir() {
+                open.push(file.path());
+            }
+            if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
+                bytes += about.blocks() * 512;
+            }
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Disk {
+        home: tempfile::TempDir,
+        trash: Trash,
+    }
+
+    impl Disk {
+        fn new() -> Disk {
+            let home = tempfile::tempdir().unwrap();
+            let trash = Trash::new(home.path().join("trash"), Duration::from_secs(100));
+            Disk { home, trash }
+        }
+
+        fn volume(&self, name: &str) -> PathBuf {
+            let volume = self.home.path().join(name);
+            fs::create_dir(&volume).unwrap();
+            fs::write(volume.join("file"), name).unwrap();
+            volume
+        }
+
+        /// Adds an entry that is `age` seconds old.
+        fn add(&self, name: &str, age: u64) -> String {
+            let id = self.trash.put(&self.volume(name), of(name)).unwrap();
+            let entry = Entry {
+                deleted: now() - age,
+                ..of(name)
+            };
+            let record = self.trash.root.join(&id).join(RECORD);
+            fs::write(record, serde_json::to_vec(&entry).unwrap()).unwrap();
+            id
+        }
+
+        fn services(&self) -> Vec<String> {
+            let entries = self.trash.list().unwrap().into_iter();
+            entries.map(|entry| entry.service).collect()
+        }
+    }
+
+    fn of(service: &str) -> Entry {
+        Entry {
+            service: service.to_owned(),
+            ..Entry::default()
+        }
+    }
+
+    #[test]
+    fn a_restore_moves_the_previous_contents_to_the_trash() {
+        let disk = Disk::new();
+        let (id, volume) = (disk.add("old", 0), disk.volume("new"));
+        let claim = disk.trash.claim(&id).unwrap();
+        let replaced = claim.install(&volume, of("new")).unwrap().unwrap();
+        drop(claim);
+        assert_eq!(fs::read(volume.join("file")).unwrap(), b"old");
+        assert_eq!(disk.services(), ["new"]);
+
+        let claim = disk.trash.claim(&replaced).unwrap();
+        let unused = disk.home.path().join("never/used");
+        assert_eq!(claim.install(&unused, of("none")).unwrap(), None);
+        drop(claim);
+        assert_eq!(fs::read(unused.join("file")).unwrap(), b"new");
+        assert!(disk.trash.ids().unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_sweep_purges_expired_entries_and_under_pressure_the_oldest() {
+        let disk = Disk::new();
+        for (name, age) in [("b", 40), ("expired", 100), ("c", 30), ("a", 50)] {
+            disk.add(name, age);
+        }
+        disk.trash.sweep(|| false).unwrap();
+        assert_eq!(disk.services(), ["a", "b", "c"]);
+        disk.trash.sweep(|| disk.services().len() > 1).unwrap();
+        assert_eq!(disk.services(), ["c"]);
+    }
+
+    #[test]
+    fn a_claimed_entry_is_neither_swept_nor_claimed_again() {
+        let disk = Disk::new();
+        let id = disk.add("a", 200);
+        let claim = disk.trash.claim(&id).unwrap();
+        disk.trash.sweep(|| true).unwrap();
+        assert!(matches!(disk.trash.claim(&id), Err(TrashError::Busy(_))));
+        assert_eq!(disk.services(), ["a"]);
+        claim.purge().unwrap();
+        assert!(disk.trash.ids().unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_sweep_removes_what_a_crash_left_and_keeps_data_with_a_damaged_record() {
+        let disk = Disk::new();
+        let (half_purged, damaged) = (disk.add("a", 0), disk.add("b", 0));
+        let half_purged = disk.trash.root.join(half_purged);
+        fs::rename(half_purged.join(DATA), half_purged.join(SCRATCH)).unwrap();
+        fs::write(disk.trash.root.join(&damaged).join(RECORD), "{").unwrap();
+        assert_eq!(disk.services(), [""]);
+        disk.trash.sweep(|| false).unwrap();
+        assert_eq!(disk.trash.ids().unwrap(), BTreeSet::from([damaged]));
+    }
+
+    #[test]
+    fn an_id_is_never_a_path() {
+        let disk = Disk::new();
+        disk.add("a", 0);
+        let outside = disk.volume("elsewhere");
+        for id in ["", ".", "..", "../elsewhere", "0123456789ab"] {
+            let claimed = disk.trash.claim(id);
+            assert!(matches!(claimed, Err(TrashError::NotFound(_))), "{id}");
+        }
+        assert!(outside.join("file").exists());
+        assert_eq!(disk.services(), ["a"]);
+    }
+}
