@@ -353,6 +353,7 @@ impl Cluster {
             | AgentMessage::Restarting { .. }
             | AgentMessage::Room { .. }
             | AgentMessage::Lends { .. }
+            | AgentMessage::VolumeTrashed(_)
             | AgentMessage::Words(_)
             | AgentMessage::FilePiece { .. } => return,
         };
@@ -479,6 +480,11 @@ impl Cluster {
                         why,
                     },
                 );
+            }
+            Output::TrashVolume(volume) => {
+                if let Some(key) = volume.terms.volume().map(shoal_api::trash::VolumeKey::of) {
+                    self.step_agent(host, Input::VolumeTrashed(key));
+                }
             }
             // No data is simulated, and nothing takes long to prepare.
             Output::RemoveVolume { .. }

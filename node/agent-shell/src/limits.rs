@@ -101,6 +101,8 @@ pub const SANDBOX_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How often the room on the disk is looked at, which says how old sandboxes may be. Source: Mesos,
 /// disk_watch_interval.
 pub const DISK_WATCH: Duration = Duration::from_secs(60);
+/// The shortest time between two sweeps of the disk, however short `trash_retention` is.
+pub const DISK_WATCH_LEAST: Duration = Duration::from_secs(5);
 /// How often what tasks write is looked at. Ours: what one can write meanwhile is what its output may be
 /// longer than allowed.
 pub const LOG_LOOK: Duration = Duration::from_secs(1);

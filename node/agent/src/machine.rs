@@ -206,6 +206,7 @@ impl Agent {
                 request,
                 piece,
             } => self.file_read(connection, request, piece),
+            Input::VolumeTrashed(volume) => self.volume_trashed(volume),
             Input::Shutdown { restarting } => {
                 self.stopping = true;
                 self.leave(restarting);

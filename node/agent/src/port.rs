@@ -10,6 +10,7 @@ use shoal_api::session::{
     AgentMessage, FileError, FilePiece, FileRead, MasterMessage, SessionRefusal, Tunnel,
 };
 use shoal_api::task::{Assignment, Exit};
+use shoal_api::trash::{OwnedVolume, VolumeKey};
 use shoal_api::usage::Used;
 use shoal_api::{
     AgentId, Amount, ClusterId, ContainerId, HostPort, NodeId, Resources, Room, TaskKey, Terms,
@@ -135,6 +136,8 @@ pub enum Input {
         /// The piece, or why not.
         piece: Result<FilePiece, FileError>,
     },
+    /// The answer to [`Output::TrashVolume`], once the move is on disk.
+    VolumeTrashed(VolumeKey),
     /// Stop: tasks keep running. [`Output::Stopped`] follows once everything said is on disk.
     Shutdown {
         /// Ask the master to keep the lease for that much longer, at most 60 s.
@@ -302,6 +305,8 @@ pub enum Output {
         /// By which check.
         kind: CheckKind,
     },
+    /// Move the data of a destroyed volume to the trash.
+    TrashVolume(Box<OwnedVolume>),
     /// Remove the data of a volume that was destroyed, for good.
     RemoveVolume {
         /// On what terms it was had.

@@ -8,6 +8,7 @@ use shoal_api::session::{
     AgentMessage, FileError, FilePiece, FileRead, Hello, MasterMessage, SessionRefusal, TaskReport,
 };
 use shoal_api::task::Assignment;
+use shoal_api::trash::VolumeKey;
 use shoal_api::{
     AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
     limits as words,
@@ -383,8 +384,13 @@ impl Agent {
             MasterMessage::Words(words) => self.framework_says(words),
             MasterMessage::OpenTunnel(tunnel) => self.output(Output::OpenTunnel(tunnel)),
             MasterMessage::RemoveVolume { fence, terms } => {
-                if self.obeys(connection, fence) {
-                    self.remove_volume(terms);
+                if self.obeys(connection, fence) && self.may_destroy(&terms) {
+                    self.output(Output::RemoveVolume { terms });
+                }
+            }
+            MasterMessage::TrashVolume { fence, volume } => {
+                if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
+                    self.output(Output::TrashVolume(volume));
                 }
             }
         }
@@ -443,6 +449,7 @@ impl Agent {
             | MasterMessage::ReadFile(_)
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_)
+            | MasterMessage::TrashVolume { .. }
             | MasterMessage::RemoveVolume { .. } => {
                 self.counters.ignored += 1;
                 self.output(Output::Close { connection });
@@ -520,10 +527,10 @@ impl Agent {
         }
     }
 
-    /// Has a volume's data removed, unless a task that has not ended uses it after all.
-    fn remove_volume(&mut self, terms: Arc<Terms>) {
+    /// Whether a volume's data may be removed: every task that uses it has ended.
+    fn may_destroy(&mut self, terms: &Terms) -> bool {
         let Some(gone) = terms.volume() else {
-            return;
+            return false;
         };
         let uses = |task: &crate::book::Standing| {
             let mut all = task.assignment.spec.resources.iter();
@@ -535,9 +542,19 @@ impl Agent {
         let mut tasks = self.book.tasks.values();
         if tasks.any(|task| !task.is_ended() && uses(task)) {
             self.counters.ignored += 1;
-            return;
+            return false;
         }
-        self.output(Output::RemoveVolume { terms });
+        true
+    }
+
+    /// Confirms a move to the trash. Without a session, the next one repeats the request.
+    pub(crate) fn volume_trashed(&mut self, volume: VolumeKey) {
+        if let Some(connection) = self.session.open() {
+            self.output(Output::Send {
+                connection,
+                message: AgentMessage::VolumeTrashed(volume),
+            });
+        }
     }
 
     fn read_file(&mut self, connection: ConnectionId, mut read: FileRead) {

@@ -199,6 +199,7 @@ impl Played {
                 | MasterMessage::ReadFile(_)
                 | MasterMessage::Words(_)
                 | MasterMessage::OpenTunnel(_)
+                | MasterMessage::TrashVolume { .. }
                 | MasterMessage::RemoveVolume { .. } => {}
             }
         }

@@ -284,6 +284,7 @@ fn storage(settings: &Settings) -> Storage {
         enforces_quota: settings.enforce_container_disk_quota,
         kept: settings.gc_delay.time,
         headroom: settings.gc_disk_headroom.0,
+        trash_retention: settings.trash_retention.time,
         fetched_bytes: settings.fetcher_cache_size.0,
     }
 }

@@ -77,6 +77,7 @@ pub mod task;
 pub mod terms;
 pub mod text;
 pub mod time;
+pub mod trash;
 pub mod usage;
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};

@@ -17,6 +17,7 @@ use crate::level::Protocol;
 use crate::resource::Resources;
 use crate::task::{Assignment, StatusUpdate, TaskState};
 use crate::terms::Terms;
+use crate::trash::{OwnedVolume, VolumeKey};
 
 /// The agent's first message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +84,8 @@ pub enum AgentMessage {
     },
     /// An executor says something to its framework.
     Words(Words),
+    /// Confirms [`MasterMessage::TrashVolume`]: the move is on disk.
+    VolumeTrashed(VolumeKey),
 }
 
 impl AgentMessage {
@@ -98,6 +101,7 @@ impl AgentMessage {
             | AgentMessage::Room(_)
             | AgentMessage::Lends { .. }
             | AgentMessage::Words(_) => Protocol::FIRST,
+            AgentMessage::VolumeTrashed(_) => Protocol(2),
         }
     }
 }
@@ -220,6 +224,13 @@ pub enum MasterMessage {
     Words(Words),
     /// Open a connection by which a master asks this agent what only it knows.
     OpenTunnel(Tunnel),
+    /// Move a destroyed volume to the trash. Repeated until [`AgentMessage::VolumeTrashed`].
+    TrashVolume {
+        /// Checked before anything else.
+        fence: Fence,
+        /// The volume and its former owner.
+        volume: Box<OwnedVolume>,
+    },
 }
 
 impl MasterMessage {
@@ -239,6 +250,7 @@ impl MasterMessage {
             | MasterMessage::KillAloud { .. }
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
+            MasterMessage::TrashVolume { .. } => Protocol(2),
         }
     }
 }

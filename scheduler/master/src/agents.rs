@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
+use shoal_api::trash::VolumeKey;
 use shoal_api::{AgentId, Epoch, Fence, Plant, Room, Source, StatusUpdate, TaskKey, Terms};
 use shoal_offers::{Desired, Lent, OffersCommand, Presence, Refusal};
 
@@ -42,7 +43,7 @@ impl Master {
     }
 
     /// The fence of a command that is sent at this moment.
-    fn fence(&self, epoch: Epoch) -> Fence {
+    pub(crate) fn fence(&self, epoch: Epoch) -> Fence {
         Fence {
             incarnation: self.state.incarnation(),
             epoch,
@@ -83,6 +84,7 @@ impl Master {
             }
             AgentMessage::FilePiece { request, piece } => self.file_piece(request, piece),
             AgentMessage::Words(words) => self.say_to_framework(Via::Here, agent, words),
+            AgentMessage::VolumeTrashed(volume) => self.volume_trashed(agent, volume),
             // It is repeated with every answer to a ping.
             AgentMessage::Room(room) if self.knows_room(agent, room) => {}
             AgentMessage::Room(room) => {
@@ -221,6 +223,7 @@ impl Master {
             self.want(agent, epoch, desired);
         }
         self.forget_unknown(conn, agent, epoch);
+        self.resend_trash_moves(conn);
     }
 
     /// Tasks that the agent reported and that have no row any more are over: it may forget them.
@@ -256,7 +259,7 @@ impl Master {
     }
 
     /// The epoch in which this master may command the agent, if the ledger names it.
-    fn commanded(&self, agent: AgentId) -> Option<Epoch> {
+    pub(crate) fn commanded(&self, agent: AgentId) -> Option<Epoch> {
         let row = self.state.offers.agent(agent)?;
         let ours = row.presence.master() == Some(self.config.node);
         (ours || self.config.plants.has(Plant::IgnoreSessions)).then_some(row.epoch)
@@ -299,8 +302,15 @@ impl Master {
     }
 
     /// A volume was destroyed: its agent removes the data. If the session breaks just then the data
-    /// stays, where no later volume shows it.
+    /// stays, where no later volume shows it. The volume of a removed service moves to the trash instead.
     pub(crate) fn remove_volume(&mut self, agent: AgentId, terms: Arc<Terms>) {
+        let (moves, key) = (
+            &self.state.services.trash,
+            terms.volume().map(VolumeKey::of),
+        );
+        if let Some(volume) = key.and_then(|key| moves.pending_for(agent, key)) {
+            return self.trash_volume(agent, volume);
+        }
         let Some(epoch) = self.commanded(agent) else {
             return;
         };
@@ -387,7 +397,10 @@ impl Master {
         let due = self.sessions.due(self.now, |node| members.status(node));
         for due in due {
             match due {
-                Due::Ping(conn) => self.tell_agent(conn, MasterMessage::Ping),
+                Due::Ping(conn) => {
+                    self.tell_agent(conn, MasterMessage::Ping);
+                    self.resend_trash_moves(conn);
+                }
                 Due::Silent(conn) => self.drop_session(conn),
             }
         }

@@ -67,6 +67,7 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         | ServicesCommand::MakeRoom(_)
         | ServicesCommand::SyncAgents(_)
         | ServicesCommand::ChangeIndexes { .. }
+        | ServicesCommand::VolumeTrashed { .. }
         | ServicesCommand::Tick => false,
     }
 }

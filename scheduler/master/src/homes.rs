@@ -89,12 +89,13 @@ impl Join<'_> {
     pub(crate) fn follow_homes(&mut self, agent: AgentId) {
         let offers = &self.state.offers;
         // This is asked for each offer that is made.
-        if !self.state.services.has_homes()
+        if (!self.state.services.has_homes() && self.state.services.trash.is_idle())
             || offers.agent(agent).is_some()
             || offers.is_down(agent)
         {
             return;
         }
+        self.state.services.trash.forget_agent(agent);
         let mut told = Vec::new();
         self.state.services.lose_homes_on(agent, &mut told);
         self.follow_up(told);
@@ -130,8 +131,11 @@ impl Join<'_> {
         });
         // Anybody may write such labels, and what does not add up is none of ours.
         let is_done = reserved.is_ok_and(|reserved| {
-            self.change_agent(agent, volumes, Change::Destroy)
-                && self.change_agent(agent, reserved, Change::Unreserve)
+            if !self.change_agent(agent, volumes.clone(), Change::Destroy) {
+                return false;
+            }
+            self.state.services.trash.destroyed(home, agent, &volumes);
+            self.change_agent(agent, reserved, Change::Unreserve)
         });
         let now = self.moment();
         match is_done && !self.state.offers.is_down(agent) {

@@ -47,6 +47,7 @@ mod sessions;
 pub mod state;
 mod streams;
 mod timely;
+mod trash;
 mod tunnels;
 pub mod upgrade;
 mod words;

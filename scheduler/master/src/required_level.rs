@@ -111,6 +111,7 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         | ServicesCommand::Measured(..)
         | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
         ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => FormatLevel(2),
+        ServicesCommand::VolumeTrashed { .. } => FormatLevel(2),
     }
 }
 

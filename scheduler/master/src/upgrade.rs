@@ -103,7 +103,7 @@ impl Protocols {
     }
 
     /// Whether the agent on this connection can decode a message that needs the given protocol.
-    fn allows(&self, conn: Conn, needed: Protocol) -> bool {
+    pub(crate) fn allows(&self, conn: Conn, needed: Protocol) -> bool {
         needed == Protocol::FIRST || self.0.get(&conn).is_some_and(|spoken| needed <= *spoken)
     }
 }

@@ -411,6 +411,7 @@ pub(super) fn said_by_agent(message: AgentMessage) {
         }),
         AgentMessage::Pong
         | AgentMessage::Stale { .. }
+        | AgentMessage::VolumeTrashed(_)
         | AgentMessage::Words(_)
         | AgentMessage::FilePiece { .. } => return,
     };

@@ -8,6 +8,7 @@ use shoal_agent::{
     Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Start, Ticket,
 };
 use shoal_api::session::FileError;
+use shoal_api::trash::{OwnedVolume, VolumeKey};
 use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
 use shoal_failpoint::{Point, pass};
 use shoal_host::clock;
@@ -104,7 +105,7 @@ impl Driver {
     /// Runs until the machine says that it has stopped.
     pub async fn run(mut self, mut ears: Ears) -> Result<(), ExecutorError> {
         let mut stopping = false;
-        let mut sweep = tokio::time::interval(limits::DISK_WATCH);
+        let mut sweep = tokio::time::interval(self.caretaker.sweep_interval());
         let mut logs = tokio::time::interval(limits::LOG_LOOK);
         logs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut measure = tokio::time::interval(limits::MEASURE);
@@ -404,6 +405,7 @@ impl Driver {
                     assignment,
                     kind,
                 } => self.probe(task, container, assignment, kind),
+                Output::TrashVolume(volume) => self.trash_volume(*volume),
                 Output::RemoveVolume { terms } => self.remove_volume(&terms),
                 Output::ReadFile {
                     connection,
@@ -499,6 +501,22 @@ impl Driver {
         tokio::task::spawn_blocking(move || match sandboxes.remove_volume(&terms) {
             Ok(()) => tracing::info!(%terms, "removed a destroyed volume"),
             Err(error) => tracing::error!(%terms, %error, "a destroyed volume cannot be removed"),
+        });
+    }
+
+    fn trash_volume(&self, volume: OwnedVolume) {
+        let (trash, events) = (
+            self.caretaker.trash(),
+            self.preparer.workshop.events.clone(),
+        );
+        tokio::task::spawn_blocking(move || {
+            let terms = &volume.terms;
+            if let Err(error) = trash.discard(&volume) {
+                // The master repeats the request.
+                tracing::error!(%terms, %error, "cannot move a volume to the trash");
+            } else if let Some(key) = terms.volume().map(VolumeKey::of) {
+                let _stopped = events.blocking_send(Input::VolumeTrashed(key));
+            }
         });
     }
 

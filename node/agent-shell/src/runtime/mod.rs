@@ -46,6 +46,7 @@ pub mod storage;
 mod store;
 mod system_calls;
 pub mod tokens;
+pub mod trash;
 mod turns;
 mod usage;
 pub mod user;

@@ -25,6 +25,7 @@ use super::ports::{self, Watch};
 use super::prepare::Workshop;
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
+use super::trash::VolumeTrash;
 use super::weigh;
 use crate::limits;
 use crate::settings::isolation::Isolator;
@@ -45,6 +46,8 @@ pub struct Storage {
     pub headroom: u16,
     /// Bytes of fetched files that are kept for later tasks.
     pub fetched_bytes: u64,
+    /// How long the volumes of removed services stay in the trash.
+    pub trash_retention: Duration,
 }
 
 impl Default for Storage {
@@ -56,6 +59,7 @@ impl Default for Storage {
             kept: limits::SANDBOX_KEPT,
             headroom: 100,
             fetched_bytes: limits::KEPT_BYTES,
+            trash_retention: shoal_trash::limits::TRASH_RETENTION,
         }
     }
 }
@@ -87,6 +91,7 @@ pub struct Caretaker {
     rules: Storage,
     sandboxes: Sandboxes,
     images: Arc<Images>,
+    trash: VolumeTrash,
     events: mpsc::Sender<Input>,
     logs: Arc<Mutex<Logs>>,
     /// Sends on what tasks write, if it is to.
@@ -117,6 +122,7 @@ impl Caretaker {
         Caretaker {
             sandboxes: workshop.sandboxes.clone(),
             images: Arc::clone(&workshop.around.images),
+            trash: VolumeTrash::new(&workshop.sandboxes, rules.trash_retention),
             events: workshop.events.clone(),
             logs: Arc::new(Mutex::new(Logs::new(rules.log_bytes))),
             rules,
@@ -130,6 +136,16 @@ impl Caretaker {
             looking: Arc::new(Semaphore::new(1)),
             sweeping: Arc::new(Semaphore::new(1)),
         }
+    }
+
+    /// The trash of volumes.
+    pub fn trash(&self) -> VolumeTrash {
+        self.trash.clone()
+    }
+
+    /// The time between two sweeps. A short trash retention shortens it.
+    pub fn sweep_interval(&self) -> Duration {
+        (self.rules.trash_retention).clamp(limits::DISK_WATCH_LEAST, limits::DISK_WATCH)
     }
 
     /// What is known of the output of tasks.
@@ -261,8 +277,20 @@ impl Caretaker {
                     tracing::warn!(%error, "old images cannot be removed");
                 }
             }
+            own.sweep_trash(age);
             drop(turn);
         });
+    }
+
+    /// Purges the trash, after sandboxes and images older than `age` were removed.
+    fn sweep_trash(&self, age: Duration) {
+        let volumes = self.sandboxes.root.join("volumes");
+        let is_full = |path: &Path| used(path) + self.rules.headroom >= 1000;
+        // If the disk filled during this sweep, the next one removes sandboxes and images first.
+        let has_garbage = !age.is_zero() && is_full(&self.sandboxes.root);
+        if let Err(error) = self.trash.store.sweep(|| !has_garbage && is_full(&volumes)) {
+            tracing::warn!(%error, "cannot sweep the trash");
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::storage::Caretaker;
 use super::tokens::Token;
+use super::trash::VolumeTrash;
 use super::{Status, entry, usage};
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -32,6 +33,8 @@ pub struct Window {
     pub info: AgentInfo,
     /// The files of its tasks.
     pub files: Files,
+    /// The trash of its volumes.
+    pub trash: VolumeTrash,
     /// How it is.
     pub status: watch::Receiver<Status>,
     /// What is known of the output of tasks.
@@ -72,6 +75,7 @@ impl Window {
             info,
             files: Files::new(&workshop.sandboxes.root),
             status,
+            trash: caretaker.trash(),
             logs: caretaker.logs(),
             pressures: caretaker.pressures(),
             sandboxes: workshop.sandboxes.clone(),

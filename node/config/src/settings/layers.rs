@@ -255,6 +255,7 @@ mod tests {
         ("enforce_container_disk_quota", "true"),
         ("gc_delay", "3days"),
         ("gc_disk_headroom", "0.2"),
+        ("trash_retention", "2days"),
         ("oversubscribe", "60"),
         ("attributes", "rack:a"),
         ("domain", "west/w1"),

@@ -185,6 +185,8 @@ settings! {
         "how long the agent keeps a sandbox after its last change, once the task is over, on an empty disk; the fuller the disk, the shorter";
     gc_disk_headroom: Fraction, Value("0.1"), Restart,
         "how much of the disk is to stay free of old sandboxes";
+    trash_retention: Span, Value("7days"), Restart,
+        "how long the agent keeps the volumes of removed services in its trash; when less than `gc_disk_headroom` of the disk is free, the oldest are purged earlier";
     oversubscribe: Option<Percent>, Unset("nothing is lent"), Restart,
         "how much of what tasks hold and do not use the agent offers again, to frameworks with REVOCABLE_RESOURCES; whoever takes it has to go when it is needed";
     attributes: Option<Attributes>, Unset("none"), Restart,

@@ -220,6 +220,9 @@ impl Services {
             let layer = layers.get(&change.service).copied().unwrap_or_default();
             let id = change.service.clone();
             self.update_history(&id, *now);
+            if let (Wanted::Nothing, Some(row)) = (&change.wanted, self.service(&change.service)) {
+                self.label_for_trash(row.number, now.level);
+            }
             self.write_change(version, change, layer, &mut actions, out);
             self.update_history(&id, *now);
         }

@@ -407,6 +407,7 @@ impl Services {
     pub fn wiped(&mut self, home: InstanceId) {
         self.homes.remove(&home);
         self.indexes.homes.remove(&home);
+        self.trash.unlabel(home);
     }
 
     /// A home could not be taken apart; it is tried again.

@@ -30,6 +30,11 @@ pub(super) fn rolls_back_to_unfinished(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
+/// Whether removing a service deletes the data of its volumes. At later levels it moves to the trash.
+pub(super) fn deletes_volumes_on_removal(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
 /// The instances of one service, by what they are for its goal.
 #[derive(Default)]
 struct Census {

@@ -38,6 +38,7 @@ mod steps;
 mod system;
 #[cfg(test)]
 mod tests;
+mod trash;
 mod trial;
 
 use std::collections::BTreeSet;
@@ -47,6 +48,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use shoal_api::network::Joined;
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
+use shoal_api::trash::VolumeKey;
 use shoal_api::{
     AgentId, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot, TaskState,
     Timestamp,
@@ -77,6 +79,7 @@ pub use row::{
 };
 use row::{Count, Due, Mark, Named, RootRow};
 pub use scale::{Leaning, Measurement, Resized, ScaleRow};
+pub use trash::TrashMoves;
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +134,13 @@ pub enum ServicesCommand {
         others: Others,
         /// Inclusive ranges of the indexes to update.
         indexes: Vec<(u32, u32)>,
+    },
+    /// An agent has moved a volume to its trash.
+    VolumeTrashed {
+        /// The agent.
+        agent: AgentId,
+        /// The volume.
+        volume: VolumeKey,
     },
 }
 
@@ -401,6 +411,8 @@ pub struct Services {
     health: Table<InstanceId, HealthRow>,
     homes: Table<InstanceId, HomeRow>,
     indexes: IndexTables,
+    /// The volumes of removed services that are on their way to a trash.
+    pub trash: TrashMoves,
 }
 
 impl Default for Services {
@@ -421,6 +433,7 @@ impl Default for Services {
             health: Table::new(section(12)),
             homes: Table::new(section(13)),
             indexes: IndexTables::default(),
+            trash: TrashMoves::default(),
         }
     }
 }
@@ -616,6 +629,10 @@ impl Services {
                 ended.ok_or(ServiceRefusal::NotFound(service))?;
                 Ok(None)
             }
+            ServicesCommand::VolumeTrashed { agent, volume } => {
+                self.trash.confirm(agent, volume);
+                Ok(None)
+            }
             ServicesCommand::Tick => {
                 self.tick(now, out);
                 Ok(None)
@@ -684,6 +701,7 @@ impl Module for Services {
             .with(self.health.hash())
             .with(self.homes.hash())
             .with(self.indexes.hash())
+            .with(self.trash.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -702,6 +720,7 @@ impl Module for Services {
         self.homes.write(VERSION, writer);
         self.indexes.write(writer);
         self.version_records.write_unless_empty(1, writer);
+        self.trash.write(writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -733,6 +752,7 @@ impl Module for Services {
             },
             homes: Table::read(section(13), VERSION, snapshot)?,
             indexes: IndexTables::read(snapshot)?,
+            trash: TrashMoves::read(snapshot)?,
         })
     }
 

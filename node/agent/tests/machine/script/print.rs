@@ -46,6 +46,7 @@ pub fn output(output: &Output) -> String {
             };
             format!("look at {} {kind}", key(task))
         }
+        Output::TrashVolume(volume) => format!("trash volume {}", volume.terms),
         Output::RemoveVolume { terms } => format!("remove volume {terms}"),
         Output::Forget { task } => format!("keeper forget {}", key(task)),
         Output::ReadFile {
@@ -109,6 +110,7 @@ fn message(message: &AgentMessage) -> String {
         AgentMessage::Room(Room::Full) => "the disk is full".to_owned(),
         AgentMessage::Room(Room::ReadOnly) => "the disk is read-only".to_owned(),
         AgentMessage::Lends { resources } => format!("lends {resources}"),
+        AgentMessage::VolumeTrashed(volume) => format!("trashed {volume:?}"),
         AgentMessage::Words(words) => {
             format!("words of {} {} bytes", words.executor, words.data.len())
         }

@@ -1,0 +1,267 @@
+//! Records which volumes of removed services must move to their agent's trash.
+//!
+//! Removing a service labels its homes. When a labelled home is dismantled, each of its volumes becomes
+//! a pending move, which masters resend until the agent confirms it. A home without a label, such as
+//! that of an instance killed with `wipe=true`, is deleted immediately.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
+use shoal_api::{AgentId, FormatLevel, InstanceId, Resources, Terms};
+use shoal_ledger::{Proto, Row, Snapshot, SnapshotError, StateHash, Table, Writer};
+
+use super::{Services, VERSION, level1, section};
+
+const LABELS: u16 = 29;
+const MOVES: u16 = 30;
+
+/// The stored form of a [`VolumeOwner`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct TrashLabel {
+    #[prost(string, tag = "1")]
+    service: String,
+    #[prost(uint32, optional, tag = "2")]
+    index: Option<u32>,
+    #[prost(string, repeated, tag = "3")]
+    users: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct TrashMoveRow {
+    terms: Arc<Terms>,
+    label: Proto<TrashLabel>,
+}
+
+impl Row for TrashMoveRow {}
+
+/// The volumes that are on their way to a trash. Both tables are empty at format level 1.
+#[derive(Clone, Debug)]
+pub struct TrashMoves {
+    /// Homes of removed services that are not dismantled yet.
+    labels: Table<InstanceId, Proto<TrashLabel>>,
+    /// Destroyed volumes whose agent has not confirmed the move.
+    moves: Table<(AgentId, VolumeKey), TrashMoveRow>,
+}
+
+impl Default for TrashMoves {
+    fn default() -> TrashMoves {
+        TrashMoves {
+            labels: Table::new(section(LABELS)),
+            moves: Table::new(section(MOVES)),
+        }
+    }
+}
+
+impl TrashMoves {
+    /// Records a move for each destroyed volume of a home, if the home is labelled.
+    pub fn destroyed(&mut self, home: InstanceId, agent: AgentId, volumes: &Resources) {
+        let Some(label) = self.labels.get(&home) else {
+            return;
+        };
+        for terms in volumes.iter().filter_map(|volume| volume.terms.as_ref()) {
+            if let Some(volume) = terms.volume() {
+                let (terms, label) = (Arc::clone(terms), label.clone());
+                let key = (agent, VolumeKey::of(volume));
+                self.moves.insert(key, TrashMoveRow { terms, label });
+            }
+        }
+    }
+
+    /// The unconfirmed moves on an agent.
+    pub fn pending(&self, agent: AgentId) -> impl Iterator<Item = OwnedVolume> {
+        self.on(agent).map(|(_, row)| row.volume())
+    }
+
+    /// The unconfirmed move of one volume.
+    pub fn pending_for(&self, agent: AgentId, volume: VolumeKey) -> Option<OwnedVolume> {
+        self.moves.get(&(agent, volume)).map(TrashMoveRow::volume)
+    }
+
+    /// Drops the moves on an agent that will never return.
+    pub fn forget_agent(&mut self, agent: AgentId) {
+        let keys: Vec<_> = self.on(agent).map(|(key, _)| key.clone()).collect();
+        for key in &keys {
+            self.moves.remove(key);
+        }
+    }
+
+    /// Whether no move is pending.
+    pub fn is_idle(&self) -> bool {
+        self.moves.is_empty()
+    }
+
+    fn on(&self, agent: AgentId) -> impl Iterator<Item = (&(AgentId, VolumeKey), &TrashMoveRow)> {
+        let from = self.moves.range((agent, VolumeKey::default())..);
+        from.take_while(move |((at, _), _)| *at == agent)
+    }
+
+    pub(super) fn confirm(&mut self, agent: AgentId, volume: VolumeKey) {
+        self.moves.remove(&(agent, volume));
+    }
+
+    pub(super) fn unlabel(&mut self, home: InstanceId) {
+        self.labels.remove(&home);
+    }
+
+    pub(super) fn hash(&self) -> StateHash {
+        self.labels.hash().with(self.moves.hash())
+    }
+
+    pub(super) fn write(&self, writer: &mut Writer) {
+        self.labels.write_unless_empty(VERSION, writer);
+        self.moves.write_unless_empty(VERSION, writer);
+    }
+
+    pub(super) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
+        Ok(TrashMoves {
+            labels: Table::read_or_empty(section(LABELS), VERSION, snapshot)?,
+            moves: Table::read_or_empty(section(MOVES), VERSION, snapshot)?,
+        })
+    }
+}
+
+impl TrashMoveRow {
+    fn volume(&self) -> OwnedVolume {
+        let Proto(label) = self.label.clone();
+        OwnedVolume {
+            terms: Arc::clone(&self.terms),
+            owner: VolumeOwner {
+                service: label.service,
+                index: label.index,
+                users: label.users,
+            },
+        }
+    }
+}
+
+impl Services {
+    /// The owner of a home's volumes; `None` once its service is removed.
+    pub fn owner_of(&self, home: InstanceId) -> Option<VolumeOwner> {
+        let (id, row) = self.service_of(home)?;
+        let users = row.spec.users();
+        let mut users: Vec<String> = users.map(|user| user.unwrap_or("").to_owned()).collect();
+        users.sort_unstable();
+        users.dedup();
+        Some(VolumeOwner {
+            service: id.to_string(),
+            index: self.index_of_home(home),
+            users,
+        })
+    }
+
+    /// Labels the homes of a service that is about to be removed, except those that are already being wiped.
+    pub(super) fn label_for_trash(&mut self, service: u64, level: FormatLevel) {
+        if level1::deletes_volumes_on_removal(level) {
+            return;
+        }
+        let homes = self.homes_of(service).filter(|(_, row)| !row.doomed);
+        let owned = homes.filter_map(|(home, _)| Some((home, self.owner_of(home)?)));
+        for (home, owner) in owned.collect::<Vec<_>>() {
+            let label = TrashLabel {
+                service: owner.service,
+                index: owner.index,
+                users: owner.users,
+            };
+            self.trash.labels.insert(home, Proto(label));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{Amount, Disk, Origin, Reservation, Resource, Role, Value, Volume};
+    use shoal_ledger::Module as _;
+
+    use super::super::tests::{World, id, spec};
+    use super::super::{HomeRow, Others, ServiceChange, ServicesCommand, Wanted};
+    use super::*;
+
+    const AGENT: AgentId = AgentId {
+        origin: Origin(1),
+        number: 0,
+    };
+
+    fn volume() -> Volume {
+        Volume {
+            id: Arc::from("v"),
+            principal: None,
+            container_path: Arc::from("data"),
+            created: 7,
+        }
+    }
+
+    /// Removes `/db`, destroys the volume of its only home, and returns the pending moves' services.
+    fn remove(world: &mut World, doomed: bool) -> Vec<String> {
+        world.set(&[("/db", spec(1, 1))]).unwrap();
+        let row = world.services.service(&id("/db")).unwrap();
+        let change = ServiceChange {
+            service: id("/db"),
+            known: Some(row.version),
+            wanted: Wanted::Nothing,
+        };
+        let home = InstanceId {
+            service: row.number,
+            number: 99,
+        };
+        let row = HomeRow {
+            agent: AGENT,
+            tenant: None,
+            doomed,
+        };
+        world.services.homes.insert(home, row);
+        let command = ServicesCommand::Change {
+            changes: vec![change],
+            groups: Vec::new(),
+            others: Others::Cancel,
+        };
+        let applied = world
+            .services
+            .apply(world.now.with(&world.agents), command, &mut Vec::new());
+        applied.unwrap();
+        let terms = Terms {
+            reservations: vec![Reservation::fixed(Role::new("db").unwrap())],
+            disk: Some(Disk {
+                source: None,
+                volume: Some(volume()),
+            }),
+            ..Terms::default()
+        };
+        let disk = Resource::on(Arc::from("disk"), Value::Scalar(Amount(1_000)), terms);
+        let volumes = Resources::from_list([disk]).unwrap();
+        world.services.trash.destroyed(home, AGENT, &volumes);
+        world.services.wiped(home);
+        let pending = world.services.trash.pending(AGENT);
+        pending.map(|volume| volume.owner.service).collect()
+    }
+
+    #[test]
+    fn a_move_is_pending_across_snapshots_until_its_agent_confirms_it() {
+        let mut world = World::new(0);
+        assert_eq!(remove(&mut world, false), ["/db"]);
+        let mut writer = Writer::new();
+        world.services.write(&mut writer);
+        let mut snapshot = Snapshot::open(&writer.finish(world.services.hash())).unwrap();
+        world.services = Services::read(&mut snapshot).unwrap();
+        let other = AgentId { number: 1, ..AGENT };
+        for (agent, left) in [(other, 1), (AGENT, 0)] {
+            let volume = VolumeKey::of(&volume());
+            let confirmed = ServicesCommand::VolumeTrashed { agent, volume };
+            world.apply(confirmed).unwrap();
+            assert_eq!(world.services.trash.pending(AGENT).count(), left);
+        }
+        assert_eq!(world.services.trash.hash(), StateHash::EMPTY);
+    }
+
+    #[test]
+    fn a_wiped_volume_bypasses_the_trash() {
+        assert!(remove(&mut World::new(0), true).is_empty());
+    }
+
+    #[test]
+    fn level_1_has_no_trash() {
+        let mut world = World::new(0);
+        world.now.level = FormatLevel::FIRST;
+        assert!(remove(&mut world, false).is_empty());
+    }
+}
