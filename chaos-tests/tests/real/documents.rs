@@ -62,6 +62,7 @@ documents! {
     roles: "docs/how-to/roles.md",
     services: "docs/how-to/services.md",
     several_machines: "docs/how-to/several-machines.md",
+    trash: "docs/how-to/trash.md",
     watch: "docs/how-to/watch.md",
     tutorial: "docs/tutorial.md",
 }

@@ -51,6 +51,7 @@ mod quorum_recovered;
 mod refused_calls;
 mod restored;
 mod services;
+mod trash;
 mod upgrade;
 mod usage;
 mod volumes;

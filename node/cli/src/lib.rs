@@ -40,6 +40,7 @@ pub mod services;
 pub mod tasks;
 pub mod teardown;
 pub mod top;
+pub mod trash;
 pub mod upgrade;
 
 pub use output::{print_json, print_text, say};

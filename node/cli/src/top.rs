@@ -14,7 +14,7 @@ use crate::tasks::task_path;
 const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
 
 /// Bytes as people read them.
-fn size(bytes: Option<f64>) -> String {
+pub(crate) fn size(bytes: Option<f64>) -> String {
     let Some(bytes) = bytes else {
         return String::new();
     };

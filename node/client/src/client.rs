@@ -269,6 +269,15 @@ impl Client {
         }
     }
 
+    /// Opens a chunked response body for reading.
+    ///
+    /// # Errors
+    /// What the API says, as a [`Failure`].
+    pub fn stream(&self, path: &str) -> Result<impl Read + use<>, Failure> {
+        self.open(&format!("GET {path} HTTP/1.1\r\n"))
+            .map(Chunks::new)
+    }
+
     /// Whether anybody is at an address, looked at only where another one could answer instead: a machine that
     /// stands still takes connections and requests, and a change that was sent must not be sent elsewhere.
     fn look_for(&self, address: &HostPort) -> io::Result<()> {

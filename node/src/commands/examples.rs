@@ -288,6 +288,25 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal volumes destroy AGENT VOLUME"],
     ),
     (
+        &["trash", "list"],
+        &["shoal trash list", "shoal trash list --service /db -o json"],
+    ),
+    (
+        &["trash", "restore"],
+        &[
+            "shoal trash restore 5f0c1d9e77ab",
+            "shoal trash restore 5f0c1d9e77ab --service /db-copy --index 0",
+            "shoal trash restore 5f0c1d9e77ab --to ./db-data",
+        ],
+    ),
+    (
+        &["trash", "purge"],
+        &[
+            "shoal trash purge 5f0c1d9e77ab",
+            "shoal trash purge --service /db --yes",
+        ],
+    ),
+    (
         &["events"],
         &[
             "shoal events",

@@ -141,6 +141,7 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Reserve(flags) => resources::reserve(&client()?, form, flags),
         Command::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
         Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
+        Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
         Command::Completions(flags) => pages::completions(flags),
         Command::Man(flags) => pages::man(flags),
         Command::Events(flags) => events::events(&client()?, form, flags),

@@ -18,6 +18,7 @@ use shoal_cli::members_flags::MembersCommand;
 use shoal_cli::output::OutputForm;
 use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
 use shoal_cli::services::ServicesCommand;
+use shoal_cli::trash::TrashCommand;
 use shoal_cli::upgrade::UpgradeCommand;
 use shoal_config::settings::flags::NodeFlags;
 
@@ -179,6 +180,12 @@ pub enum Command {
         /// What to do with them.
         #[command(subcommand)]
         command: Option<VolumesCommand>,
+    },
+    /// List, restore or purge the volumes of removed services.
+    Trash {
+        /// What to do; `list` by default.
+        #[command(subcommand)]
+        command: Option<TrashCommand>,
     },
     /// Print what the ledger did: tasks, offers, agents, frameworks, masters.
     Events(EventsFlags),

@@ -6,6 +6,7 @@ pub mod deployments;
 pub mod diff;
 mod history;
 pub mod pods;
+mod removal;
 pub mod scaling;
 mod wait;
 
@@ -47,7 +48,7 @@ pub enum ServicesCommand {
     Restart(AlterFlags),
     /// End all instances of a service, and keep its definition.
     Suspend(AlterFlags),
-    /// Remove a service.
+    /// Remove a service. Its persistent volumes move to the trash; see `shoal trash`.
     Stop(AlterFlags),
     /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
@@ -375,11 +376,14 @@ fn restart(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), 
 /// `shoal stop`.
 fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
     let path = path_of(&flags.service);
+    let notes = removal::notes(client, &flags.service);
     let send = |path: String| change(client, "DELETE", &path, None, flags.change);
     let made = send(format!("/v2/apps/{path}"));
     let made = or_pod(made, || send(format!("/v2/pods/{path}")))?;
     let line = format!("{} is removed", flags.service);
-    finish(client, form, flags.change, &made, &line)
+    let finished = finish(client, form, flags.change, &made, &line);
+    notes.iter().for_each(say);
+    finished
 }
 
 /// The version of a service before the last.

@@ -5,12 +5,11 @@
 //! and then answers HTTP. What deliberately does not live here: what is asked, and who may ask it.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::Full;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use shoal_api::session::Tunnel;
@@ -36,6 +35,11 @@ pub enum Unreached {
     #[error("agent {0} broke the connection: {1}")]
     Broken(AgentId, hyper::Error),
 }
+
+/// The body of a request to an agent: whole, or streamed from another agent.
+pub trait RequestBody: Body<Data: Send, Error: Error + Send + Sync> + Send + 'static {}
+
+impl<B: Body<Data: Send, Error: Error + Send + Sync> + Send + 'static> RequestBody for B {}
 
 /// Those who wait for a connection, by the number that it has to say.
 type Waiting = BTreeMap<u128, oneshot::Sender<Stream>>;
@@ -80,22 +84,22 @@ impl Tunnels {
     ///
     /// # Errors
     /// [`Unreached`].
-    pub async fn ask(
+    pub async fn ask<B: RequestBody>(
         &self,
         master: &Mailbox,
         agent: AgentId,
-        request: Request<Full<Bytes>>,
+        request: Request<B>,
     ) -> Result<Response<Incoming>, Unreached> {
         let mut asker = self.open(master, agent).await?;
         let broken = |error| Unreached::Broken(agent, error);
         asker.send_request(request).await.map_err(broken)
     }
 
-    async fn open(
+    async fn open<B: RequestBody>(
         &self,
         master: &Mailbox,
         agent: AgentId,
-    ) -> Result<SendRequest<Full<Bytes>>, Unreached> {
+    ) -> Result<SendRequest<B>, Unreached> {
         let number = entropy::bits();
         let (send, mut stream) = oneshot::channel();
         {
@@ -128,7 +132,7 @@ impl Tunnels {
 }
 
 /// Speaks HTTP on a stream until either side has had enough.
-async fn converse(stream: Stream) -> Result<SendRequest<Full<Bytes>>, hyper::Error> {
+async fn converse<B: RequestBody>(stream: Stream) -> Result<SendRequest<B>, hyper::Error> {
     let (asker, connection) = handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move {
         if let Err(error) = connection.with_upgrades().await {

@@ -6,7 +6,7 @@
 use shoal_auth::authorize::{Action, List, Object};
 use shoal_mesos::operator::form::Form;
 
-use crate::route::orders::Members;
+use crate::route::orders::{Members, TrashRoute};
 use crate::route::{AgentVerb, Deployments, Endpoint, Files, KeyringRoute, MachineVerb, Ours, Own};
 
 /// The deed, and what it is done to.
@@ -105,6 +105,9 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Upgrade
         | Ours::Quorum => read(),
         Ours::TaskLogs(_) | Ours::TaskFiles(_) | Ours::TaskFile(_) => some(List::AccessSandboxes),
+        Ours::Trash(TrashRoute::List | TrashRoute::Preview) => read(),
+        Ours::Trash(TrashRoute::Archive(_)) => some(List::AccessSandboxes),
+        Ours::Trash(TrashRoute::Restore(_) | TrashRoute::Purge(_)) => some(List::RunTasks),
         Ours::TaskExec(_) => some(List::EnterTasks),
         Ours::Usage | Ours::TaskUsage(_) => some(List::ViewContainers),
         Ours::RoleWeight(_) => some(List::UpdateWeights),

@@ -149,11 +149,7 @@ pub fn serve(policy: &Policy, caller: &Caller, spec: &ServiceSpec) -> Result<(),
     users.try_for_each(|user| run_as(policy, caller, user))?;
     let role = &spec.holding.role;
     let lists: &[List] = match spec.is_resident() {
-        true => &[
-            List::RegisterFrameworks,
-            List::ReserveResources,
-            List::CreateVolumes,
-        ],
+        true => VOLUME_LISTS,
         false if *role != Role::any() => &[List::RegisterFrameworks],
         false => &[],
     };
@@ -161,6 +157,13 @@ pub fn serve(policy: &Policy, caller: &Caller, spec: &ServiceSpec) -> Result<(),
     let mut lists = lists.iter();
     lists.try_for_each(|list| policy.authorize(caller, Action::Ruled(*list), role))
 }
+
+/// The lists that must allow the role of a service with persistent volumes.
+pub const VOLUME_LISTS: &[List] = &[
+    List::RegisterFrameworks,
+    List::ReserveResources,
+    List::CreateVolumes,
+];
 
 fn run_as(policy: &Policy, caller: &Caller, user: Option<&str>) -> Result<(), Denied> {
     let user = Object::Named(user.unwrap_or_default());

@@ -24,3 +24,10 @@ pub const STREAM_NOTICES: Bound = Bound {
 
 /// The same of an operator's stream, whose records are longer and are one piece.
 pub const OPERATOR_ENTRIES_AT_ONCE: usize = 8;
+
+/// Bytes in one piece of the archive of a trash entry.
+pub const TRASH_PIECE_BYTES: usize = 64 * 1024;
+/// How long the transfer of a trash entry may make no progress. Longer: it fails, and the entry stays.
+pub const TRASH_STALL: Duration = Duration::from_secs(120);
+/// How long a restore waits for the list of the agent's tasks. Longer: it is refused.
+pub const TRASH_VIEW: Duration = Duration::from_secs(5);

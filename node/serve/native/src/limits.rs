@@ -62,3 +62,8 @@ pub const DNS_STREAMS: usize = 64;
 pub const DNS_STREAM: Duration = Duration::from_secs(10);
 /// After a connection that could not be taken.
 pub const DNS_REST: Duration = Duration::from_millis(100);
+
+/// How long an agent may take to list its trash. Longer: it is reported as unreachable.
+pub const TRASH_LISTING: Duration = Duration::from_secs(15);
+/// How long a restore or a purge runs before its response begins, and the time between keepalives.
+pub const TRASH_KEEPALIVE: Duration = Duration::from_secs(10);

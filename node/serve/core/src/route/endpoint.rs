@@ -6,7 +6,7 @@ use shoal_mesos::operator::form::Form;
 
 use super::chronos::Chronos;
 use super::marathon::Marathon;
-use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members};
+use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
 
 /// Which listener a request came in by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,6 +239,8 @@ pub enum Ours {
     Deployments(Deployments),
     /// Why a framework gets no offers, a task waits, or a service is not as it should be.
     Why(String),
+    /// The trash of volumes.
+    Trash(TrashRoute),
     /// The quorum.
     Quorum,
     /// Take a master out.
@@ -299,6 +301,7 @@ impl Endpoint {
         "roles",
         "deployments",
         "why",
+        "trash",
         "quorum",
         "backup",
         "upgrade",
@@ -420,6 +423,7 @@ impl Ours {
             Ours::Roles | Ours::RoleWeight(_) | Ours::RoleQuota(_) => "roles",
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
+            Ours::Trash(_) => "trash",
             Ours::Backup => "backup",
             Ours::Upgrade | Ours::UpgradeFinalize => "upgrade",
             Ours::Quorum | Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => {
@@ -432,6 +436,7 @@ impl Ours {
     pub fn changes(&self) -> bool {
         match self {
             Ours::Deployments(which) => matches!(which, Deployments::Steer(..)),
+            Ours::Trash(route) => matches!(route, TrashRoute::Restore(_) | TrashRoute::Purge(_)),
             Ours::Runs
             | Ours::RunKill(_)
             | Ours::Teardown(_)

@@ -11,7 +11,7 @@ pub mod orders;
 
 use chronos::Chronos;
 use marathon::{Marathon, PATTERNS};
-use orders::{JobVerb, Members};
+use orders::{JobVerb, Members, TrashRoute};
 use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
 
@@ -272,6 +272,11 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("history/{service}", |id| deploy(Deployments::History(id))),
     ("scaling", |_| deploy(Deployments::Scaling)),
     ("why/{name}", |name| Endpoint::Ours(Ours::Why(name))),
+    ("trash", |_| trash(TrashRoute::List)),
+    ("trash/preview", |_| trash(TrashRoute::Preview)),
+    ("trash/{entry}/archive", |id| trash(TrashRoute::Archive(id))),
+    ("trash/{entry}/restore", |id| trash(TrashRoute::Restore(id))),
+    ("trash/{entry}/purge", |id| trash(TrashRoute::Purge(id))),
     ("quorum", |_| Endpoint::Ours(Ours::Quorum)),
     ("backup", |_| Endpoint::Ours(Ours::Backup)),
     ("quorum/remove", |_| Endpoint::Ours(Ours::QuorumRemove)),
@@ -293,6 +298,10 @@ fn order_job(verb: JobVerb, job: String) -> Endpoint {
 
 fn deploy(which: Deployments) -> Endpoint {
     Endpoint::Ours(Ours::Deployments(which))
+}
+
+fn trash(route: TrashRoute) -> Endpoint {
+    Endpoint::Ours(Ours::Trash(route))
 }
 
 fn maintain(verb: MachineVerb, machine: String) -> Endpoint {

@@ -88,6 +88,21 @@ impl Members {
     }
 }
 
+/// A request about the trash of volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TrashRoute {
+    /// List the entries.
+    List,
+    /// Show what removing a service would do to its volumes.
+    Preview,
+    /// Download an entry.
+    Archive(String),
+    /// Restore an entry into a volume.
+    Restore(String),
+    /// Delete an entry permanently.
+    Purge(String),
+}
+
 /// What is ordered of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobVerb {

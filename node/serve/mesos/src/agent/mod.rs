@@ -8,6 +8,7 @@ mod containers;
 mod executors;
 pub(super) mod files;
 pub mod relayed;
+mod trash;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

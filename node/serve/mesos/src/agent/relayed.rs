@@ -27,6 +27,7 @@ use shoal_serve_core::state::Api;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode, on_disk};
+use super::trash;
 use crate::limits;
 
 /// Answers on all tunnels that come, until there is no agent any more. `program` is this one.
@@ -99,6 +100,10 @@ impl Relayed {
             "/usage" => self.usage().await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
+            "/trash" => trash::list(&self.window).await,
+            "/trash/archive" => trash::export(&self.window, asked).await,
+            "/trash/purge" => trash::purge(&self.window, asked).await,
+            "/trash/restore" => trash::restore(&self.window, request).await,
             _ => refused(
                 StatusCode::NOT_FOUND,
                 "this agent is too old to answer that",

@@ -33,9 +33,9 @@ use super::{Call, Outcome, listing};
 use crate::limits;
 
 /// Agents that are asked at one time for what their tasks use.
-const ASKED_AT_ONCE: usize = 32;
+pub(super) const ASKED_AT_ONCE: usize = 32;
 
-fn away(error: &Unreached) -> Box<Reply> {
+pub(super) fn away(error: &Unreached) -> Box<Reply> {
     let (status, hint) = match error {
         Unreached::Silent(_) | Unreached::Broken(..) => (
             StatusCode::BAD_GATEWAY,
@@ -47,7 +47,7 @@ fn away(error: &Unreached) -> Box<Reply> {
 }
 
 /// A question to an agent.
-fn question(path: &str, query: &[(&str, &str)]) -> Request<Full<Bytes>> {
+pub(super) fn question(path: &str, query: &[(&str, &str)]) -> Request<Full<Bytes>> {
     let pairs = query.iter();
     let pairs = pairs.map(|(name, value)| format!("{name}={}", encode(value)));
     let uri = format!("{path}?{}", pairs.collect::<Vec<String>>().join("&"));
@@ -70,7 +70,7 @@ fn path_in(task: &Assignment, path: &str) -> String {
 }
 
 /// All of an answer that is JSON, or the agent's refusal as it is.
-async fn document(response: Response<Incoming>) -> Result<Value, Box<Reply>> {
+pub(super) async fn document(response: Response<Incoming>) -> Result<Value, Box<Reply>> {
     let status = response.status();
     let broken = || {
         let why = "the agent's answer broke off";
@@ -305,7 +305,7 @@ fn has(view: &View, task: &Assignment) -> Value {
 }
 
 /// An agent's answer as the caller's: its status, what it is, and the body as it comes.
-fn passed_on(response: Response<Incoming>) -> Reply {
+pub(super) fn passed_on(response: Response<Incoming>) -> Reply {
     let (parts, mut incoming) = response.into_parts();
     let (pieces, stream) = mpsc::channel(limits::HTTP_STREAM_PIECES);
     tokio::spawn(async move {

@@ -19,6 +19,7 @@ mod scaling;
 mod targets;
 mod tasks;
 mod timeline;
+mod trash;
 mod upgrade;
 mod volumes;
 mod why;
@@ -145,6 +146,7 @@ impl Call<'_> {
             Ours::Deployments(Deployments::History(service)) => self.history(&service).await,
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
+            Ours::Trash(route) => self.trash(route).await,
             Ours::Quorum => self.quorum().await,
             Ours::Backup => self.backup().await,
             Ours::QuorumRemove => self.quorum_remove().await,

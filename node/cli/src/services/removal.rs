@@ -1,0 +1,101 @@
+//! Reports what `shoal stop` does to the data of a service.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_client::trash::{Fate, PREVIEW_PATH, Preview};
+use shoal_host::failure::Exit;
+use shoal_http::query::encode;
+
+use super::path_of;
+use super::pods::or_pod;
+
+const DELETED: &str = "warning: its volumes are deleted permanently, because the cluster is at format level 1; \
+     the trash needs `shoal upgrade finalize`";
+
+/// The lines to print after a service is removed. Call it before the removal.
+pub(super) fn notes(client: &Client, service: &str) -> Vec<String> {
+    match client.get(&format!("{PREVIEW_PATH}?service={}", encode(service))) {
+        Ok(preview) => describe(
+            service,
+            &serde_json::from_value(preview).unwrap_or_default(),
+        ),
+        // A master of release 0.1 lacks the route, and runs only at level 1.
+        Err(failure) if failure.exit == Exit::NotFound && has_volumes(client, service) => {
+            vec![DELETED.to_owned()]
+        }
+        // The removal reports its own errors.
+        Err(_) => Vec::new(),
+    }
+}
+
+fn has_volumes(client: &Client, service: &str) -> bool {
+    let get = |kind| client.get(&format!("/v2/{kind}/{}", path_of(service)));
+    let definition = or_pod(get("apps"), || get("pods")).unwrap_or_default();
+    let lists = ["/app/container/volumes", "/volumes"].into_iter();
+    let lists = lists.filter_map(|at| definition.pointer(at).and_then(Value::as_array));
+    lists
+        .flatten()
+        .any(|volume| volume["persistent"].is_object())
+}
+
+fn describe(service: &str, preview: &Preview) -> Vec<String> {
+    let mut agents: BTreeMap<Fate, BTreeSet<&str>> = BTreeMap::new();
+    for volume in &preview.volumes {
+        agents.entry(volume.fate).or_default().insert(&volume.agent);
+    }
+    let lines = agents.iter().map(|(fate, agents)| {
+        let agents = Vec::from_iter(agents.iter().copied()).join(", ");
+        match fate {
+            Fate::Trash => format!(
+                "its volumes move to the trash on {agents}, for `trash_retention` (7 days by default)"
+            ),
+            Fate::TrashOnReturn => {
+                format!("its volumes on {agents} move to the trash when the agent reconnects")
+            }
+            Fate::TrashOnUpgrade => format!(
+                "its volumes on {agents} stay on disk, because release 0.1 has no trash; \
+                 they move to the trash when the agent is upgraded"
+            ),
+            Fate::Deleted => DELETED.to_owned(),
+        }
+    });
+    let mut lines: Vec<String> = lines.collect();
+    if agents.keys().any(|fate| *fate != Fate::Deleted) {
+        lines.push(format!(
+            "to get the data back, run `shoal trash list --service {service}` and `shoal trash restore ID`"
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_client::trash::PreviewVolume;
+
+    use super::*;
+
+    #[test]
+    fn the_trash_is_promised_only_where_it_exists() {
+        let notes = |fates: &[(&str, Fate)]| {
+            let volumes = fates.iter().map(|(agent, fate)| PreviewVolume {
+                index: None,
+                path: "data".to_owned(),
+                agent: (*agent).to_owned(),
+                fate: *fate,
+            });
+            let volumes = volumes.collect();
+            describe("/db", &Preview { volumes })
+        };
+        assert!(notes(&[]).is_empty());
+        assert_eq!(
+            notes(&[("a", Fate::Deleted), ("b", Fate::Deleted)]),
+            [DELETED]
+        );
+        let mixed = notes(&[("a", Fate::Trash), ("b", Fate::TrashOnUpgrade)]);
+        assert!(mixed[0].starts_with("its volumes move to the trash on a,"));
+        assert!(mixed[1].starts_with("its volumes on b stay on disk"));
+        assert!(mixed[2].contains("shoal trash list --service /db"));
+    }
+}

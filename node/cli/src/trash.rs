@@ -1,0 +1,294 @@
+//! `shoal trash`: lists, restores and purges the volumes of removed services.
+
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+
+use clap::{ArgGroup, Args, Subcommand};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_client::trash::{Entry, Listing, PATH, Restored, Target};
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_trash::archive;
+
+use crate::ask;
+use crate::list::confirm;
+use crate::output::{
+    Column, OutputForm, calendar, print_json, print_list, print_text, printable, say, text_at,
+};
+use crate::top::size;
+
+/// `shoal trash`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum TrashCommand {
+    /// List the volumes in the trash of all agents, oldest first.
+    List(Filter),
+    /// Restore an entry into the volume of a stopped instance, or into a local directory.
+    Restore(RestoreFlags),
+    /// Delete entries permanently.
+    Purge(PurgeFlags),
+}
+
+/// Selects entries.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Filter {
+    /// Only the entries of this service or pod.
+    #[arg(long)]
+    service: Option<String>,
+    /// Only the entries on this agent, by name or id.
+    #[arg(long)]
+    agent: Option<String>,
+}
+
+/// `shoal trash restore`.
+#[derive(Clone, Debug, Args)]
+pub struct RestoreFlags {
+    /// The id from `shoal trash list`.
+    entry: String,
+    /// The target service or pod; the entry's by default.
+    #[arg(long)]
+    service: Option<String>,
+    /// The index of the target instance; the entry's by default.
+    #[arg(long)]
+    index: Option<u32>,
+    /// The container path of the target volume; the entry's by default.
+    #[arg(long)]
+    path: Option<String>,
+    /// Copy the data into this new or empty directory on this machine instead.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["service", "index", "path"])]
+    to: Option<PathBuf>,
+}
+
+/// `shoal trash purge`.
+#[derive(Clone, Debug, Args)]
+#[command(group(
+    ArgGroup::new("selection").required(true).multiple(true).args(["entries", "service", "agent", "all"])
+))]
+pub struct PurgeFlags {
+    /// Ids from `shoal trash list`.
+    #[arg(value_name = "ENTRY", conflicts_with = "all")]
+    entries: Vec<String>,
+    #[command(flatten)]
+    filter: Filter,
+    /// Purge all entries.
+    #[arg(long)]
+    all: bool,
+    /// Do not ask for confirmation. Entries that are named by id need none.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// What `shoal trash purge -o json` prints.
+#[derive(Serialize)]
+struct Purged {
+    purged: Vec<Entry>,
+    unreachable: Vec<String>,
+}
+
+/// What `shoal trash restore --to -o json` prints.
+#[derive(Serialize)]
+struct Copied<'a> {
+    entry: &'a str,
+    directory: String,
+}
+
+const COLUMNS: [Column; 9] = [
+    Column {
+        heading: "ID",
+        cell: |row| text_at(row, "/id"),
+    },
+    Column {
+        heading: "SERVICE",
+        cell: |row| text_at(row, "/service"),
+    },
+    Column {
+        heading: "INDEX",
+        cell: |row| text_at(row, "/index"),
+    },
+    Column {
+        heading: "PATH",
+        cell: |row| text_at(row, "/path"),
+    },
+    Column {
+        heading: "AGENT",
+        cell: |row| text_at(row, "/agent"),
+    },
+    Column {
+        heading: "SIZE",
+        cell: |row| size(row["size_bytes"].as_f64()),
+    },
+    Column {
+        heading: "REASON",
+        cell: |row| text_at(row, "/reason"),
+    },
+    Column {
+        heading: "DELETED",
+        cell: |row| calendar(row["deleted"].as_f64()).replace(".000Z", "Z"),
+    },
+    Column {
+        heading: "EXPIRES",
+        cell: |row| calendar(row["expires"].as_f64()).replace(".000Z", "Z"),
+    },
+];
+
+/// Runs `shoal trash`; without a subcommand it lists all entries.
+///
+/// # Errors
+/// The API refuses, a purge is not confirmed, or the directory cannot be written.
+pub fn run(
+    client: &Client,
+    form: OutputForm,
+    command: Option<&TrashCommand>,
+) -> Result<(), Failure> {
+    let show = |filter| print_list(form, &to_json(&list(client, filter)?), "entries", &COLUMNS);
+    match command {
+        None => show(&Filter::default()),
+        Some(TrashCommand::List(filter)) => show(filter),
+        Some(TrashCommand::Purge(flags)) => purge(client, form, flags),
+        Some(TrashCommand::Restore(flags)) => match &flags.to {
+            Some(directory) => copy(client, form, &flags.entry, directory),
+            None => restore(client, form, flags),
+        },
+    }
+}
+
+fn list(client: &Client, filter: &Filter) -> Result<Listing, Failure> {
+    let pairs = [("service", &filter.service), ("agent", &filter.agent)].into_iter();
+    let pairs =
+        pairs.filter_map(|(name, value)| Some(format!("{name}={}", encode(value.as_ref()?))));
+    let query = pairs.collect::<Vec<String>>().join("&");
+    let listing: Listing = parse(client.get(&format!("{PATH}?{query}"))?)?;
+    if !listing.unreachable.is_empty() {
+        let names = printable(&listing.unreachable.join(", "));
+        say(format_args!(
+            "warning: the trash of these agents is unreachable: {names}"
+        ));
+    }
+    Ok(listing)
+}
+
+fn restore(client: &Client, form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
+    let target = Target {
+        service: flags.service.clone(),
+        index: flags.index,
+        path: flags.path.clone(),
+    };
+    let path = format!("{PATH}/{}/restore", encode(&flags.entry));
+    let done: Restored = parse(client.post(&path, &to_json(&target))?)?;
+    let index = done.index.map(|index| format!(" instance {index}"));
+    let mut text = format!(
+        "restored {} into volume {} of {}{} on {}\n",
+        done.entry,
+        printable(&done.path),
+        done.service,
+        index.unwrap_or_default(),
+        done.agent
+    );
+    if done.copied {
+        text += "the data was copied from another agent; the entry remains in the trash\n";
+    }
+    if let Some(id) = &done.replaced {
+        text += &format!("the volume's previous contents are in the trash as {id}\n");
+    }
+    confirm(form, &to_json(&done), &text)
+}
+
+fn copy(client: &Client, form: OutputForm, entry: &str, to: &Path) -> Result<(), Failure> {
+    let failed = |error: io::Error| {
+        let why = format!("cannot restore into {}: {error}", to.display());
+        Failure::new(Exit::Failed, why, "")
+    };
+    let directory = to.canonicalize().or_else(|_| std::path::absolute(to));
+    let directory = directory.map_err(failed)?;
+    let is_empty = directory
+        .read_dir()
+        .is_ok_and(|mut names| names.next().is_none());
+    if !is_empty && directory.symlink_metadata().is_ok() {
+        let why = format!("{} exists and is not an empty directory", to.display());
+        let hint = "give --to a new directory; a restore never overwrites files";
+        return Err(Failure::new(Exit::Failed, why, hint));
+    }
+    let mut stream = client.stream(&format!("{PATH}/{}/archive", encode(entry)))?;
+    archive::unpack(BufReader::new(&mut stream), &directory).map_err(|error| Failure {
+        hint: "the copy is incomplete; empty the directory and try again".to_owned(),
+        ..failed(error)
+    })?;
+    // The agent releases the entry before it ends the stream.
+    let _ended = io::copy(&mut stream, &mut io::sink());
+    let directory = directory.display().to_string();
+    let line = format!(
+        "copied {entry} to {}; the entry remains in the trash\n",
+        to.display()
+    );
+    confirm(form, &to_json(&Copied { entry, directory }), &line)
+}
+
+fn purge(client: &Client, form: OutputForm, flags: &PurgeFlags) -> Result<(), Failure> {
+    let Listing {
+        mut entries,
+        unreachable,
+    } = list(client, &flags.filter)?;
+    let is_listed = |id: &&String| entries.iter().any(|entry| entry.id == **id);
+    if let Some(id) = flags.entries.iter().find(|id| !is_listed(id)) {
+        let why = format!("trash entry {id} was not found; nothing was purged");
+        let hint = "`shoal trash list` shows the entries";
+        return Err(Failure::new(Exit::NotFound, why, hint));
+    }
+    if !flags.entries.is_empty() {
+        entries.retain(|entry| flags.entries.contains(&entry.id));
+    } else if !flags.yes && !entries.is_empty() {
+        let what = format!("purging {} of the trash's entries", entries.len());
+        ask::need_terminal(&what, "their data is deleted permanently")?;
+        ask::ask(
+            &format!("Confirm {what}. This cannot be undone. Type yes: "),
+            "yes",
+        )?;
+    }
+    for entry in &entries {
+        let path = format!(
+            "{PATH}/{}/purge?agent={}",
+            encode(&entry.id),
+            encode(&entry.agent_id)
+        );
+        parse::<Entry>(client.send("POST", &path, None)?)?;
+        if form == OutputForm::Table {
+            print_text(&format!(
+                "purged {} of {}\n",
+                entry.id,
+                printable(&entry.service)
+            ))?;
+        }
+    }
+    match form {
+        OutputForm::Table if entries.is_empty() => print_text("no entries to purge\n"),
+        OutputForm::Table => Ok(()),
+        OutputForm::Json => print_json(&to_json(&Purged {
+            purged: entries,
+            unreachable,
+        })),
+    }
+}
+
+/// A slow operation reports its error in the body of a successful response.
+fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    if let Some(error) = document["error"].as_str() {
+        return Err(Failure::new(
+            Exit::Failed,
+            error,
+            text_at(&document, "/hint"),
+        ));
+    }
+    serde_json::from_value(document).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot parse the API's answer: {error}"),
+            "",
+        )
+    })
+}
+
+fn to_json(document: &impl Serialize) -> Value {
+    serde_json::to_value(document).expect("the document is plain data")
+}
