@@ -444,7 +444,7 @@ impl Node {
                 http: self.config.agent_http.advertise.clone(),
                 resources: self.config.resources.clone(),
                 attributes,
-                version: Arc::from(shoal_mesos::master::MESOS_VERSION),
+                version: Arc::from(env!("CARGO_PKG_VERSION")),
             },
             lends: self.config.oversubscribe,
             generation: self.me.generation,

@@ -116,7 +116,7 @@ pub struct AgentInfo {
     pub resources: Resources,
     /// In the order given.
     pub attributes: Vec<Attribute>,
-    /// The version of its software, digits and dots.
+    /// The version of its software. Read it with [`FormatLevel::of_agent`](crate::FormatLevel::of_agent).
     pub version: Arc<str>,
 }
 

@@ -38,6 +38,14 @@ impl FormatLevel {
         FormatLevel(reached.count() as u16).max(FormatLevel::FIRST)
     }
 
+    /// The level of an agent, from the version in its hello. Release 0.1 sends the version of Mesos there.
+    pub fn of_agent(version: &str) -> FormatLevel {
+        match version {
+            "1.11.0" => FormatLevel::FIRST,
+            version => FormatLevel::of_version(version),
+        }
+    }
+
     /// The oldest protocol that masters accept from each other at this level.
     pub const fn protocol(self) -> Protocol {
         Protocol(self.0 as u32)
@@ -75,6 +83,7 @@ mod tests {
     fn the_package_version_supports_the_newest_level() {
         let own = FormatLevel::of_version(env!("CARGO_PKG_VERSION"));
         assert_eq!(own, FormatLevel::NEWEST);
+        assert_eq!(FormatLevel::of_agent(env!("CARGO_PKG_VERSION")), own);
     }
 
     #[test]

@@ -24,7 +24,7 @@ struct Health {
 /// Rewrites the checks among the `demands` of one instance, for an agent of this version.
 pub(super) fn direct_to_host(demands: &mut [Demand], spec: &ServiceSpec, agent_version: &str) {
     // An agent of release 0.1 cannot resolve the placeholder or fall back to loopback.
-    let is_old = FormatLevel::of_version(agent_version) == FormatLevel::FIRST;
+    let is_old = FormatLevel::of_agent(agent_version) == FormatLevel::FIRST;
     if is_old || (spec.health.is_empty() && spec.readiness.is_none()) {
         return;
     }
@@ -102,7 +102,7 @@ mod tests {
         });
         let loopback = ["127.0.0.1:1", "127.0.0.1:2", "[::1]:3", "127.0.0.1:4"];
         let host = ["127.0.0.1:1", "0.0.0.0:2", "[::]:3", "0.0.0.0:4"];
-        for (version, expected) in [("0.1.0", loopback), ("0.2.0", host)] {
+        for (version, expected) in [("1.11.0", loopback), ("0.2.0", host)] {
             let mut actual = demands(loopback);
             direct_to_host(&mut actual, &spec, version);
             assert_eq!(actual, demands(expected), "{version}");
