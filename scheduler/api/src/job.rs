@@ -29,7 +29,7 @@ pub struct JobName(Arc<str>);
 
 impl JobName {
     /// Bytes in it, so that its tasks' ids stay within their bound. Ours.
-    pub const BYTES: usize = 150;
+    pub const BYTES: usize = crate::limits::JOB_NAME_BYTES;
 
     /// Reads one. Source: Chronos, version 2; version 3 takes no spaces and no `#`.
     ///

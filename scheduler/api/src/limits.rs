@@ -22,6 +22,16 @@ pub const KILL_GRACE: std::time::Duration = std::time::Duration::from_secs(3);
 pub const TASKS_PER_ACCEPT: usize = 10_000;
 /// Bytes in the message of a status update; longer ones are cut. Ours.
 pub const STATUS_MESSAGE_BYTES: usize = 4 * 1024;
+/// Tasks in one `shoal run`; more are refused.
+pub const TASKS_PER_RUN: u32 = 100_000;
+/// Unfinished tasks of all runs together; a run that would exceed it is refused.
+pub const ACTIVE_RUN_TASKS: u64 = 1_000_000;
+/// Bytes in the name of a run.
+pub const RUN_NAME_BYTES: usize = 200;
+/// Bytes in the name of a job.
+pub const JOB_NAME_BYTES: usize = 150;
+/// Bytes in the id of a service or a group.
+pub const SERVICE_ID_BYTES: usize = 200;
 /// Networks of one task. Ours.
 pub const NETWORKS_PER_TASK: usize = 8;
 /// Ports of its machine that lead to one task, in all its networks. Ours.

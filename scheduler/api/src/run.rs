@@ -90,7 +90,7 @@ pub enum RunRefusal {
     #[error("a run needs at least some cpus or memory")]
     NoResources,
     /// Too many runs are unfinished.
-    #[error("{0} tasks of runs wait or run already, the limit is {max}", max = RunSpec::ACTIVE_MAX)]
+    #[error("this run plus the {0} unfinished tasks of other runs would exceed the limit of {max} tasks", max = RunSpec::ACTIVE_MAX)]
     TooMany(u64),
     /// No such run.
     #[error("run {0} does not exist")]
@@ -99,11 +99,11 @@ pub enum RunRefusal {
 
 impl RunSpec {
     /// The most tasks in one run. Ours.
-    pub const COUNT_MAX: u32 = 100_000;
+    pub const COUNT_MAX: u32 = crate::limits::TASKS_PER_RUN;
     /// The most unfinished tasks of all runs together. Ours.
-    pub const ACTIVE_MAX: u64 = 1_000_000;
+    pub const ACTIVE_MAX: u64 = crate::limits::ACTIVE_RUN_TASKS;
     /// Bytes in a run's name, so that its tasks' ids stay within their bound. Ours.
-    pub const NAME_BYTES: usize = 200;
+    pub const NAME_BYTES: usize = crate::limits::RUN_NAME_BYTES;
 
     /// Says what is wrong with it, if anything is.
     ///

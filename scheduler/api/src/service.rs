@@ -31,7 +31,7 @@ pub struct ServiceId(Arc<str>);
 
 impl ServiceId {
     /// Bytes in it, so that its tasks' ids stay within their bound. Ours.
-    pub const BYTES: usize = 200;
+    pub const BYTES: usize = crate::limits::SERVICE_ID_BYTES;
 
     /// Reads a path from the root.
     ///
@@ -642,7 +642,7 @@ pub enum ServiceRefusal {
     #[error("Dependency graph has cyclic dependencies: {0}")]
     Cycle(Arc<str>),
     /// There are too many of something.
-    #[error("there are {limit} {what} already, which is the limit")]
+    #[error("the existing {what} plus those of this change would exceed the limit of {limit}")]
     TooMany {
         /// Of what.
         what: Arc<str>,

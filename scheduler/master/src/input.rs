@@ -265,7 +265,7 @@ pub enum Refused {
     Quorum(Arc<str>),
     /// It would make an entry that is longer than any. Nothing changed; what it asks for is to be asked in parts.
     #[error(
-        "written down, the request has more than {} bytes; send it in several",
+        "the request exceeds the limit of {} bytes for one ledger write; split it into several requests",
         crate::limits::ASKED_BYTES
     )]
     TooLarge,

@@ -13,6 +13,8 @@ pub const UNMOVED_INSTANCES: usize = 1_000;
 pub const ABANDONED: std::time::Duration = std::time::Duration::from_secs(60);
 /// Masters that the ledger knows, voters and others. Ours.
 pub const MASTERS: usize = 64;
+/// Members of the quorum, voters and spares, beyond which the leader adds no further master.
+pub const MEMBERS_MOST: usize = 7;
 /// Commands of this master that wait for their entry; more are refused as "busy". Ours.
 pub const OUTSTANDING: usize = 65_536;
 /// Commands that wait to ride with others; more are written at once. Ours.

@@ -13,14 +13,13 @@ use shoal_quorum::{ChangeRefusal, MembershipChange, PeerProgress};
 use crate::charter::CharterCommand;
 use crate::input::{Answer, Ask, Output, Refused};
 use crate::limits;
+use crate::limits::MEMBERS_MOST;
 use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 use crate::proposals::{Decision, Waiter};
 use crate::state::LedgerCommand;
 use crate::upgrade::Process;
 
-/// Members of the quorum, voters and learners, beyond which no learner is added. Ours.
-const MEMBERS_MOST: usize = 7;
 /// How far behind a learner may be to be called caught up, in entries. Ours.
 const CAUGHT_UP: u64 = 1_000;
 /// How often a change of the quorum is tried. Ours.

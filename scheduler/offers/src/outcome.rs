@@ -99,7 +99,7 @@ pub enum Refusal {
     #[error("Changing framework's principal is not allowed.")]
     PrincipalChanged,
     /// The ledger holds as many as it can.
-    #[error("the ledger has {limit} {what} already")]
+    #[error("this request would exceed the limit of {limit} {what}")]
     TooMany {
         /// Of what.
         what: Arc<str>,
