@@ -1,17 +1,25 @@
 //! Bodies of requests: bounded in size, in time, and in what all of them together take.
+//!
+//! Every handler reads its body here. A body that is not small waits until few others are being processed, which
+//! bounds the memory of their decoded forms, and its handler continues off the I/O threads.
 
 use bytes::Bytes;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, EXPECT};
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::{limits, server};
+use crate::bounds::{Bounds, Excess};
+use crate::{limits, offload, server};
 
 /// The room for all bodies that are not small, in units of [`limits::HTTP_SMALL_BODY_BYTES`].
 static ROOM: Semaphore =
     Semaphore::const_new(limits::HTTP_BODIES_BYTES / limits::HTTP_SMALL_BODY_BYTES);
+
+/// Bytes of the bodies that are being processed. Small bodies have their own queue, so that large ones do not delay them.
+static PROCESSING_SMALL: Semaphore = Semaphore::const_new(limits::HTTP_PROCESSING_BYTES);
+static PROCESSING_LARGE: Semaphore = Semaphore::const_new(limits::HTTP_PROCESSING_BYTES);
 
 /// Why a body was not read. The connection is of no further use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,9 +27,12 @@ pub enum BodyError {
     /// It is compressed, or otherwise not what it stands for.
     #[error("Expecting 'Content-Encoding' to be absent: send the body as it is")]
     Encoded,
-    /// More than [`limits::HTTP_BODY_BYTES`].
-    #[error("the body is larger than {} bytes", limits::HTTP_BODY_BYTES)]
-    TooLarge,
+    /// More than [`Bounds::bytes`].
+    #[error("the body is larger than {0} bytes")]
+    TooLarge(usize),
+    /// Too many JSON values or objects.
+    #[error("the body has {0}")]
+    TooComplex(#[from] Excess),
     /// It did not arrive within [`limits::HTTP_BODY`].
     #[error("the body did not arrive within {} s", limits::HTTP_BODY.as_secs())]
     TooSlow,
@@ -29,8 +40,17 @@ pub enum BodyError {
     #[error("the body is cut off or malformed")]
     Broken,
     /// Other bodies take all of [`limits::HTTP_BODIES_BYTES`].
-    #[error("other requests take all room for bodies at the moment: try again soon")]
+    #[error(
+        "the bodies of concurrent requests have reached the limit of {} bytes; try again soon",
+        limits::HTTP_BODIES_BYTES
+    )]
     NoRoom,
+    /// It waited for [`limits::HTTP_PROCESSING_WAIT`].
+    #[error(
+        "the request waited for the limit of {} s behind other large requests; try again soon",
+        limits::HTTP_PROCESSING_WAIT.as_secs()
+    )]
+    Busy,
 }
 
 impl BodyError {
@@ -38,19 +58,52 @@ impl BodyError {
     pub fn status(self) -> StatusCode {
         match self {
             BodyError::Encoded => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            BodyError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            BodyError::TooLarge(_) | BodyError::TooComplex(_) => StatusCode::PAYLOAD_TOO_LARGE,
             BodyError::TooSlow => StatusCode::REQUEST_TIMEOUT,
             BodyError::Broken => StatusCode::BAD_REQUEST,
-            BodyError::NoRoom => StatusCode::SERVICE_UNAVAILABLE,
+            BodyError::NoRoom | BodyError::Busy => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
 
-/// Reads all of it. A large body holds its part of the room for as long as its bytes live.
+/// Reads a body that is parsed as a whole: [`read_within`] with [`Bounds::DOCUMENT`].
 ///
 /// # Errors
 /// [`BodyError`] says which bound was broken.
 pub async fn read(headers: &HeaderMap, body: Incoming) -> Result<Bytes, BodyError> {
+    read_within(Bounds::DOCUMENT, headers, body).await
+}
+
+/// Reads all of a body. It counts as being processed for as long as its bytes live, so drop them before a long wait.
+///
+/// # Errors
+/// [`BodyError`] says which bound was broken.
+pub async fn read_within(
+    bounds: Bounds,
+    headers: &HeaderMap,
+    mut body: Incoming,
+) -> Result<Bytes, BodyError> {
+    if let Err(error) = check_head(headers, bounds.bytes) {
+        // A client that waits for 100 Continue sends no body.
+        if !headers.contains_key(EXPECT) {
+            discard(body);
+        }
+        return Err(error);
+    }
+    let gathering = tokio::time::timeout(limits::HTTP_BODY, gather(&mut body, bounds.bytes));
+    let gathered = server::body(gathering).await;
+    let gathered = gathered.map_err(|_| BodyError::TooSlow)?;
+    let bytes = gathered.inspect_err(|_| discard(body))?;
+    if bytes.len() <= limits::HTTP_INLINE_BODY_BYTES {
+        return Ok(bytes);
+    }
+    let bytes = admit(bytes).await?;
+    offload::begin().await;
+    bounds.check(&bytes)?;
+    Ok(bytes)
+}
+
+fn check_head(headers: &HeaderMap, limit: usize) -> Result<(), BodyError> {
     let mut encodings = headers.get_all(CONTENT_ENCODING).into_iter();
     if !encodings.all(|encoding| encoding.as_bytes().eq_ignore_ascii_case(b"identity")) {
         return Err(BodyError::Encoded);
@@ -59,21 +112,45 @@ pub async fn read(headers: &HeaderMap, body: Incoming) -> Result<Bytes, BodyErro
         .get(CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok())
         .and_then(|value| value.parse::<usize>().ok());
-    if announced.is_some_and(|bytes| bytes > limits::HTTP_BODY_BYTES) {
-        return Err(BodyError::TooLarge);
-    }
-    match server::body(tokio::time::timeout(limits::HTTP_BODY, gather(body))).await {
-        Ok(gathered) => gathered,
-        Err(_) => Err(BodyError::TooSlow),
+    match announced.is_some_and(|bytes| bytes > limit) {
+        true => Err(BodyError::TooLarge(limit)),
+        false => Ok(()),
     }
 }
 
-async fn gather(mut body: Incoming) -> Result<Bytes, BodyError> {
+/// Discards the rest of a refused body. Closing with unread bytes would reset the connection, and a client that is
+/// still sending would never read the refusal.
+fn discard(mut body: Incoming) {
+    tokio::spawn(tokio::time::timeout(limits::HTTP_BODY, async move {
+        while let Ok(Some(Ok(_))) = tokio::time::timeout(limits::HTTP_REFUSAL, body.frame()).await {
+        }
+    }));
+}
+
+/// Waits until the body may be processed.
+async fn admit(bytes: Bytes) -> Result<Bytes, BodyError> {
+    let queue = match bytes.len() <= limits::HTTP_SMALL_BODY_BYTES {
+        true => &PROCESSING_SMALL,
+        false => &PROCESSING_LARGE,
+    };
+    let share = bytes.len().min(limits::HTTP_PROCESSING_BYTES / 2) as u32;
+    match tokio::time::timeout(limits::HTTP_PROCESSING_WAIT, queue.acquire_many(share)).await {
+        Ok(Ok(room)) => Ok(Bytes::from_owner(Roomy { bytes, _room: room })),
+        Ok(Err(_)) | Err(_) => Err(BodyError::Busy),
+    }
+}
+
+async fn gather(body: &mut Incoming, limit: usize) -> Result<Bytes, BodyError> {
     let mut gathered = Gathered::default();
     while let Some(frame) = body.frame().await {
         // What is no data are trailers, which nobody here reads.
         if let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() {
-            gathered.push(data)?;
+            gathered.push(data, limit)?;
+            // Growing by doubling would leave as much freed memory behind as the body takes.
+            let rest = body.size_hint().lower() as usize;
+            if gathered.bytes.len() > limit / 16 {
+                gathered.bytes.reserve_exact(rest.min(limit));
+            }
         }
     }
     Ok(gathered.whole())
@@ -90,14 +167,14 @@ struct Gathered {
 }
 
 impl Gathered {
-    fn push(&mut self, data: Bytes) -> Result<(), BodyError> {
+    fn push(&mut self, data: Bytes, limit: usize) -> Result<(), BodyError> {
         if self.first.is_empty() {
             self.first = data;
             return Ok(());
         }
         let length = self.first.len().max(self.bytes.len()) + data.len();
-        if length > limits::HTTP_BODY_BYTES {
-            return Err(BodyError::TooLarge);
+        if length > limit {
+            return Err(BodyError::TooLarge(limit));
         }
         self.make_room(length / limits::HTTP_SMALL_BODY_BYTES)?;
         if self.bytes.is_empty() {
@@ -109,7 +186,7 @@ impl Gathered {
 
     fn make_room(&mut self, units: usize) -> Result<(), BodyError> {
         let held = self.room.as_ref().map_or(0, SemaphorePermit::num_permits);
-        let more = u32::try_from(units.saturating_sub(held)).map_err(|_| BodyError::TooLarge)?;
+        let more = u32::try_from(units.saturating_sub(held)).map_err(|_| BodyError::NoRoom)?;
         if more == 0 {
             return Ok(());
         }
@@ -126,7 +203,7 @@ impl Gathered {
             (true, _) => self.first,
             (false, None) => Bytes::from(self.bytes),
             (false, Some(room)) => Bytes::from_owner(Roomy {
-                bytes: self.bytes,
+                bytes: Bytes::from(self.bytes),
                 _room: room,
             }),
         }
@@ -135,7 +212,7 @@ impl Gathered {
 
 /// Bytes with the room that they take.
 struct Roomy {
-    bytes: Vec<u8>,
+    bytes: Bytes,
     _room: SemaphorePermit<'static>,
 }
 
@@ -154,9 +231,23 @@ mod tests {
     fn pieces(count: usize) -> Result<Bytes, BodyError> {
         let mut gathered = Gathered::default();
         for number in 0..count {
-            gathered.push(Bytes::from(vec![number as u8; PIECE]))?;
+            gathered.push(
+                Bytes::from(vec![number as u8; PIECE]),
+                limits::HTTP_BODY_BYTES,
+            )?;
         }
         Ok(gathered.whole())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn two_large_bodies_are_processed_at_a_time_and_small_ones_pass_them() {
+        let large = Bytes::from(vec![0; limits::HTTP_PROCESSING_BYTES]);
+        let first = admit(large.clone()).await.unwrap();
+        let _second = admit(large.clone()).await.unwrap();
+        assert_eq!(admit(large.clone()).await.err(), Some(BodyError::Busy));
+        assert!(admit(large.slice(..PIECE)).await.is_ok());
+        drop(first);
+        assert!(admit(large).await.is_ok());
     }
 
     /// One test, since the room is that of the process.
@@ -171,7 +262,10 @@ mod tests {
         assert_eq!((large[0], large[PIECE], large[8 * PIECE - 1]), (0, 1, 7));
         assert_eq!(ROOM.available_permits(), all - 4);
         let too_many = limits::HTTP_BODY_BYTES / PIECE + 1;
-        assert_eq!(pieces(too_many), Err(BodyError::TooLarge));
+        assert_eq!(
+            pieces(too_many),
+            Err(BodyError::TooLarge(limits::HTTP_BODY_BYTES))
+        );
 
         let others = u32::try_from(all - 6).expect("it is few");
         let others = ROOM.try_acquire_many(others).expect("they are free");

@@ -4,8 +4,10 @@
 #![warn(clippy::print_stderr)]
 
 pub mod body;
+pub mod bounds;
 pub mod gzip;
 pub mod limits;
+mod offload;
 pub mod query;
 pub mod reply;
 pub mod server;

@@ -31,6 +31,23 @@ pub const HTTP_BODY_BYTES: usize = 16 * 1024 * 1024;
 pub const HTTP_SMALL_BODY_BYTES: usize = 64 * 1024;
 /// Bytes in all larger bodies that are being read or answered. More: 503. Ours.
 pub const HTTP_BODIES_BYTES: usize = 256 * 1024 * 1024;
+/// JSON values in a body, or in one app or pod of a bulk request. More: 413.
+pub const JSON_VALUES: usize = 100_000;
+/// JSON objects in a body, or in one app or pod of a bulk request. More: 413.
+pub const JSON_OBJECTS: usize = 20_000;
+/// JSON values in a bulk request: a Mesos call, a list of apps or a group. More: 413.
+pub const JSON_BULK_VALUES: usize = 2_000_000;
+/// JSON objects in a bulk request. More: 413.
+pub const JSON_BULK_OBJECTS: usize = 1_000_000;
+/// Bytes of a body that is decoded at once, on an I/O thread. A longer one is queued and decoded on another thread.
+pub const HTTP_INLINE_BODY_BYTES: usize = 4 * 1024;
+/// Bytes of queued bodies that are processed at the same time; a body counts as half of this at most. Bodies up to
+/// [`HTTP_SMALL_BODY_BYTES`] have a separate queue with the same limit.
+pub const HTTP_PROCESSING_BYTES: usize = 1024 * 1024;
+/// How long a body waits in its queue. Longer: 503.
+pub const HTTP_PROCESSING_WAIT: Duration = Duration::from_secs(20);
+/// Bytes of an error message that quotes the body; the rest is cut off.
+pub const ERROR_BYTES: usize = 4 * 1024;
 /// How long a request may wait for its answer. Longer: 503.
 pub const HTTP_REQUEST: Duration = Duration::from_secs(30);
 /// Pieces that wait for the client of one stream. Full: its notices wait.

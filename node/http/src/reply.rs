@@ -161,6 +161,16 @@ pub fn text(status: StatusCode, text: impl Into<String>) -> Reply {
     whole(status, "text/plain; charset=utf-8", text.into())
 }
 
+/// The start of an error message that may quote much of a body. The rest is never formatted.
+pub fn excerpt(error: &impl std::fmt::Display) -> String {
+    use std::io::Write as _;
+    let mut buffer = [0; crate::limits::ERROR_BYTES];
+    let mut rest = &mut buffer[..];
+    let end = write!(rest, "{error}").map_or("…", |()| "");
+    let length = crate::limits::ERROR_BYTES - rest.len();
+    String::from_utf8_lossy(&buffer[..length]).into_owned() + end
+}
+
 /// 405 with the method that would do.
 pub fn method_not_allowed(allow: &'static str) -> Reply {
     let mut reply = text(

@@ -33,8 +33,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 
-use crate::limits;
 use crate::reply::{self, Reply, ReplyBody};
+use crate::{limits, offload};
 use pace::{Pace, Paced, Phase};
 
 pub use pace::body;
@@ -189,7 +189,7 @@ where
         let answered = pace.turn(Phase::Busy).then(|| answer(request));
         async move {
             let reply = match answered {
-                Some(answered) => pace::with(Arc::clone(&pace), answered).await,
+                Some(answered) => pace::with(Arc::clone(&pace), offload::scope(answered)).await,
                 None => evicted(),
             };
             let next = match reply.status() {

@@ -221,6 +221,34 @@ async fn who_waits_for_a_body_makes_room() {
     new.ask().await;
 }
 
+#[tokio::test]
+async fn a_client_that_sends_its_whole_body_first_reads_the_refusal() {
+    let reads = |request: Request<Incoming>| async {
+        let (parts, body) = request.into_parts();
+        let error = crate::body::read(&parts.headers, body).await.unwrap_err();
+        reply::text(error.status(), error.to_string())
+    };
+    for (body, expected) in [
+        (
+            " ".repeat(limits::HTTP_BODY_BYTES + 1),
+            "than 16777216 bytes",
+        ),
+        ("[{},".repeat(30_000), "the limit of 20000 JSON objects"),
+    ] {
+        let mut client = Client::dial(&Seats::new(1), reads);
+        let length = body.len();
+        let request = format!(
+            "POST / HTTP/1.1\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+        );
+        client.stream.write_all(request.as_bytes()).await.unwrap();
+        let said = client.last_words().await;
+        assert!(
+            said.starts_with("HTTP/1.1 413 ") && said.ends_with(expected),
+            "{said}"
+        );
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_that_cannot_be_read_is_told_why() {
     let mut client = Client::idle();

@@ -17,12 +17,20 @@ pub fn changed(answer: Answer, done: StatusCode) -> Reply {
         Answer::Refused(Refused::Offers(refusal)) => {
             text(StatusCode::BAD_REQUEST, refusal.to_string())
         }
-        Answer::Refused(refused) => text(StatusCode::SERVICE_UNAVAILABLE, refused.to_string()),
+        Answer::Refused(refused) => text(status_of(&refused), refused.to_string()),
         Answer::State(_)
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
         | Answer::File(_)
         | Answer::Explained(_) => unreachable!("a change has no such answer"),
+    }
+}
+
+/// The status of a refusal by the master itself. Only a request that is too large must not be repeated.
+pub fn status_of(refused: &Refused) -> StatusCode {
+    match *refused == Refused::TooLarge {
+        true => StatusCode::PAYLOAD_TOO_LARGE,
+        false => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
 

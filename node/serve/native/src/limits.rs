@@ -67,3 +67,7 @@ pub const DNS_REST: Duration = Duration::from_millis(100);
 pub const TRASH_LISTING: Duration = Duration::from_secs(15);
 /// How long a restore or a purge runs before its response begins, and the time between keepalives.
 pub const TRASH_KEEPALIVE: Duration = Duration::from_secs(10);
+/// Scheduled times of a job that one request lists or backfills; more are refused.
+pub const TIMES: usize = 1_000;
+/// Bytes of the command and the environment of `shoal run` together; more are refused.
+pub const COMMAND_BYTES: usize = 128 * 1024;

@@ -100,8 +100,12 @@ impl Call<'_> {
             [] => b"{}",
             body => body,
         };
-        serde_json::from_slice(text)
-            .map_err(|error| bad("the body is not what is expected here", error.to_string()))
+        serde_json::from_slice(text).map_err(|error| {
+            bad(
+                "the body is not what is expected here",
+                reply::excerpt(&error),
+            )
+        })
     }
 }
 

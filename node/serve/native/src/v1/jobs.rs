@@ -21,9 +21,8 @@ use shoal_serve_core::route::orders::JobVerb;
 use shoal_serve_core::visibility::sees;
 
 use super::{Call, Outcome, allowed, done, listing};
+use crate::limits::TIMES;
 
-/// Times that are told at once, or made up for. Ours.
-const TIMES: usize = 1_000;
 /// Times that are told unless more are asked for.
 const UPCOMING: usize = 10;
 

@@ -184,7 +184,7 @@ impl Call<'_> {
             Box::new(reply::problem(
                 StatusCode::BAD_REQUEST,
                 "the body is not what is expected here",
-                error.to_string(),
+                reply::excerpt(&error),
                 "",
             ))
         })

@@ -14,6 +14,7 @@ use shoal_master::{Answer, Refused, Request, State};
 use shoal_serve_core::visibility::Seen;
 
 use super::{Call, Outcome, done, listing, lists, refusal, unexpected};
+use crate::limits::COMMAND_BYTES;
 
 /// The body of a request for a run.
 #[derive(Debug, Deserialize)]
@@ -47,9 +48,6 @@ struct Variable {
 fn one() -> u32 {
     1
 }
-
-/// Bytes in all words of a command and its environment together. Ours.
-const COMMAND_BYTES: usize = 128 * 1024;
 
 fn spec(run: NewRun) -> Result<RunSpec, String> {
     if run.name.is_empty() {
