@@ -51,9 +51,7 @@ impl Codec {
         let message: M = match self {
             Codec::Json => from_json(body)?,
             Codec::Protobuf => {
-                if body.len() > limits::UNWEIGHED_BYTES && !room::fits::<M>(body) {
-                    return Err(DecodeError::TooMuch);
-                }
+                room::weigh_protobuf::<M>(body)?;
                 M::decode(body).map_err(|_| DecodeError::Protobuf {
                     message: short_name::<M>(),
                 })?
@@ -83,12 +81,9 @@ pub enum DecodeError {
     /// Longer than [`limits::CALL_BYTES`].
     #[error("The body is larger than {} bytes", limits::CALL_BYTES)]
     TooLarge,
-    /// Short, but of so many parts that they take more memory than [`limits::MESSAGE_MEMORY`].
-    #[error(
-        "The body has more parts than fit into {} MiB of memory; send them in several calls",
-        limits::MESSAGE_MEMORY >> 20
-    )]
-    TooMuch,
+    /// Short, but of so many parts that its decoded form exceeds a limit.
+    #[error("The call {0}; split it into several calls")]
+    TooMuch(#[from] room::Excess),
     /// Not JSON.
     #[error("Failed to parse body into JSON: syntax error at line {line} near: {near}")]
     Syntax {
@@ -155,9 +150,8 @@ fn short_name<M: Message>() -> &'static str {
 
 fn from_json<M: Message>(body: &[u8]) -> Result<M, DecodeError> {
     let mut parser = serde_json::Deserializer::from_slice(body);
-    let (parsed, room) = room::limited(|| read::message::<M, _>(&mut parser));
-    match parsed {
-        Err(_) if room.is_none() => Err(DecodeError::TooMuch),
+    room::weigh_json::<M>(body)?;
+    match read::message::<M, _>(&mut parser) {
         Ok(message) => match parser.end() {
             Ok(()) => Ok(message),
             Err(error) => Err(DecodeError::Trailing {

@@ -5,6 +5,15 @@ pub const CALL_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of memory that the message of one call may take; one that would take more is refused with 413.
 /// Ours: ten thousand tasks, each with a command and half a dozen resources, fit.
 pub const MESSAGE_MEMORY: usize = 16 * CALL_BYTES;
+/// Bytes of memory that a call may take once decoded, however short it is. A call that takes more must also stay within
+/// [`JSON_EXPANSION`] or [`PROTOBUF_EXPANSION`].
+pub const MESSAGE_MEMORY_FLOOR: usize = 8 * 1024 * 1024;
+/// How many times its length a JSON call may take once decoded; more is refused with 413.
+pub const JSON_EXPANSION: usize = 64;
+/// How many times its length a protobuf call may take once decoded; more is refused with 413.
+pub const PROTOBUF_EXPANSION: usize = 256;
+/// Messages without any field in one call; more are refused with 413.
+pub const EMPTY_MESSAGES: usize = 200_000;
 /// Bytes of a body that is not weighed before it is read, since whatever it holds fits. Ours.
 pub const UNWEIGHED_BYTES: usize = 4 * 1024;
 /// Levels of messages in messages that a body in protobuf may have. Source: prost's own limit.

@@ -102,7 +102,7 @@ impl Refusal {
             Refusal::Method { .. } => 405,
             Refusal::ContentType | Refusal::MediaType(_) => 415,
             Refusal::Accept | Refusal::NotAcceptable(_) => 406,
-            Refusal::Body(DecodeError::TooLarge | DecodeError::TooMuch) => 413,
+            Refusal::Body(DecodeError::TooLarge | DecodeError::TooMuch(_)) => 413,
             Refusal::NotSubscribed | Refusal::ExecutorNotSubscribed => 403,
             Refusal::NotImplemented(_) => 501,
             Refusal::Unavailable(_) => 503,

@@ -1,16 +1,19 @@
 //! The memory that a message takes, counted before it is taken.
 //!
 //! An empty message is two bytes on the wire and up to thousands in memory, as it has room for all of
-//! its fields; a body of a mebibyte could so take gigabytes. In protobuf a body is weighed before it is
-//! read, in JSON while it is. What deliberately does not live here: the length of bodies.
+//! its fields; a body of a mebibyte could so take gigabytes. So a body is weighed before it is
+//! decoded, without allocating. What deliberately does not live here: the length of bodies.
 
-use std::cell::Cell;
+use std::fmt;
 
 use prost::encoding::{WireType, decode_key, decode_varint};
-use serde::de::Error;
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::json::Message;
-use crate::limits::{MESSAGE_DEPTH, MESSAGE_MEMORY, UNWEIGHED_BYTES};
+use crate::limits::{
+    EMPTY_MESSAGES, JSON_EXPANSION, MESSAGE_DEPTH, MESSAGE_MEMORY, MESSAGE_MEMORY_FLOOR,
+    PROTOBUF_EXPANSION, UNWEIGHED_BYTES,
+};
 
 /// What one occurrence of a field takes.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +22,21 @@ pub struct Part {
     bytes: usize,
     /// The fields in it.
     inside: Option<fn(u32) -> Option<Part>>,
+    /// The number of a field by its name in JSON; `None` for a text or an entry of a map.
+    number: Option<fn(&str) -> u32>,
+}
+
+/// The limit that a call would exceed once decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Excess {
+    /// The limit for a body of this length, in bytes.
+    #[error(
+        "would take more than {0} bytes of memory once decoded, the limit for a body of its length"
+    )]
+    Memory(usize),
+    /// [`EMPTY_MESSAGES`].
+    #[error("has more than the limit of {EMPTY_MESSAGES} empty messages")]
+    EmptyMessages,
 }
 
 /// Bytes that one message takes at most; on the wire it may be two.
@@ -34,6 +52,7 @@ impl Part {
         Part {
             bytes: size_of::<M>(),
             inside: Some(M::part),
+            number: Some(M::field),
         }
     }
 
@@ -42,6 +61,7 @@ impl Part {
         Part {
             bytes: size_of::<String>(),
             inside: None,
+            number: None,
         }
     }
 
@@ -50,6 +70,7 @@ impl Part {
         Part {
             bytes: size_of::<String>(),
             inside: Some(|field| (field == 2).then(Part::message::<M>)),
+            number: None,
         }
     }
 
@@ -58,83 +79,174 @@ impl Part {
         Part {
             bytes: 2 * size_of::<String>(),
             inside: None,
+            number: None,
         }
     }
 }
 
-/// Whether a message in protobuf takes no more memory than it may. What is no protobuf is not found
-/// out here.
-pub fn fits<M: Message>(body: &[u8]) -> bool {
-    weigh(body, M::part, MESSAGE_MEMORY, MESSAGE_DEPTH).is_some()
+/// Checks what a protobuf body would take. Malformed input is left to the decoder.
+pub fn weigh_protobuf<M: Message>(body: &[u8]) -> Result<(), Excess> {
+    let mut scale = Scale::new(body, PROTOBUF_EXPANSION);
+    if body.len() > UNWEIGHED_BYTES {
+        scale.protobuf(body, M::part, MESSAGE_DEPTH);
+    }
+    scale.verdict()
 }
 
-/// The room that is left after a body, of this much; `None` if it does not fit.
-fn weigh(
-    mut body: &[u8],
-    part: fn(u32) -> Option<Part>,
-    mut room: usize,
-    depth: usize,
-) -> Option<usize> {
-    while let Ok((field, wire)) = decode_key(&mut body) {
-        let length = match wire {
-            WireType::Varint => match decode_varint(&mut body) {
-                Ok(_) => continue,
-                Err(_) => return Some(room),
-            },
-            WireType::ThirtyTwoBit => 4,
-            WireType::SixtyFourBit => 8,
-            WireType::LengthDelimited => match decode_varint(&mut body) {
-                Ok(length) => usize::try_from(length).unwrap_or(usize::MAX),
-                Err(_) => return Some(room),
-            },
-            // Their fields stand between them, as if they were this message's own.
-            WireType::StartGroup | WireType::EndGroup => continue,
-        };
-        let Some((value, rest)) = body.split_at_checked(length) else {
-            return Some(room);
-        };
-        body = rest;
-        if wire == WireType::LengthDelimited
-            && let Some(Part { bytes, inside }) = part(field)
+/// Checks what a JSON body would take. Malformed input is left to the decoder.
+pub fn weigh_json<M: Message>(body: &[u8]) -> Result<(), Excess> {
+    let mut scale = Scale::new(body, JSON_EXPANSION);
+    if body.len() > UNWEIGHED_BYTES {
+        let root = JsonPart(Part::message::<M>(), &mut scale);
+        // The decoder stops at the same error, so it allocates no more than was weighed.
+        let _malformed = root.deserialize(&mut serde_json::Deserializer::from_slice(body));
+    }
+    scale.verdict()
+}
+
+/// Totals of one body.
+struct Scale {
+    limit: usize,
+    bytes: usize,
+    empty_messages: usize,
+}
+
+impl Scale {
+    fn new(body: &[u8], expansion: usize) -> Scale {
+        let limit = body.len().saturating_mul(expansion);
+        Scale {
+            limit: limit.clamp(MESSAGE_MEMORY_FLOOR, MESSAGE_MEMORY),
+            bytes: 0,
+            empty_messages: 0,
+        }
+    }
+
+    fn verdict(&self) -> Result<(), Excess> {
+        if self.bytes > self.limit {
+            return Err(Excess::Memory(self.limit));
+        }
+        match self.empty_messages > EMPTY_MESSAGES {
+            true => Err(Excess::EmptyMessages),
+            false => Ok(()),
+        }
+    }
+
+    fn protobuf(&mut self, mut body: &[u8], part: fn(u32) -> Option<Part>, depth: usize) {
+        while self.verdict().is_ok()
+            && let Ok((field, wire)) = decode_key(&mut body)
         {
-            room = room.checked_sub(bytes)?;
-            if let Some(inside) = inside
-                && depth > 0
+            let length = match wire {
+                WireType::Varint => match decode_varint(&mut body) {
+                    Ok(_) => continue,
+                    Err(_) => return,
+                },
+                WireType::ThirtyTwoBit => 4,
+                WireType::SixtyFourBit => 8,
+                WireType::LengthDelimited => match decode_varint(&mut body) {
+                    Ok(length) => usize::try_from(length).unwrap_or(usize::MAX),
+                    Err(_) => return,
+                },
+                // Their fields stand between them, as if they were this message's own.
+                WireType::StartGroup | WireType::EndGroup => continue,
+            };
+            let Some((value, rest)) = body.split_at_checked(length) else {
+                return;
+            };
+            body = rest;
+            if wire == WireType::LengthDelimited
+                && let Some(Part { bytes, inside, .. }) = part(field)
             {
-                room = weigh(value, inside, room, depth - 1)?;
+                self.bytes += bytes;
+                if let Some(inside) = inside
+                    && depth > 0
+                {
+                    self.empty_messages += usize::from(value.is_empty());
+                    self.protobuf(value, inside, depth - 1);
+                }
             }
         }
     }
-    Some(room)
 }
 
-thread_local! {
-    /// Of the message that is being read on this thread; `None` once it did not suffice.
-    static ROOM: Cell<Option<usize>> = const { Cell::new(Some(usize::MAX)) };
+/// Weighs the JSON value of a field: one part, a list of parts, or a map.
+struct JsonPart<'a>(Part, &'a mut Scale);
+
+impl<'de> DeserializeSeed<'de> for JsonPart<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        self.1.verdict().map_err(D::Error::custom)?;
+        parser.deserialize_any(self)
+    }
 }
 
-/// Reads something that [`take`]s what it needs, and says what is left; `None` if it did not suffice.
-pub fn limited<T>(read: impl FnOnce() -> T) -> (T, Option<usize>) {
-    ROOM.set(Some(MESSAGE_MEMORY));
-    let result = read();
-    (result, ROOM.replace(Some(usize::MAX)))
+// The decoder refuses a number or a boolean in place of a part, so those end the weighing as well.
+impl<'de> Visitor<'de> for JsonPart<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a message or a string")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_str<E: Error>(self, _: &str) -> Result<(), E> {
+        self.1.bytes += self.0.bytes;
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while list.next_element_seed(JsonPart(self.0, self.1))?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let JsonPart(part, scale) = self;
+        // Field 2 of an entry of a map is its value.
+        let number = part.number.unwrap_or(|_| 2);
+        let mut keys = 0;
+        while let Some(field) = map.next_key_seed(FieldNumber(number))? {
+            keys += 1;
+            match part.inside.and_then(|inside| inside(field)) {
+                Some(inner) => map.next_value_seed(JsonPart(inner, scale))?,
+                None => map.next_value::<IgnoredAny>().map(drop)?,
+            }
+            scale.bytes += part.number.map_or(part.bytes, |_| 0);
+        }
+        scale.bytes += part.bytes;
+        scale.empty_messages += usize::from(keys == 0);
+        Ok(())
+    }
 }
 
-/// Takes room for a part.
-///
-/// # Errors
-/// There is none left.
-pub fn take<E: Error>(bytes: usize) -> Result<(), E> {
-    let left = ROOM.get().and_then(|room| room.checked_sub(bytes));
-    ROOM.set(left);
-    match left {
-        Some(_) => Ok(()),
-        None => Err(E::custom("it takes too much memory")),
+/// Reads a key as the number of its field.
+struct FieldNumber(fn(&str) -> u32);
+
+impl<'de> DeserializeSeed<'de> for FieldNumber {
+    type Value = u32;
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<u32, D::Error> {
+        parser.deserialize_identifier(self)
+    }
+}
+
+impl Visitor<'_> for FieldNumber {
+    type Value = u32;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the name of a field")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<u32, E> {
+        Ok(self.0(name))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::codec::{Codec, DecodeError};
     use crate::proto::v1::scheduler::Call;
 
@@ -151,7 +263,9 @@ mod tests {
         let protobuf = [&[0x10, 3][..], &operations].concat();
         assert_eq!(
             Codec::Protobuf.decode::<Call>(&protobuf),
-            Err(DecodeError::TooMuch)
+            Err(DecodeError::TooMuch(Excess::Memory(
+                protobuf.len() * PROTOBUF_EXPANSION
+            )))
         );
         let json = format!(
             "{{\"type\":\"ACCEPT\",\"accept\":{{\"operations\":[{}{{}}]}}}}",
@@ -159,10 +273,32 @@ mod tests {
         );
         assert_eq!(
             Codec::Json.decode::<Call>(json.as_bytes()),
-            Err(DecodeError::TooMuch)
+            Err(DecodeError::TooMuch(Excess::Memory(MESSAGE_MEMORY_FLOOR)))
         );
         let after = Codec::Json.decode::<Call>(br#"{"type":"REVIVE"}"#);
         assert!(after.is_ok(), "{after:?}");
+    }
+
+    #[test]
+    fn many_small_empty_messages_are_refused_in_either_encoding() {
+        let refused = Err(DecodeError::TooMuch(Excess::EmptyMessages));
+        let protobuf = field(5, &[0x0a, 0].repeat(EMPTY_MESSAGES + 1));
+        assert_eq!(Codec::Protobuf.decode::<Call>(&protobuf), refused);
+        let ids = "{},".repeat(EMPTY_MESSAGES);
+        let json = format!(r#"{{"decline":{{"offer_ids":[{ids}{{}}]}}}}"#);
+        assert_eq!(Codec::Json.decode::<Call>(json.as_bytes()), refused);
+    }
+
+    #[test]
+    fn an_accept_with_one_operation_per_minimal_task_fits() {
+        let operation = r#"{"type":"LAUNCH","launch":{"task_infos":[{"name":"","task_id":{"value":"t"},"agent_id":{"value":"a"},"resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}],"command":{"value":"x"}}]}}"#;
+        for count in [1_000, 3_000, shoal_api::limits::TASKS_PER_ACCEPT] {
+            let operations = vec![operation; count].join(",");
+            let json = format!(r#"{{"type":"ACCEPT","accept":{{"operations":[{operations}]}}}}"#);
+            let call: Call = Codec::Json.decode(json.as_bytes()).expect("it fits");
+            let again = Codec::Protobuf.decode::<Call>(&Codec::Protobuf.encode(&call));
+            assert_eq!(again.err(), None);
+        }
     }
 
     #[test]

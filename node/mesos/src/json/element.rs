@@ -10,7 +10,6 @@ use super::read::{self, Element, Number, Place};
 use super::{Message, Names};
 use crate::duration;
 use crate::proto::v1::master::call::GracePeriod;
-use crate::room;
 
 /// `true`, `false`, or one of them as a text.
 #[derive(Debug)]
@@ -160,7 +159,6 @@ impl<M: Message> Element for Object<M> {
     }
 
     fn object<'de, A: MapAccess<'de>>(_place: Place, map: A) -> Result<Option<M>, A::Error> {
-        room::take::<A::Error>(size_of::<M>())?;
         read::fields(map).map(Some)
     }
 }

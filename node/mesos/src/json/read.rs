@@ -7,10 +7,11 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use serde::Deserializer;
-use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, Error, Expected, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
+};
 
 use super::Message;
-use crate::room;
 
 pub use super::element::{Base64, Boolean, Double, Integer, Named, Object, Text};
 
@@ -280,10 +281,13 @@ impl<'de, T: Element> Visitor<'de> for List<T> {
         Ok(Vec::new())
     }
 
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self::Value, E> {
+        Err(not_a_string(&self))
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<T::Out>, A::Error> {
         let mut items = Vec::new();
         while let Some(item) = seq.next_element_seed(self.0.clone())? {
-            room::take::<A::Error>(size_of::<String>())?;
             items.extend(item);
         }
         Ok(items)
@@ -312,10 +316,13 @@ impl<'de, T: Element> Visitor<'de> for Entries<T> {
         Ok(BTreeMap::new())
     }
 
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self::Value, E> {
+        Err(not_a_string(&self))
+    }
+
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut entries = BTreeMap::new();
         while let Some(key) = map.next_key::<String>()? {
-            room::take::<A::Error>(size_of::<String>())?;
             if entries.contains_key(&key) {
                 return Err(twice(&key));
             }
@@ -335,6 +342,10 @@ impl<'de, M: Message> Visitor<'de> for Whole<M> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON object")
+    }
+
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self::Value, E> {
+        Err(not_a_string(&self))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<M, A::Error> {
@@ -361,6 +372,11 @@ fn twice<E: Error>(key: &str) -> E {
     E::custom(format_args!(
         "The key '{key}' stands twice in one object: leave one out"
     ))
+}
+
+/// Serde's own error would quote the whole string, at up to six times its length.
+fn not_a_string<E: Error>(expected: &dyn Expected) -> E {
+    E::invalid_type(Unexpected::Other("string"), expected)
 }
 
 /// The fields that an object has had, by their numbers.

@@ -7,6 +7,7 @@ use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_auth::authorize::Caller;
 use shoal_http::body;
+use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_mesos::operator::form::{Form, call};
@@ -27,7 +28,7 @@ pub async fn answer(
     if parts.method != Method::POST {
         return not_allowed(&["POST"], &parts.method);
     }
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match body::read_within(Bounds::BULK, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::text(error.status(), error.to_string()),
     };

@@ -6,7 +6,6 @@ use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_api::{Amounts, Role, Weight};
 use shoal_auth::authorize::{Action, Caller, List, Object};
-use shoal_http::body;
 use shoal_http::reply::{self, Reply};
 use shoal_master::Request as Asked;
 use shoal_master_shell::drive::mailbox::Mailbox;
@@ -64,8 +63,7 @@ pub async fn change(
         .policy
         .authorize(caller, Action::Ruled(list), Object::Something);
     allowed.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
-    let body = body::read(headers, incoming).await;
-    body.map_err(|error| Box::new(reply::text(error.status(), error.to_string())))
+    crate::v1::read_call(headers, incoming).await
 }
 
 /// `GET /quota`, `POST /quota` and `DELETE /quota/ROLE`.

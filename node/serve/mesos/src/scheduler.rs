@@ -16,7 +16,6 @@ use shoal_api::notice::Notice;
 use shoal_api::offer::Offered;
 use shoal_api::{AgentId, FrameworkId, FrameworkInfo, HostPort, Principal, StreamId};
 use shoal_auth::authorize::Caller;
-use shoal_http::body;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::{Inbound, Mail, Mailbox, Opened, connection};
@@ -34,7 +33,7 @@ use shoal_serve_core::streams::Ending;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::limits;
-use crate::v1::{Heading, STREAM_ID, refused};
+use crate::v1::{Heading, STREAM_ID, read_call, refused};
 
 /// Answers one call.
 pub async fn call(
@@ -45,9 +44,9 @@ pub async fn call(
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
     let heading = Heading::of(&parts).by(caller);
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
-        Err(error) => return reply::text(error.status(), error.to_string()),
+        Err(refusal) => return *refusal,
     };
     match receive(&heading.head(), &bytes) {
         Err(refusal) => refused(&refusal),

@@ -2,18 +2,39 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use http::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
+use hyper::body::Incoming;
 use shoal_api::Principal;
 use shoal_auth::authorize::Caller;
+use shoal_http::body::{self, BodyError};
+use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::call::Head;
-use shoal_mesos::codec::Codec;
+use shoal_mesos::codec::{Codec, DecodeError};
 use shoal_mesos::json::Message;
+use shoal_mesos::limits::CALL_BYTES;
 use shoal_mesos::refusal::Refusal;
 
 /// The header that names a subscription.
 pub const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
+
+/// Reads the body of a call. [`Codec::decode`] bounds the memory of its decoded form.
+///
+/// # Errors
+/// The body exceeds a limit or does not arrive.
+pub async fn read_call(headers: &HeaderMap, incoming: Incoming) -> Result<Bytes, Box<Reply>> {
+    let bounds = Bounds {
+        bytes: CALL_BYTES,
+        ..Bounds::BULK
+    };
+    let read = body::read_within(bounds, headers, incoming).await;
+    read.map_err(|error| match error == BodyError::TooLarge(CALL_BYTES) {
+        true => Box::new(refused(&DecodeError::TooLarge.into())),
+        false => Box::new(reply::text(error.status(), error.to_string())),
+    })
+}
 
 /// What of a request's head matters, as texts.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use hyper::body::Incoming;
 use shoal_agent::AgentView;
 use shoal_agent_shell::runtime::Window;
 use shoal_auth::authorize::{Action, Caller, List, Object, Sight};
-use shoal_http::body;
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::agent::{Part, answers, containers, part};
 use shoal_mesos::call::Head;
@@ -31,7 +30,7 @@ use super::attached::{self, MESSAGE_ACCEPT};
 use super::containers::By;
 use super::{Shown, WORK, files, metrics, stopping, with_state};
 use crate::logging;
-use crate::v1::{Heading, message, refused, text};
+use crate::v1::{Heading, message, read_call, refused, text};
 
 /// Answers one call.
 pub async fn answer(
@@ -52,9 +51,9 @@ pub async fn answer(
     if talk::is_stream(head.content_type) {
         return attached::speak(&by, &parts, incoming).await;
     }
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
-        Err(error) => return reply::text(error.status(), error.to_string()),
+        Err(refusal) => return *refusal,
     };
     let of_messages = text(&parts.headers, &MESSAGE_ACCEPT);
     let form = Form::of(head.accept, of_messages.as_deref());
@@ -67,6 +66,8 @@ pub async fn answer(
         Ok(_) | Err(_) => head,
     };
     let read = operator::to_agent(&head, &bytes).and_then(|asked| Ok((asked, form?)));
+    // A call can wait until its container ends.
+    drop(bytes);
     let (Asked { codec, call }, form) = match read {
         Ok(read) => read,
         Err(refusal) => return refused(&refusal),

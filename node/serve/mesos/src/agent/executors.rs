@@ -12,7 +12,6 @@ use shoal_agent::{ExecutorAnswer, ExecutorCall, ExecutorEvent, RequestNumber};
 use shoal_agent_shell::runtime::Window;
 use shoal_agent_shell::runtime::callers::{Answered, Caller, Stranger, Visit};
 use shoal_api::AgentInfo;
-use shoal_http::body;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_mesos::codec::Codec;
 use shoal_mesos::executor::{self, Asked, Call};
@@ -23,14 +22,14 @@ use tokio::time::{Instant, interval_at};
 
 use super::stopping;
 use crate::limits;
-use crate::v1::{Heading, refused};
+use crate::v1::{Heading, read_call, refused};
 
 /// Answers one call.
 pub async fn answer(window: &Window, request: Request<Incoming>) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
-        Err(error) => return reply::text(error.status(), error.to_string()),
+        Err(refusal) => return *refusal,
     };
     let asked = match executor::receive(&Heading::of(&parts).head(), &bytes) {
         Ok(asked) => asked,

@@ -15,13 +15,12 @@ use std::sync::Arc;
 use http::Request;
 use hyper::body::Incoming;
 use shoal_auth::authorize::Caller;
-use shoal_http::body;
 use shoal_http::reply::{self, Reply};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_mesos::operator;
 use shoal_serve_core::state::Api;
 
-use crate::v1::{Heading, refused};
+use crate::v1::{Heading, read_call, refused};
 
 /// Answers one call.
 pub async fn call(
@@ -31,9 +30,9 @@ pub async fn call(
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
-        Err(error) => return reply::text(error.status(), error.to_string()),
+        Err(refusal) => return *refusal,
     };
     match operator::to_master(&Heading::of(&parts).by(caller).head(), &bytes) {
         Err(refusal) => refused(&refusal),
