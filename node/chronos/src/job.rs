@@ -1,5 +1,6 @@
 //! Definitions of jobs. Scalars of a wrong type are read as Jackson reads them. Source: 1 and 3.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use shoal_api::task::Uri;
 use shoal_api::{Amount, Command, Resources, Timestamp};
 use shoal_builtin::jobs::Past;
 
+use crate::limits::{ARGUMENT_BYTES, URIS};
 use crate::{image, interval, secret};
 
 /// Which Chronos a client expects, by the path that it calls.
@@ -323,9 +325,6 @@ fn trigger(given: &Map<String, Value>, now: Timestamp) -> Result<Trigger, String
     schedule.map(Trigger::Schedule)
 }
 
-/// Bytes that one argument of a program may have, its end included. Source: execve(2), MAX_ARG_STRLEN.
-const ARGUMENT_BYTES: usize = 131_072;
-
 /// Looks whether a program can be given these, which would show only once the job runs.
 fn check_texts(command: &Command, variables: &[(Arc<str>, Arc<str>)]) -> Result<(), String> {
     let texts: Vec<&Arc<str>> = match command {
@@ -425,7 +424,11 @@ fn task(
 /// the same, so that what was listed can be written back.
 fn uris(given: &Map<String, Value>, name: &JobName, dialect: Dialect) -> Result<Vec<Uri>, String> {
     let (old, new) = (list(given, "uris"), list(given, "fetch"));
-    let is_said = |uri: &Value| new.iter().any(|one| one.get("uri") == Some(uri));
+    if old.len() > URIS {
+        return Err(format!("a job has at most {URIS} uris"));
+    }
+    let fetched: HashSet<&Value> = new.iter().filter_map(|one| one.get("uri")).collect();
+    let is_said = |uri: &Value| fetched.contains(uri);
     if !new.is_empty() && !old.iter().all(is_said) {
         let why = "Tried to add both uri (deprecated) and fetch parameters on";
         return Err(format!("{why} {name}"));

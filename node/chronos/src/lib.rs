@@ -9,6 +9,7 @@ mod idle;
 mod image;
 mod interval;
 mod job;
+mod limits;
 mod secret;
 pub mod show;
 

@@ -7,9 +7,7 @@ use serde_json::{Map, Value, json};
 use shoal_api::secret::{Secret, SecretPlace};
 
 use crate::job::{list, text};
-
-/// How many files of secrets a job may have. Ours: as many as an app has volumes.
-const FILES: usize = 20;
+use crate::limits::FILES;
 
 /// Whether a variable or a volume is one.
 pub fn is_secret(one: &Value) -> bool {

@@ -15,18 +15,15 @@ use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
 
 use crate::fields::{Fields, Mistakes, number};
+use crate::limits::{INSTANCES, PORTS, URIS};
 use crate::mappings::leave_networks;
 use crate::policy::{into_labels, replaces_instances, told};
 use crate::problem::{Detail, Problem};
 use crate::secrets::demand;
 use crate::volumes::mounts;
 
-/// The most instances of one app. Ours.
-pub(crate) const INSTANCES: u64 = 100_000;
 /// What no app may be called: these are routes below it. Source: 1.2.
 const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
-/// The most ports of one app. Ours.
-pub(crate) const PORTS: usize = 100;
 /// What a task asks for where it does not say, and the least of each.
 pub(crate) const TASK: [(&str, f64, f64); 4] = [
     ("cpus", 1.0, 0.001),
@@ -347,7 +344,8 @@ impl Reader<'_> {
             shown.push(one);
         };
         if given.is_some() {
-            for (object, path) in self.fields.objects("portDefinitions", self.mistakes) {
+            let list = self.fields.objects("portDefinitions", self.mistakes);
+            for (object, path) in list.into_iter().take(PORTS + 1) {
                 let fields = Fields::new(object, &path);
                 let port = fields.whole("port", u16::MAX.into(), self.mistakes);
                 let protocol = fields.text("protocol", self.mistakes).unwrap_or("tcp");
@@ -361,7 +359,8 @@ impl Reader<'_> {
                 push(port.unwrap_or(0), name, protocol, labels);
             }
         } else if self.fields.get("ports").is_some() {
-            for value in self.fields.list("ports", self.mistakes) {
+            let list = self.fields.list("ports", self.mistakes);
+            for value in list.iter().take(PORTS + 1) {
                 let port = value.as_u64().filter(|port| *port <= u16::MAX.into());
                 if port.is_none() {
                     let at = self.fields.at("ports");
@@ -426,6 +425,11 @@ impl Reader<'_> {
         if !legacy.is_empty() && self.fields.get(name).is_some() {
             let why = "cannot specify both uris and fetch fields";
             self.mistakes.of_rule(&self.fields.at("uris"), why);
+        }
+        if legacy.len() > URIS {
+            let why = format!("must have at most {URIS} elements");
+            self.mistakes.of_rule(&self.fields.at("uris"), why);
+            return Vec::new();
         }
         for uri in legacy {
             shown.push(json!({ "uri": uri, "extract": is_archive(uri), "executable": false }));

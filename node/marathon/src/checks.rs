@@ -11,11 +11,9 @@ use shoal_api::service::{
     ProbePort, Readiness, ServiceCheck, ServiceHealth, ServicePort, ServiceProbe,
 };
 
-use crate::app::{PORTS, Reader};
+use crate::app::Reader;
 use crate::fields::{Fields, number};
-
-/// Health checks of one app at most. Ours: each costs its agent a probe.
-const CHECKS: usize = 16;
+use crate::limits::{CHECKS, PORTS};
 
 impl Reader<'_> {
     pub(crate) fn pace(&mut self, fields: Fields<'_, '_>, defaults: (u64, u64, u64)) -> Pace {

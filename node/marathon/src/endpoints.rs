@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use shoal_api::network::{Mapping, Network, Outside, Transport};
 use shoal_api::service::ServicePort;
 
-use crate::app::{PORTS, Reader};
+use crate::app::Reader;
 use crate::container::name_of;
 use crate::fields::Fields;
+use crate::limits::PORTS;
 use crate::mappings::of_host_port;
 
 impl Reader<'_> {

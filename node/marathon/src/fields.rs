@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
+use crate::limits::{DETAIL_BYTES, DETAILS};
 use crate::problem::{Detail, Problem};
 
 /// What is wrong so far: with types, and with rules.
@@ -39,15 +40,12 @@ impl Mistakes {
     }
 }
 
-/// What is told of one document at most: a list of a million mistakes helps nobody.
-pub(crate) const DETAILS: usize = 100;
-
 fn push(list: &mut Vec<Detail>, path: &str, error: &str) {
     if list.len() < DETAILS {
         let path = if path.is_empty() { "/" } else { path };
         list.push(Detail {
-            path: path.to_owned(),
-            error: error.to_owned(),
+            path: path[..path.floor_char_boundary(DETAIL_BYTES)].to_owned(),
+            error: error[..error.floor_char_boundary(DETAIL_BYTES)].to_owned(),
         });
     }
 }

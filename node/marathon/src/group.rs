@@ -1,32 +1,33 @@
 //! Groups: trees of apps and pods that are written at once. Source: 4; that pods are written with them is ours.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::{Map, Value};
 use shoal_api::ServiceId;
 
 use crate::app::{absolute, needed, resolve};
+use crate::limits::{DEPTH, ITEMS_PER_REQUEST};
+use crate::outline::{Outline, Unparsed};
 use crate::problem::{Detail, Problem};
 
 /// An app or a pod of a group, as it was sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupApp {
+#[derive(Clone, Debug)]
+pub struct GroupApp<'a> {
     /// Its whole path.
     pub id: ServiceId,
     /// Its definition.
-    pub given: Map<String, Value>,
+    pub given: Unparsed<'a>,
     /// Where it stands in the document.
     pub at: String,
 }
 
 /// What a client wants of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupUpdate {
+#[derive(Clone, Debug, Default)]
+pub struct GroupUpdate<'a> {
     /// All apps that it names, however deep.
-    pub apps: Vec<GroupApp>,
+    pub apps: Vec<GroupApp<'a>>,
     /// The same for pods.
-    pub pods: Vec<GroupApp>,
+    pub pods: Vec<GroupApp<'a>>,
     /// All groups that it names, itself included, with what they need where that is said. The root is none.
     pub groups: Vec<(ServiceId, Option<Vec<Arc<str>>>)>,
     /// The ids of both.
@@ -36,10 +37,12 @@ pub struct GroupUpdate {
     /// Groups that have no other pods of their own.
     whole_pods: BTreeSet<String>,
     /// Groups that have no other groups than these.
-    whole_groups: Vec<(String, BTreeSet<String>)>,
+    whole_groups: BTreeMap<String, BTreeSet<String>>,
+    /// Elements of all lists read so far.
+    items: usize,
 }
 
-impl GroupUpdate {
+impl<'a> GroupUpdate<'a> {
     /// Whether an app that is there is not to be there any more.
     pub fn removes(&self, id: &ServiceId) -> bool {
         self.leaves_out(&self.whole_apps, id)
@@ -59,35 +62,52 @@ impl GroupUpdate {
 
     /// Whether a group that is there is not to be there any more.
     pub fn removes_group(&self, path: &str) -> bool {
-        self.whole_groups.iter().any(|(group, kept)| {
-            let below = path.strip_prefix(group.as_str());
-            let below = below.and_then(|rest| rest.strip_prefix('/'));
-            below.is_some_and(|below| {
-                let first = below.split('/').next().unwrap_or_default();
-                !kept.contains(&format!("{group}/{first}"))
-            })
-        })
+        let mut below = path;
+        while let Some((group, _)) = below.rsplit_once('/') {
+            let kept = self.whole_groups.get(group);
+            if kept.is_some_and(|kept| !kept.contains(below)) {
+                return true;
+            }
+            below = group;
+        }
+        false
+    }
+
+    /// Reads a list of a group, and counts its elements towards the limit of the request.
+    fn list(
+        &mut self,
+        given: &Outline<'a>,
+        name: &str,
+        at: &str,
+    ) -> Result<Option<Vec<Unparsed<'a>>>, Problem> {
+        let Some(value) = given.get(name) else {
+            return Ok(None);
+        };
+        let list = value.array()?;
+        let list = list.ok_or_else(|| types(&format!("{at}/{name}"), "error.expected.jsarray"))?;
+        self.items += list.len();
+        match self.items > ITEMS_PER_REQUEST {
+            true => Err(Problem::TooManyItems),
+            false => Ok(Some(list)),
+        }
     }
 }
-
-/// Groups in groups at most. Ours.
-const DEPTH: usize = 32;
 
 /// Reads the update of the group of that path; that of the root is empty or a slash.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn read_group(path: &str, given: &Map<String, Value>) -> Result<GroupUpdate, Problem> {
+pub fn read_group<'a>(path: &str, given: &Outline<'a>) -> Result<GroupUpdate<'a>, Problem> {
     let mut update = GroupUpdate::default();
     read(path.trim_end_matches('/'), given, "", &mut update, DEPTH)?;
     Ok(update)
 }
 
-fn read(
+fn read<'a>(
     path: &str,
-    given: &Map<String, Value>,
+    given: &Outline<'a>,
     at: &str,
-    update: &mut GroupUpdate,
+    update: &mut GroupUpdate<'a>,
     depth: usize,
 ) -> Result<(), Problem> {
     if depth == 0 {
@@ -95,59 +115,63 @@ fn read(
             "groups are nested more than {DEPTH} deep"
         )));
     }
-    let needs = match list(given, "dependencies", at)? {
+    let id = (!path.is_empty()).then(|| resolve("", path)).transpose();
+    let id = id.map_err(|why| rule(&format!("{at}/id"), why))?;
+    let needs = match update.list(given, "dependencies", at)? {
         None => None,
         Some(needs) => {
-            let needs = needs.iter().filter_map(Value::as_str);
+            let needs = needs.into_iter().filter_map(Unparsed::string);
             // Source: Marathon: a sibling is `../sibling`.
-            let needs = needs.map(|need| needed(path, need).map(Arc::from));
+            let needs = needs.map(|need| needed(path, &need).map(Arc::from));
             let needs: Result<Vec<Arc<str>>, String> = needs.collect();
             Some(needs.map_err(|why| rule(&format!("{at}/dependencies"), why))?)
         }
     };
-    if !path.is_empty() {
-        let id = resolve("", path).map_err(|why| rule(&format!("{at}/id"), why))?;
-        update.groups.push((id, needs));
-    }
-    if let Some(apps) = list(given, "apps", at)? {
+    update.groups.extend(id.map(|id| (id, needs)));
+    if let Some(apps) = update.list(given, "apps", at)? {
         update.whole_apps.insert(path.to_owned());
         let apps = members(path, apps, &format!("{at}/apps"), &mut update.named)?;
         update.apps.extend(apps);
     }
-    if let Some(pods) = list(given, "pods", at)? {
+    if let Some(pods) = update.list(given, "pods", at)? {
         update.whole_pods.insert(path.to_owned());
         let pods = members(path, pods, &format!("{at}/pods"), &mut update.named)?;
         update.pods.extend(pods);
     }
-    if let Some(groups) = list(given, "groups", at)? {
+    if let Some(groups) = update.list(given, "groups", at)? {
         let mut kept = BTreeSet::new();
-        for (number, group) in groups.iter().enumerate() {
+        for (number, group) in groups.into_iter().enumerate() {
             let at = format!("{at}/groups({number})");
             let group = object(group, &at)?;
-            let below = child(path, group, &at)?;
-            read(&below, group, &at, update, depth - 1)?;
+            let below = child(path, &group, &at)?;
+            read(&below, &group, &at, update, depth - 1)?;
             kept.insert(below);
         }
-        update.whole_groups.push((path.to_owned(), kept));
+        // A group that is listed twice keeps only the groups that both lists name.
+        let known = update.whole_groups.entry(path.to_owned());
+        known
+            .and_modify(|known| known.retain(|group| kept.contains(group)))
+            .or_insert(kept);
     }
     Ok(())
 }
 
 /// The apps of a group, or its pods.
-fn members(
+fn members<'a>(
     path: &str,
-    all: &[Value],
+    all: Vec<Unparsed<'a>>,
     at: &str,
     named: &mut BTreeSet<ServiceId>,
-) -> Result<Vec<GroupApp>, Problem> {
+) -> Result<Vec<GroupApp<'a>>, Problem> {
     let mut members = Vec::new();
-    for (number, one) in all.iter().enumerate() {
+    for (number, one) in all.into_iter().enumerate() {
         let at = format!("{at}({number})");
-        let one = object(one, &at)?;
+        let outline = object(one, &at)?;
         // Who sends back what it has read sends what became of each pod, with its definition in there.
-        let given = one.get("spec").and_then(Value::as_object);
-        let given = given.unwrap_or(one).clone();
-        let id = child(path, &given, &at)?;
+        let spec = outline.get("spec");
+        let spec = spec.and_then(|spec| Some((spec, spec.object()?)));
+        let (given, outline) = spec.unwrap_or((one, outline));
+        let id = child(path, &outline, &at)?;
         let id = resolve("", &id).map_err(|why| rule(&format!("{at}/id"), why))?;
         if !named.insert(id.clone()) {
             let why = format!("'{id}' stands there twice");
@@ -159,10 +183,10 @@ fn members(
 }
 
 /// The path of what stands in a group.
-fn child(group: &str, given: &Map<String, Value>, at: &str) -> Result<String, Problem> {
-    let id = given.get("id").and_then(Value::as_str);
+fn child(group: &str, given: &Outline<'_>, at: &str) -> Result<String, Problem> {
+    let id = given.string("id");
     let id = id.ok_or_else(|| types(&format!("{at}/id"), "error.path.missing"))?;
-    let path = absolute(group, id);
+    let path = absolute(group, &id);
     let prefix = format!("{group}/");
     match path.strip_prefix(&prefix) {
         Some(rest) if !rest.is_empty() && !rest.contains('/') => Ok(path),
@@ -174,21 +198,9 @@ fn child(group: &str, given: &Map<String, Value>, at: &str) -> Result<String, Pr
     }
 }
 
-fn list<'a>(
-    given: &'a Map<String, Value>,
-    name: &str,
-    at: &str,
-) -> Result<Option<&'a Vec<Value>>, Problem> {
-    match given.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::Array(list)) => Ok(Some(list)),
-        Some(_) => Err(types(&format!("{at}/{name}"), "error.expected.jsarray")),
-    }
-}
-
-fn object<'a>(value: &'a Value, at: &str) -> Result<&'a Map<String, Value>, Problem> {
+fn object<'a>(value: Unparsed<'a>, at: &str) -> Result<Outline<'a>, Problem> {
     value
-        .as_object()
+        .object()
         .ok_or_else(|| types(at, "error.expected.jsobject"))
 }
 
@@ -217,6 +229,20 @@ mod tests {
         ServiceId::new(path).unwrap()
     }
 
+    fn shop(text: &str) -> Result<GroupUpdate<'_>, Problem> {
+        read_group("/shop", &Unparsed::new(text.as_bytes())?.object().unwrap())
+    }
+
+    #[test]
+    fn the_limit_on_items_counts_all_lists_of_a_request() {
+        let group = |count| json!({ "id": "g", "dependencies": vec!["/x"; count] });
+        let half = ITEMS_PER_REQUEST / 2;
+        let fits = json!({ "groups": [group(half - 1), group(half - 1)] });
+        assert!(shop(&fits.to_string()).is_ok());
+        let more = json!({ "groups": [group(half), group(half - 1)] });
+        assert_eq!(shop(&more.to_string()).err(), Some(Problem::TooManyItems));
+    }
+
     #[test]
     fn a_group_names_all_its_apps() {
         let given = json!({
@@ -226,7 +252,8 @@ mod tests {
                 "apps": [{ "id": "/shop/data/db", "dependencies": ["/x"] }],
             }],
         });
-        let update = read_group("/shop", given.as_object().unwrap()).unwrap();
+        let given = given.to_string();
+        let update = shop(&given).unwrap();
         let paths: Vec<&str> = update.apps.iter().map(|app| app.id.as_str()).collect();
         assert_eq!(paths, ["/shop/web", "/shop/data/db"]);
         let needs = |needs: &[&str]| needs.iter().map(|need| Arc::from(*need)).collect();
@@ -250,9 +277,9 @@ mod tests {
             assert_eq!(update.removes(&id(path)), removed, "{path}");
         }
         let nobody = json!({ "dependencies": ["../Net"] });
-        assert!(read_group("/shop", nobody.as_object().unwrap()).is_err());
+        assert!(shop(&nobody.to_string()).is_err());
         let foreign = json!({ "apps": [{ "id": "/other/web" }] });
-        let refused = read_group("/shop", foreign.as_object().unwrap()).unwrap_err();
+        let refused = shop(&foreign.to_string()).unwrap_err();
         assert!(
             refused
                 .to_json()

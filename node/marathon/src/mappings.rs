@@ -6,8 +6,9 @@ use serde_json::{Map, Value, json};
 use shoal_api::network::{Mapping, Network, Outside, Transport};
 use shoal_api::service::ServicePort;
 
-use crate::app::{PORTS, Reader};
+use crate::app::Reader;
 use crate::fields::Fields;
+use crate::limits::PORTS;
 
 /// What a client that names other networks does not mean any more: the ports that an app had in those before.
 pub(crate) fn leave_networks(merged: &mut Map<String, Value>, given: &Map<String, Value>) {

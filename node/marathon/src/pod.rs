@@ -12,20 +12,15 @@ use shoal_api::service::{
 };
 use shoal_api::{Command, Resources, Role, ServiceId, ServiceSpec};
 
-use crate::app::{App, INSTANCES, Reader, config_of, constraint, own_id};
+use crate::app::{App, Reader, config_of, constraint, own_id};
 use crate::container::{Around, Volume, name_of};
 use crate::endpoints::has_twins;
 use crate::fields::{Fields, Mistakes};
+use crate::limits::{CONTAINERS, INSTANCES, VARIABLES_BYTES, VOLUMES};
 use crate::policy::{into_labels, told};
 use crate::problem::Problem;
 use crate::secrets::Sources;
-use crate::volumes::VOLUMES;
 
-/// Containers of one pod at most. Ours.
-const CONTAINERS: usize = 64;
-/// Bytes of all variables of all containers together, labels among them. Ours: each has those of its pod, and all are
-/// launched by one entry of the quorum.
-const VARIABLES_BYTES: usize = 4 * 1024 * 1024;
 /// What an executor of Marathon needs. Here an agent does its work, and who writes 0 holds nothing for it.
 const EXECUTOR: [(&str, f64, f64); 3] =
     [("cpus", 0.1, 0.0), ("mem", 32.0, 0.0), ("disk", 10.0, 0.0)];
@@ -243,15 +238,28 @@ impl Reader<'_> {
     fn containers(&mut self, around: &Around<'_>) -> (Vec<Container>, Vec<ServicePort>) {
         let (mut all, mut ports, mut shown) = (Vec::new(), Vec::new(), Vec::new());
         let given = self.fields.objects("containers", self.mistakes);
+        let mut bytes = 0;
         // Each has a copy of what its pod says.
         for (object, path) in given.into_iter().take(CONTAINERS + 1) {
+            if bytes > VARIABLES_BYTES {
+                break;
+            }
             let mut own = Reader {
                 id: self.id,
                 fields: Fields::new(object, &path),
                 mistakes: &mut *self.mistakes,
                 out: Map::new(),
             };
-            all.push(own.pod_container(around, &mut ports));
+            let container = own.pod_container(around, &mut ports);
+            let variables = container
+                .task
+                .environment
+                .iter()
+                .chain(&container.task.context);
+            bytes += variables
+                .map(|(name, value)| name.len() + value.len())
+                .sum::<usize>();
+            all.push(container);
             shown.push(Value::Object(own.out));
         }
         let (at, count) = (self.fields.at("containers"), all.len());
@@ -266,9 +274,6 @@ impl Reader<'_> {
             let why = "container names must be unique";
             self.mistakes.of_rule(&at, why);
         }
-        let tasks = all.iter().map(|one: &Container| &one.task);
-        let told = tasks.flat_map(|task| task.environment.iter().chain(&task.context));
-        let bytes: usize = told.map(|(name, value)| name.len() + value.len()).sum();
         if bytes > VARIABLES_BYTES {
             let why =
                 format!("all variables and labels together have more than {VARIABLES_BYTES} bytes");

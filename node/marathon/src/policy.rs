@@ -12,6 +12,7 @@ use shoal_api::service::{ServiceKind, Share, Trial, Verdict};
 
 use crate::app::Reader;
 use crate::auto_rollback::{AUTO_ROLLBACK, guard};
+use crate::limits::STOPS;
 use crate::scale::{SCALE, is_of_scaling};
 use crate::standing::{PRIORITY, RESTART, is_of_standing};
 
@@ -40,8 +41,6 @@ pub(crate) const WATCH: &str = "SHOAL_UPDATE_WATCH_SECONDS";
 /// How long instances are watched whose failures count. Ours: what fails does so soon, and who has no health check
 /// would have ended all old ones by then.
 pub const STANDARD_WATCH: Duration = Duration::from_secs(5);
-/// Stops of an update at most. Ours.
-const STOPS: usize = 20;
 
 /// Whether a label is one of these: instances know nothing of them, and are not replaced for them.
 pub fn is_policy(label: &str) -> bool {

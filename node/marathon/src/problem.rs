@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::fields::DETAILS;
+use crate::limits::{DETAILS, ITEMS_PER_REQUEST};
 
 /// One thing that is wrong, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub enum Problem {
     Rules(Vec<Detail>),
     /// It makes no sense as a whole.
     Text(String),
+    /// More than [`ITEMS_PER_REQUEST`].
+    TooManyItems,
 }
 
 impl Problem {
@@ -52,6 +54,7 @@ impl Problem {
         match self {
             Problem::Syntax(_) | Problem::Shape(_) => 400,
             Problem::Types(_) | Problem::Rules(_) | Problem::Text(_) => 422,
+            Problem::TooManyItems => 413,
         }
     }
 
@@ -72,6 +75,9 @@ impl Problem {
                 "details": by_path(details),
             }),
             Problem::Text(why) => json!({ "message": why }),
+            Problem::TooManyItems => json!({ "message": format!(
+                "the request has more than the limit of {ITEMS_PER_REQUEST} apps, pods, groups and group dependencies"
+            ) }),
         }
     }
 }
@@ -90,6 +96,10 @@ fn by_path(details: &[Detail]) -> Value {
 /// # Errors
 /// [`Problem::Syntax`], or [`Problem::Shape`] if there is nothing.
 pub fn parse(body: &[u8]) -> Result<Value, Problem> {
+    parse_as(body)
+}
+
+pub(crate) fn parse_as<'a, T: serde::Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(Problem::Shape("the body is empty".to_owned()));
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use shoal_api::scaling::{Measure, Scaling};
 
-use crate::app::{INSTANCES, Reader};
+use crate::app::Reader;
+use crate::limits::{INSTANCES, QUERY_BYTES};
 use crate::single::LABEL;
 
 /// What all of these labels begin with.
@@ -32,9 +33,6 @@ pub(crate) const SCALE: [(&str, &str); 9] = [
     ("tolerancePercent", TOLERANCE),
     ("pacePercent", PACE),
 ];
-
-/// Bytes of an expression. Ours: it is kept in the ledger, and asked again and again.
-const QUERY_BYTES: usize = 4096;
 
 /// Whether a label says how a service scales itself.
 pub(crate) fn is_of_scaling(label: &str) -> bool {

@@ -14,14 +14,11 @@ use shoal_api::{Amount, Role};
 
 use crate::app::Reader;
 use crate::fields::Fields;
+use crate::limits::{SIZE, VOLUMES};
 use crate::secrets::Sources;
 
 /// The role of those with persistent volumes that name none: nothing can be reserved for everybody. Ours.
 const ROLE: &str = "marathon";
-/// The most volumes of one app, and of a pod those that outlive it. Ours.
-pub(crate) const VOLUMES: usize = 20;
-/// The most of one volume, in MB. Ours.
-const SIZE: u64 = 1 << 40;
 
 impl Reader<'_> {
     /// The volumes of its container: those that are kept, what of its machine it sees, and secrets.

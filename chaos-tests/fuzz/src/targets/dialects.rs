@@ -5,7 +5,7 @@ use shoal_api::Timestamp;
 use shoal_api::job::Trigger;
 use shoal_builtin::jobs::calendar;
 use shoal_chronos::Dialect;
-use shoal_marathon::{App, merge, parse, read_group};
+use shoal_marathon::{App, Unparsed, merge, parse, read_group};
 
 use crate::target::{Memory, Target, Verdict};
 
@@ -51,7 +51,8 @@ fn app(input: &[u8]) -> Verdict {
     let Ok(Value::Object(given)) = parse(input) else {
         return Verdict::Refused;
     };
-    let group = read_group("/group", &given);
+    let outline = Unparsed::new(input).ok().and_then(Unparsed::object);
+    let group = read_group("/group", &outline.unwrap_or_default());
     let app = App::read_named(&given);
     if let Ok(app) = &app {
         // What is kept reads as the same.

@@ -8,7 +8,7 @@ use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::Services;
 use shoal_builtin::services::{GroupChange, GroupWanted, ServiceChange, Wanted};
 use shoal_host::failure::{Exit, Failure};
-use shoal_marathon::{App, absolute, read_group};
+use shoal_marathon::{App, Unparsed, absolute, read_group};
 
 use crate::output::text_at;
 use crate::services::is_group;
@@ -37,9 +37,12 @@ impl Outlook {
     /// # Errors
     /// A service needs what needs it then, or has the path of a group.
     pub fn take(&mut self, document: &Value, apps: Vec<App>) -> Result<(), Failure> {
-        let given = document.as_object().filter(|_| is_group(document));
+        let text = is_group(document).then(|| document.to_string());
+        let given = text
+            .as_ref()
+            .and_then(|text| Unparsed::new(text.as_bytes()).ok()?.object());
         let path = absolute("", &text_at(document, "/id"));
-        if let Some(update) = given.and_then(|given| read_group(&path, given).ok()) {
+        if let Some(update) = given.and_then(|given| read_group(&path, &given).ok()) {
             self.services.retain(|id, spec| match spec.is_pod() {
                 true => !update.removes_pod(id),
                 false => !update.removes(id),

@@ -21,7 +21,8 @@ use shoal_client::client::{Client, of_marathon};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{
-    AUTO_ROLLBACK, App, Problem, default_to_auto_rollback, read_group, replaces_instances, stored,
+    AUTO_ROLLBACK, App, Problem, Unparsed, default_to_auto_rollback, read_group,
+    replaces_instances, stored,
 };
 
 use crate::flags::seconds;
@@ -558,7 +559,9 @@ pub fn removed_by(client: &Client, document: &Value) -> Result<Vec<Value>, Failu
 }
 
 fn left_out(group: &str, document: &Value, there: &Value) -> Result<Vec<Value>, Failure> {
-    let given = document.as_object().cloned().unwrap_or_default();
+    let text = document.to_string();
+    let given = Unparsed::new(text.as_bytes()).ok();
+    let given = given.and_then(Unparsed::object).unwrap_or_default();
     let update = read_group(group, &given).map_err(|problem| refused(group, &problem))?;
     let is_left_out = |app: &&Value| {
         let id = ServiceId::new(&text_at(app, "/id"));

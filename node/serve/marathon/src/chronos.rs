@@ -409,7 +409,7 @@ impl Call<'_> {
             }
             Answer::Refused(Refused::Job(refusal)) => Err(self.bad(&refusal.to_string())),
             Answer::Refused(refused) => Err(Box::new(reply::text(
-                StatusCode::SERVICE_UNAVAILABLE,
+                shoal_serve_core::responses::status_of(&refused),
                 refused.to_string(),
             ))),
             Answer::State(_)

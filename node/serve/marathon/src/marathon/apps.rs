@@ -11,11 +11,12 @@ use shoal_builtin::services::{Others, ServiceChange, ServiceRow, VersionRow, Wan
 use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::show::{self, Deploying, Embed};
-use shoal_marathon::{App, Detail, Problem, Selector, merge, resolve, stored};
+use shoal_marathon::{App, Detail, Problem, Selector, Unparsed, merge, resolve, stored};
 use shoal_master::View;
 
 use super::change::Change;
 use super::options::noting_unchanged;
+use super::size::{self, Size};
 use super::{
     Call, Flag, Outcome, Unchanged, deployed, id_of, no_app, refused, sees_app, told,
     with_deployment, with_location,
@@ -151,7 +152,7 @@ impl Call<'_> {
 
     pub(super) async fn update(&self, path: &str, only_known: bool) -> Outcome {
         let id = written_id(path, "/id", only_known)?;
-        let given = self.object()?;
+        let given = self.unparsed()?;
         let apps = [(id.clone(), given)];
         let (made, before) = self.write(&apps, only_known).await?;
         match before.state.services.service(&id).is_none() {
@@ -168,7 +169,8 @@ impl Call<'_> {
     }
 
     pub(super) async fn update_all(&self, only_known: bool) -> Outcome {
-        let Value::Array(list) = self.json()? else {
+        let list = self.unparsed()?.array();
+        let Some(list) = list.map_err(|problem| refused(&problem))? else {
             let problem = Problem::Shape("a list of apps is expected".to_owned());
             return Err(refused(&problem));
         };
@@ -179,16 +181,16 @@ impl Call<'_> {
                 let error = error.to_owned();
                 refused(&Problem::Types(vec![Detail { path, error }]))
             };
-            let Value::Object(given) = value else {
+            let Some(outline) = value.object() else {
                 return Err(missing("error.expected.jsobject"));
             };
-            let id = given.get("id").and_then(Value::as_str);
+            let id = outline.string("id");
             let id = id.ok_or_else(|| missing("error.path.missing"))?;
-            let id = written_id(id, &format!("({at})/id"), only_known)?;
+            let id = written_id(&id, &format!("({at})/id"), only_known)?;
             if !named.insert(id.clone()) {
                 return Err(missing("the same app stands there twice"));
             }
-            apps.push((id, given));
+            apps.push((id, value));
         }
         let (made, before) = self.write(&apps, only_known).await?;
         Ok(noting_unchanged(
@@ -201,13 +203,17 @@ impl Call<'_> {
     /// Puts what was sent over what is there, by one deployment. Also returns the ledger before the change.
     async fn write(
         &self,
-        apps: &[(ServiceId, Map<String, Value>)],
+        apps: &[(ServiceId, Unparsed<'_>)],
         only_known: bool,
     ) -> Result<(Deployed, View), Box<Reply>> {
         let plan = |view: &View| {
-            let all = apps.iter();
-            let all = all.map(|(id, given)| self.plan(view, id, given, only_known));
-            let services: Vec<ServiceChange> = all.collect::<Result<_, _>>()?;
+            let (mut services, mut size) = (Vec::new(), Size::default());
+            for (id, given) in apps {
+                let given = size::object(&format!("app '{id}'"), given.as_bytes())?;
+                let change = self.plan(view, id, &given, only_known)?;
+                change.wanted.spec().map_or(Ok(()), |spec| size.add(spec))?;
+                services.push(change);
+            }
             Ok(Change {
                 services,
                 ..Change::default()

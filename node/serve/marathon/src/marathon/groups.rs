@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use shoal_api::{ServiceId, Timestamp};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::services::{GroupChange, GroupPast, GroupWanted, Others, ServiceChange, Wanted};
@@ -12,11 +12,14 @@ use shoal_builtin::{Services, ServicesCommand};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::show::{self, Deploying, Embed};
-use shoal_marathon::{App, Problem, Tree, absolute, check_single, read_group, show_pods};
+use shoal_marathon::{
+    App, Outline, Problem, Tree, Unparsed, absolute, check_single, read_group, show_pods,
+};
 use shoal_master::View;
 
 use super::change::Change;
 use super::options::noting_unchanged;
+use super::size::{self, Size};
 use super::{
     Call, Flag, Outcome, Unchanged, deployed, refused, sees, sees_app, told, with_location,
 };
@@ -87,10 +90,10 @@ impl Call<'_> {
     }
 
     pub(super) async fn write_group(&self, path: &str, is_new: bool) -> Outcome {
-        let given = self.object()?;
+        let given = self.unparsed()?.object().ok_or_else(size::no_object)?;
         // A group that is sent to its parent says its own name.
-        let path = match given.get("id").and_then(Value::as_str) {
-            Some(id) if is_new || path.is_empty() => absolute(path, id),
+        let path = match given.string("id") {
+            Some(id) if is_new || path.is_empty() => absolute(path, &id),
             Some(_) | None => path.to_owned(),
         };
         let path = path.trim_end_matches('/');
@@ -98,15 +101,14 @@ impl Call<'_> {
             if is_new {
                 refuse_known(&view.state.services, path)?;
             }
-            let has = |key: &str| given.get(key).filter(|value| !value.is_null());
-            match (has("scaleBy"), has("version").and_then(Value::as_str)) {
+            match (given.get("scaleBy"), given.string("version")) {
                 (Some(factor), _) => scaled(view, path, &given, factor),
                 (None, Some(version)) => {
-                    if given.keys().any(|key| key != "version" && key != "id") {
+                    if !given.has_only(&["version", "id"]) {
                         let why = "The 'version' field may only be combined with the 'id' field.";
                         return Err(refused(&Problem::Text(why.to_owned())));
                     }
-                    restored(view, path, version)
+                    restored(view, path, &version)
                 }
                 (None, None) => grouped(view, path, &given),
             }
@@ -165,15 +167,17 @@ fn steps_of(view: &View, change: Change) -> Outcome {
 }
 
 /// What a group with these apps and groups changes.
-fn grouped(view: &View, path: &str, given: &Map<String, Value>) -> Result<Change, Box<Reply>> {
+fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<Reply>> {
     let update = read_group(path, given).map_err(|problem| refused(&problem))?;
     let services = &view.state.services;
     let (mut changes, mut wrong) = (BTreeMap::new(), None::<Problem>);
-    let apps = update.apps.iter();
-    let apps = apps.map(|app| App::read(app.id.clone(), &app.given, &app.at));
-    let pods = update.pods.iter();
-    let pods = pods.map(|pod| App::read_pod(pod.id.clone(), &pod.given, &pod.at));
-    for read in apps.chain(pods) {
+    let mut size = Size::default();
+    for (number, one) in update.apps.iter().chain(&update.pods).enumerate() {
+        let given = size::object(&format!("'{}'", one.id), one.given.as_bytes())?;
+        let read = match number < update.apps.len() {
+            true => App::read(one.id.clone(), &given, &one.at),
+            false => App::read_pod(one.id.clone(), &given, &one.at),
+        };
         let read = match read {
             Ok(read) => read,
             Err(problem) => {
@@ -184,6 +188,7 @@ fn grouped(view: &View, path: &str, given: &Map<String, Value>) -> Result<Change
                 continue;
             }
         };
+        size.add(&read.spec)?;
         let change = ServiceChange {
             known: services.service(&read.id).map(|row| row.version),
             service: read.id.clone(),
@@ -223,11 +228,11 @@ fn grouped(view: &View, path: &str, given: &Map<String, Value>) -> Result<Change
 fn scaled(
     view: &View,
     path: &str,
-    given: &Map<String, Value>,
-    factor: &Value,
+    given: &Outline<'_>,
+    factor: Unparsed<'_>,
 ) -> Result<Change, Box<Reply>> {
-    let factor = factor.as_f64().filter(|factor| (0.0..1e6).contains(factor));
-    let alone = given.keys().all(|key| key == "scaleBy" || key == "id");
+    let factor = factor.number().filter(|factor| (0.0..1e6).contains(factor));
+    let alone = given.has_only(&["scaleBy", "id"]);
     let (Some(factor), true) = (factor, alone) else {
         let why =
             "'scaleBy' is a number from 0 on, not allowed in conjunction with other properties.";

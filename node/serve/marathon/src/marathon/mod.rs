@@ -10,6 +10,7 @@ mod groups;
 mod news;
 mod options;
 pub mod pods;
+mod size;
 mod status;
 
 use std::sync::Arc;
@@ -28,16 +29,15 @@ use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Moment, Others, ServiceRow};
 use shoal_host::clock;
 use shoal_http::body;
+use shoal_http::bounds::Bounds;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
-use shoal_marathon::{Problem, parse, resolve};
+use shoal_marathon::{Problem, Unparsed, resolve};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::marathon::Marathon;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{authorization, listing};
-
-use crate::limits;
+use shoal_serve_core::{authorization, listing, responses};
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;
@@ -114,7 +114,12 @@ async fn serve(
             return told(StatusCode::FORBIDDEN, &denied.to_string());
         }
     }
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let is_list = which == Marathon::Apps && method != Method::POST;
+    let bounds = match is_list || matches!(which, Marathon::Group(_)) {
+        true => Bounds::BULK,
+        false => Bounds::DOCUMENT,
+    };
+    let bytes = match body::read_within(bounds, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return told(error.status(), &error.to_string()),
     };
@@ -207,14 +212,15 @@ impl Call<'_> {
     }
 
     fn json(&self) -> Result<Value, Box<Reply>> {
-        parse(self.body).map_err(|problem| refused(&problem))
+        size::document("the body", self.body)
     }
 
     fn object(&self) -> Result<Map<String, Value>, Box<Reply>> {
-        match self.json()? {
-            Value::Object(object) => Ok(object),
-            _ => Err(refused(&Problem::Shape("an object is expected".to_owned()))),
-        }
+        size::object("the body", self.body)
+    }
+
+    fn unparsed(&self) -> Result<Unparsed<'_>, Box<Reply>> {
+        Unparsed::new(self.body).map_err(|problem| refused(&problem))
     }
 
     fn others(&self, default: Flag) -> Others {
@@ -234,16 +240,9 @@ impl Call<'_> {
             None
         };
         if let Some(changes) = changes {
-            let specs = changes.iter().filter_map(|change| change.wanted.spec());
-            let sizes = specs.map(|spec| spec.definition.len());
-            // What goes through the quorum at once has a bound.
-            if sizes.sum::<usize>() > limits::DEFINITIONS_BYTES {
-                let why = format!(
-                    "these definitions have more than {} bytes: write them by several requests",
-                    limits::DEFINITIONS_BYTES
-                );
-                let reply = told(StatusCode::PAYLOAD_TOO_LARGE, &why);
-                return Err(Unchanged::Other(Box::new(reply)));
+            let mut size = size::Size::default();
+            for spec in changes.iter().filter_map(|change| change.wanted.spec()) {
+                size.add(spec).map_err(Unchanged::Other)?;
             }
         }
         match self
@@ -260,7 +259,7 @@ impl Call<'_> {
             Answer::Refused(refused) => {
                 let status = match matches!(refused, Refused::NeedsLevel(_)) {
                     true => StatusCode::CONFLICT,
-                    false => StatusCode::SERVICE_UNAVAILABLE,
+                    false => responses::status_of(&refused),
                 };
                 let reply = told(status, &refused.to_string());
                 Err(Unchanged::Other(Box::new(reply)))

@@ -98,6 +98,7 @@ impl Call<'_> {
         let view = self.view().await?;
         let services = &view.state.services;
         let (mut instances, mut shown) = (Vec::new(), Vec::new());
+        let mut seen = std::collections::BTreeSet::new();
         for id in ids.iter().filter_map(Value::as_str) {
             let Some(instance) = InstanceId::parse(id) else {
                 let id: String = id.chars().take(300).collect();
@@ -107,7 +108,7 @@ impl Call<'_> {
             let found = services
                 .service_of(instance)
                 .zip(services.instance(instance));
-            let Some(((service, row), one)) = found else {
+            let Some(((service, row), one)) = found.filter(|_| seen.insert(instance)) else {
                 continue;
             };
             self.may(&row.spec)?;
