@@ -5,6 +5,7 @@
 //! not: anything about behaviour.
 
 mod layout;
+mod limits;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -40,9 +40,9 @@ pub const WRITE_LATE: Duration = Duration::from_secs(1);
 pub const WRITE_AGAIN: Duration = Duration::from_secs(1);
 /// How often it is looked at whether the disk can be written. Ours.
 pub const ROOM_LOOK: Duration = Duration::from_secs(2);
-/// A disk with fewer bytes for the agent counts as full: a sandbox and some records need more. Ours.
+/// Bytes that must be free for the agent, or the disk counts as full: a sandbox and some records need more. Ours.
 pub const ROOM_LEAST: u64 = 4 * 1024 * 1024;
-/// One that was full has room again with so many. Ours.
+/// Bytes that must be free before a full disk is used again. Ours.
 pub const ROOM_AGAIN: u64 = 2 * ROOM_LEAST;
 /// A disk on which fewer files can be made counts as full. Ours.
 pub const FILES_LEAST: u64 = 64;
@@ -82,7 +82,7 @@ pub const FETCH_LOOK: Duration = Duration::from_millis(20);
 /// Bytes of files that are kept for later tasks, unless the agent is told otherwise. Source: Mesos,
 /// fetcher_cache_size.
 pub const KEPT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// Memory that a task may use at least, however little it asked for: less starts no program. Source: Mesos.
+/// Bytes of memory that a task may use at least, however little it asked for: less starts no program. Source: Mesos.
 pub const TASK_MEMORY_LEAST: u64 = 32 * 1024 * 1024;
 /// Bytes of records that wait for a full disk; beyond, the log is written anew. Ours.
 pub const UNWRITTEN_BYTES: usize = 64 * 1024 * 1024;
