@@ -55,22 +55,28 @@ pub fn parse(text: &str, zone: &str, clocks: Clocks, now: Timestamp) -> Result<S
         digits => Some(digits.parse().map_err(|_| no_interval())?),
     };
     let first = match start {
-        "" => now,
-        start => calendar::start(start, &zone).ok_or_else(|| match is_far(start) {
-            true => format!("the start of '{text}' is after 2261, which no clock here can tell"),
-            false => no_interval(),
-        })?,
+        "" => Schedule::empty_start(now),
+        start => calendar::start(start, &zone)
+            .map(Schedule::written_start)
+            .ok_or_else(|| match is_far(start) {
+                true => {
+                    format!("the start of '{text}' is after 2261, which no clock here can tell")
+                }
+                false => no_interval(),
+            })?,
     };
     if first < Timestamp::from_nanos(SECOND as i64) {
         return Err(format!("the start of '{text}' is before 1970!"));
     }
-    Ok(Schedule {
+    let mut schedule = Schedule {
         first,
         times,
         zone,
         step,
         clocks,
-    })
+    };
+    calendar::anchor(&mut schedule, start);
+    Ok(schedule)
 }
 
 /// Whether a start is of a year that does not fit in a time.
@@ -133,20 +139,36 @@ fn parts(text: &str) -> Option<Vec<(&str, char)>> {
 
 /// A schedule as it goes on: with its next time, and how many are left.
 pub fn show(schedule: &Schedule, next: Option<Timestamp>, left: Option<u32>) -> String {
-    let Step::Period {
-        months,
-        days,
-        nanos,
-    } = schedule.step
-    else {
-        let Step::Cron(text) = &schedule.step else {
-            return String::new();
-        };
-        return text.to_string();
-    };
-    let times = left.map(|left| left.to_string()).unwrap_or_default();
     let start = calendar::show(next.unwrap_or(schedule.first), &schedule.zone);
-    format!("R{times}/{start}/{}", show_period(months, days, nanos))
+    show_from(schedule, &start, left)
+}
+
+/// A schedule with its own start, which may be empty, and its total number of times.
+pub fn show_stored(schedule: &Schedule) -> String {
+    match schedule.has_empty_start() {
+        true => show_from(schedule, "", schedule.times),
+        false => show(schedule, None, schedule.times),
+    }
+}
+
+fn show_from(schedule: &Schedule, start: &str, times: Option<u32>) -> String {
+    match &schedule.step {
+        Step::Cron(text) => text.to_string(),
+        Step::Period {
+            months,
+            days,
+            nanos,
+        }
+        | Step::PeriodFromGap {
+            months,
+            days,
+            nanos,
+            ..
+        } => {
+            let times = times.map(|times| times.to_string()).unwrap_or_default();
+            format!("R{times}/{start}/{}", show_period(*months, *days, *nanos))
+        }
+    }
 }
 
 fn show_period(months: u32, days: u32, nanos: u64) -> String {
@@ -230,6 +252,12 @@ mod tests {
         ] {
             assert!(parse(bad, "", Clocks::default(), now).is_err(), "{bad}");
         }
+        let is_empty = |text| {
+            parse(text, "", Clocks::default(), now)
+                .unwrap()
+                .has_empty_start()
+        };
+        assert!(is_empty("R//P1D") && !is_empty("R/2026-01-01T00:00:00.123456Z/P1D"));
         let why = parse("R//PT0S", "", Clocks::default(), now).unwrap_err();
         assert!(why.contains("R[TIMES]/START/PERIOD"), "{why}");
     }

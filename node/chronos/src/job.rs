@@ -8,14 +8,14 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, JobName, JobSpec, News, Overlap, RepeatedHour,
-    SkippedHour, Step, Switch, Trigger, UntrustedClock, Urgency,
+    Schedule, SkippedHour, Step, Switch, Trigger, UntrustedClock, Urgency,
 };
 use shoal_api::local;
 use shoal_api::matcher::Pattern;
 use shoal_api::service::{Backoff, Constraint, Field, Rule, TaskTemplate};
 use shoal_api::task::Uri;
 use shoal_api::{Amount, Command, Resources, Timestamp};
-use shoal_builtin::jobs::Past;
+use shoal_builtin::jobs::{JobRow, Past};
 
 use crate::limits::{ARGUMENT_BYTES, URIS};
 use crate::{image, interval, secret};
@@ -40,6 +40,25 @@ pub struct Job {
     pub next: Option<Timestamp>,
     /// What it did before, if whoever writes it knows.
     pub past: Past,
+}
+
+impl Job {
+    /// Keeps the stored schedule if `given` repeats it as the job's listing shows it.
+    ///
+    /// A listing shows the next time as the start. A client that reads a job and writes it back would otherwise move
+    /// a monthly job from the 31st to the 28th.
+    pub fn keep_listed_schedule(&mut self, given: &Map<String, Value>, old: &JobRow) {
+        if let (Trigger::Schedule(stored), Trigger::Schedule(new)) =
+            (&old.spec.trigger, &mut self.spec.trigger)
+            && stored.zone == new.zone
+            && text(given, "schedule") == interval::show(stored, old.next, old.left)
+        {
+            *new = Schedule {
+                clocks: new.clocks,
+                ..stored.clone()
+            };
+        }
+    }
 }
 
 pub(crate) fn text(given: &Map<String, Value>, key: &str) -> String {
@@ -639,6 +658,33 @@ mod tests {
         ] {
             assert!(job(bad.clone(), Dialect::Three).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_listed_job_that_is_written_back_keeps_its_day() {
+        let monthly = |schedule: &str| json!({ "name": "a", "command": "x", "schedule": schedule });
+        let stored = job(monthly("R/2026-01-31T00:00:00Z/P1M"), Dialect::Three).unwrap();
+        let row = JobRow {
+            number: 1,
+            spec: Arc::new(stored.spec),
+            written: Timestamp::default(),
+            next: "2026-02-28T00:00:00Z".parse().ok(),
+            left: None,
+            successes: 0,
+            errors: 0,
+            errors_since: 0,
+            last_success: None,
+            last_error: None,
+            taken: None,
+            beginning: Default::default(),
+        };
+        let keeps_schedule = |given: Value| {
+            let mut read = job(given.clone(), Dialect::Three).unwrap();
+            read.keep_listed_schedule(given.as_object().unwrap(), &row);
+            read.spec.trigger == row.spec.trigger
+        };
+        assert!(keeps_schedule(crate::show::job(&stored.name, &row)));
+        assert!(!keeps_schedule(monthly("R/2026-02-28T00:00:00Z/P1M")));
     }
 
     #[test]

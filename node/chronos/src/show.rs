@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value, json};
-use shoal_api::job::{Failure, JobName, JobRunId, RepeatedHour, SkippedHour, Switch, Trigger};
+use shoal_api::job::{
+    Failure, JobName, JobRunId, RepeatedHour, Schedule, SkippedHour, Switch, Trigger,
+};
 use shoal_api::{TaskState, Timestamp};
 use shoal_builtin::Jobs;
 use shoal_builtin::jobs::{EndedRow, Fate, JobRow, Stage, calendar};
@@ -51,7 +53,17 @@ pub fn job(name: &JobName, row: &JobRow) -> Value {
     Value::Object(job)
 }
 
-/// The same in a list of all jobs, which says what is fetched by both of Chronos' keys. Source: 2.
+/// A schedule as it is stored. [`job`] shows it from its next time instead.
+pub fn stored_schedule(schedule: &Schedule) -> Value {
+    json!({
+        "expression": interval::show_stored(schedule),
+        "time_zone": &*schedule.zone,
+        "runs_skipped_hour": schedule.clocks.skipped == SkippedHour::Run,
+        "repeats_hour": schedule.clocks.repeated == RepeatedHour::Twice,
+    })
+}
+
+/// A job in a list of all jobs, which says what is fetched by both of Chronos' keys. Source: 2.
 pub fn listed(name: &JobName, row: &JobRow) -> Value {
     let mut job = job(name, row);
     let all = |key: &str| job[key].as_array().cloned().unwrap_or_default();

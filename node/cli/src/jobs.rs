@@ -6,8 +6,8 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use shoal_api::Timestamp;
 use shoal_api::job::{JobName, Schedule, Trigger};
-use shoal_builtin::jobs::calendar as zones;
-use shoal_chronos::Dialect;
+use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
+use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -406,24 +406,21 @@ fn known(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
     }
 }
 
-/// When a job that is there would be due first: no time that it took is taken again, by whatever schedule it comes.
-fn first_open(
+/// The next time and the number of remaining times after a write. `old` describes the job, if it exists.
+fn start_after(
+    write: &JobWrite,
     schedule: &Schedule,
-    next: Timestamp,
-    known: &Value,
-    now: Timestamp,
-) -> Option<Timestamp> {
-    let runs = known["runs"].as_array().into_iter().flatten();
-    let runs = runs.filter(|run| run["cause"] == "schedule");
-    let taken = runs.filter_map(|run| run["until"].as_f64());
-    let Some(taken) = taken.reduce(f64::max) else {
-        return Some(next);
+    old: Option<&Value>,
+) -> (Option<Timestamp>, Option<u32>) {
+    let Some(old) = old else {
+        return write.start_of_new();
     };
-    // Seconds are not exact to the nanosecond.
-    let nanos = (taken.min(now.as_seconds()) * 1e9) as i64 + 1_000_000;
-    let from = next.max(Timestamp::from_nanos(nanos));
-    let ahead = zones::between(schedule, from, zones::END, 1);
-    ahead.first().copied()
+    // Any other unchanged schedule has the same upcoming times as an edit.
+    if !schedule.has_empty_start() || old["schedule"] != show::stored_schedule(schedule) {
+        return write.start_of_edit();
+    }
+    let next = old["next"].as_f64().map(Timestamp::from_seconds);
+    (next, old["left"].as_u64().map(|left| left as u32))
 }
 
 /// What `shoal apply` would make of a job among others, and when it would be due from now on.
@@ -443,13 +440,14 @@ pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Va
     };
     let (upcoming, parents) = match &job.spec.trigger {
         Trigger::Schedule(schedule) => {
-            let next = job.next.filter(|_| schedule.times != Some(0));
-            let next = match (next, &old) {
-                (Some(next), Some(old)) => first_open(schedule, next, old, now),
-                (next, _) => next,
-            };
+            let write = JobWrite::new(job.name, job.spec.clone(), job.past, WriteMode::Apply, now);
+            let start = start_after(&write, schedule, old.as_ref());
+            let mut schedule = schedule.clone();
+            if schedule.has_empty_start() {
+                schedule.first = start.0.unwrap_or(schedule.first);
+            }
             (
-                zones::runs_from(&job.spec, schedule, next, now, 10),
+                zones::runs_from(&job.spec, &schedule, start, now, 10),
                 Vec::new(),
             )
         }
@@ -544,10 +542,6 @@ pub fn jobs(client: &Client, form: OutputForm) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use shoal_api::job::{Clocks, Step};
-
     use super::*;
 
     #[test]
@@ -572,27 +566,30 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_has_no_time_that_was_taken() {
-        let at = |time: &str| time.parse::<Timestamp>().unwrap();
-        let (first, second) = (at("2026-01-01T00:00:00Z"), at("2026-01-01T01:00:00Z"));
-        let now = at("2026-01-01T00:30:00Z");
-        let schedule = Schedule {
-            first,
-            times: None,
-            zone: Arc::from(""),
-            step: Step::Period {
-                months: 0,
-                days: 0,
-                nanos: 3_600_000_000_000,
-            },
-            clocks: Clocks::default(),
+    fn a_plan_starts_where_apply_would() {
+        let at = |time: &str| {
+            format!("2026-01-01T{time}:00Z")
+                .parse::<Timestamp>()
+                .unwrap()
         };
-        let ran = |cause: &str| {
-            let run = json!({ "cause": cause, "until": first.as_seconds() });
-            first_open(&schedule, first, &json!({ "runs": [run] }), now)
+        let now = at("02:30");
+        let start = |schedule: &str, old: Option<&Value>| {
+            let given = json!({ "name": "a", "command": "x", "schedule": schedule });
+            let job = shoal_chronos::read(given.as_object().unwrap(), Dialect::Three, now).unwrap();
+            let write = JobWrite::new(job.name, job.spec, job.past, WriteMode::Apply, now);
+            let Trigger::Schedule(schedule) = &write.spec.trigger else {
+                panic!("it has a schedule");
+            };
+            start_after(&write, schedule, old)
         };
-        assert_eq!(ran("hand"), Some(first));
-        assert_eq!(ran("schedule"), Some(second));
+        let stored = json!({
+            "expression": "R9//PT1H", "time_zone": "", "runs_skipped_hour": true, "repeats_hour": false,
+        });
+        let old = json!({ "schedule": stored, "next": at("03:10").as_seconds(), "left": 4 });
+        let written = "R9/2026-01-01T00:00:00Z/PT1H";
+        assert_eq!(start(written, None), (Some(at("02:00")), Some(7)));
+        assert_eq!(start(written, Some(&old)), (Some(at("03:00")), Some(6)));
+        assert_eq!(start("R9//PT1H", Some(&old)), (Some(at("03:10")), Some(4)));
     }
 
     #[test]

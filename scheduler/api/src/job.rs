@@ -156,7 +156,8 @@ pub enum Trigger {
 /// Times that repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// The first.
+    /// The first. A start that was written is a whole millisecond, and an empty start never is; see
+    /// [`Schedule::has_empty_start`].
     pub first: Timestamp,
     /// So many in all; for ever where absent.
     pub times: Option<u32>,
@@ -166,6 +167,27 @@ pub struct Schedule {
     pub step: Step,
     /// What becomes of times that clocks skip or repeat.
     pub clocks: Clocks,
+}
+
+const NANOS_PER_MILLI: i64 = 1_000_000;
+
+impl Schedule {
+    /// The value of `first` for a start that was written.
+    pub fn written_start(at: Timestamp) -> Timestamp {
+        Timestamp::from_nanos(at.as_nanos() - at.as_nanos() % NANOS_PER_MILLI)
+    }
+
+    /// The value of `first` for an empty start, which means now.
+    pub fn empty_start(now: Timestamp) -> Timestamp {
+        Timestamp::from_nanos(now.as_nanos() + i64::from(Schedule::written_start(now) == now))
+    }
+
+    /// Whether the schedule was written without a start, as in `R//P1D`.
+    ///
+    /// The precision of `first` records this, because release 0.1 stored nothing but the clock's nanoseconds.
+    pub fn has_empty_start(&self) -> bool {
+        self.first != Schedule::written_start(self.first)
+    }
 }
 
 /// What becomes of times on a clock on the wall when it is put forward or back. Periods that are exact know neither.
@@ -211,6 +233,18 @@ pub enum Step {
     },
     /// By an expression of cron.
     Cron(Arc<str>),
+    /// A period of days or months whose start was written in an hour that clocks skip. Later times return to the
+    /// hour that was written. From format level 2.
+    PeriodFromGap {
+        /// Calendar months.
+        months: u32,
+        /// Calendar days.
+        days: u32,
+        /// The exact remainder of the period.
+        nanos: u64,
+        /// How far the local time of `first` is after the written one.
+        gap_seconds: u32,
+    },
 }
 
 /// What becomes of a run that is due while another one of its job is there.

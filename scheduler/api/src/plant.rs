@@ -54,6 +54,14 @@ pub enum Plant {
     ForgetTimes,
     /// A migrating instance stops without waiting for its replacement.
     StopBeforeReplacement,
+    /// A new job runs for every time between its start and its creation.
+    NewJobsCatchUp,
+    /// An edit of a schedule runs the latest past time of the new schedule.
+    EditsRunPastTimes,
+    /// A job run that started and was lost starts again, whatever its delivery policy.
+    RestartStartedRuns,
+    /// Reports about a job run are ignored once the run was given up.
+    IgnoreLateReports,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

@@ -31,7 +31,10 @@ pub const GROUPS: usize = 100_000;
 pub const ROOT_VERSIONS: usize = 50;
 /// Jobs that there may be. Ours.
 pub const JOBS: usize = 200_000;
-/// Runs of a job that are remembered. Ours.
+/// Steps of one walk over a job's calendar; the next entry continues the walk. A step passes one time, or one hour
+/// of a cron expression. Ours: more than the days since 1970.
+pub const CALENDAR_STEPS: u32 = 200_000;
+/// Runs of a job that are remembered. As many abandoned runs are remembered in addition. Ours.
 pub const JOB_HISTORY: usize = 20;
 /// How long they are remembered; the last of a job stays. Ours: a quarter of a year and a bit.
 pub const JOB_HISTORY_AGE: Duration = Duration::from_secs(100 * 86_400);

@@ -118,6 +118,19 @@ impl Join<'_> {
         Outcome::JobsChanged(outcome)
     }
 
+    /// A kill that arrives as a command is a user's. The jobs module must not restart that run.
+    pub(crate) fn note_job_kill(&mut self, command: &OffersCommand) {
+        if let OffersCommand::Kill {
+            framework, task, ..
+        } = command
+            && *framework == jobs_framework()
+            && let Some(run) = JobRunId::parse(task)
+        {
+            let now = self.moment();
+            self.state.jobs.note_kill(run, now);
+        }
+    }
+
     fn end_runs(&mut self, ends: Vec<jobs::Consequence>) {
         for jobs::Consequence::Kill(task, grace) in ends {
             self.kill(jobs_framework(), JOBS_STREAM, task, grace);
@@ -313,6 +326,7 @@ impl Join<'_> {
         let why = is_overdue.then(|| Arc::from(shoal_api::job::OVERDUE));
         let seen = jobs::Seen {
             state: status.state,
+            reason: status.reason,
             at: status.timestamp,
             exit: status.exit,
             message: why.as_ref().unwrap_or(&status.message),
@@ -324,6 +338,10 @@ impl Join<'_> {
         {
             let host = self.host_of(agent).unwrap_or_default();
             let (rows, at) = (&mut self.state.jobs, status.timestamp);
+            let orders = self.state.offers.orders(agent);
+            let drain = orders.and_then(|orders| orders.drain);
+            let drained = drain.and_then(|_| rows.drained(run, report, now));
+            let report = drained.as_ref().unwrap_or(report);
             rows.told(run, (agent, &host), report, at, now, &mut ends);
             if rows.run(run).is_none() {
                 // The job is gone, or the ledger is of a backup: nobody would ever end it.

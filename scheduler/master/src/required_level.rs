@@ -4,6 +4,7 @@
 //! that carries a new nested variant needs an arm with a guard.
 
 use shoal_api::FormatLevel;
+use shoal_api::job::{JobSpec, Step, Trigger};
 use shoal_api::service::Verdict;
 use shoal_builtin::services::ServiceChange;
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
@@ -116,7 +117,13 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
 }
 
 fn of_jobs(command: &JobsCommand) -> FormatLevel {
+    let starts_in_gap = |spec: &JobSpec| match &spec.trigger {
+        Trigger::Schedule(schedule) => matches!(schedule.step, Step::PeriodFromGap { .. }),
+        Trigger::Parents(_) => false,
+    };
     match command {
+        JobsCommand::Write(..) => FormatLevel(2),
+        JobsCommand::Set { spec, .. } if starts_in_gap(spec) => FormatLevel(2),
         JobsCommand::Set { .. }
         | JobsCommand::Remove(..)
         | JobsCommand::Fire { .. }

@@ -556,6 +556,7 @@ impl Join<'_> {
         {
             return self.cancel_drain(agent);
         }
+        self.note_job_kill(&command);
         let (OffersCommand::Accepted {
             claim: Some(claim),
             framework,
@@ -676,7 +677,8 @@ impl Join<'_> {
                 let last = life::last_run(incarnation);
                 self.state.runs.begin_life(last);
                 self.state.services.begin_life(last);
-                self.state.jobs.begin_life(last);
+                let now = self.moment();
+                self.state.jobs.begin_life(last, now);
             }
             CharterChange::Masters => self.tell(What::MastersChanged),
             CharterChange::Nothing | CharterChange::Ring => {}

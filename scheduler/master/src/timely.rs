@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use shoal_api::job::{Delivery, JobRunId, JobSpec, Overlap, Trigger};
+use shoal_api::job::{Delivery, JobRunId, JobSpec, Overlap};
 use shoal_api::member::MemberStatus;
 use shoal_api::{AgentId, Instant, NodeId, Timestamp};
 use shoal_builtin::JobsCommand;
@@ -92,13 +92,12 @@ impl Master {
             let Some((_, row)) = self.state.jobs.numbered(job) else {
                 continue;
             };
-            let Trigger::Schedule(schedule) = &row.spec.trigger else {
-                continue;
-            };
             if self.may_be_free(job, &row.spec) {
                 continue;
             }
-            let found = jobs::calendar::due(&row.spec, schedule, from, row.left, wall);
+            let Some(found) = self.state.jobs.find_due(job, wall, self.state.level()) else {
+                continue;
+            };
             times = times.saturating_add(found.times());
             let unheard = match row.spec.delivery {
                 Delivery::Once | Delivery::AtLeastOnce => self.unheard(job),

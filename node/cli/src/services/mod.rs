@@ -245,7 +245,7 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
         let id = text_at(&document, "/id");
         if document.get("id").is_none() {
             let name = text_at(&document, "/name");
-            client.post("/v1/scheduler/iso8601", &document)?;
+            client.post("/v1/scheduler/iso8601?apply=true", &document)?;
             let given = document.as_object().cloned().unwrap_or_default();
             for note in shoal_chronos::idle(&given) {
                 say(format!("job {name}: {note}"));

@@ -10,9 +10,9 @@ use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
-use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Trigger};
+use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec};
 use shoal_auth::authorize::{Action, Caller, List, Object, Sight};
-use shoal_builtin::jobs::{JobRow, RunOrder, calendar};
+use shoal_builtin::jobs::{JobRow, JobWrite, RunOrder, WriteMode};
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::{Dialect, show};
 use shoal_host::clock;
@@ -282,30 +282,26 @@ impl Call<'_> {
         let given = given
             .as_object()
             .ok_or_else(|| self.bad("a job is expected"))?;
-        let job = shoal_chronos::read(given, self.dialect, clock::calendar());
-        let job = job.map_err(|why| self.bad(&why))?;
+        let now = clock::calendar();
+        let job = shoal_chronos::read(given, self.dialect, now);
+        let mut job = job.map_err(|why| self.bad(&why))?;
         self.may(&job.spec)?;
-        let view = self.view().await?;
-        let mut next = job.next;
-        if let Some(old) = view.state.jobs.job(&job.name) {
-            self.may(&old.spec)?;
-            // A time that was taken is not taken again, by whatever schedule it comes; an agent whose clock was wrong may
-            // have taken one that is to come.
-            let taken = view.state.jobs.last_taken(old.number);
-            let taken = taken.map(|taken| taken.min(clock::calendar()));
-            if let (Some(taken), Trigger::Schedule(schedule)) = (taken, &job.spec.trigger) {
-                next = next.map(|next| next.max(calendar::just_after(taken)));
-                let ahead = next.map(|from| calendar::between(schedule, from, calendar::END, 1));
-                next = ahead.and_then(|ahead| ahead.first().copied());
-            }
-        }
-        let command = JobsCommand::Set {
-            job: job.name,
-            spec: Box::new(job.spec),
-            next,
-            past: job.past,
+        let mode = match query(self.query, "apply").as_deref() {
+            None | Some("false") => WriteMode::Replace,
+            Some("true") => WriteMode::Apply,
+            Some(_) => return Err(self.bad("`apply` must be true or false")),
         };
-        self.order(command).await
+        let view = self.view().await?;
+        let jobs = &view.state.jobs;
+        if let Some(old) = jobs.job(&job.name) {
+            self.may(&old.spec)?;
+            job.keep_listed_schedule(given, old);
+        }
+        let write = JobWrite::new(job.name, job.spec, job.past, mode, now);
+        match jobs.write_command(write, view.state.level(), now) {
+            Some(command) => self.order(command).await,
+            None => Ok(reply::empty(StatusCode::NO_CONTENT)),
+        }
     }
 
     async fn start(&self, job: &str) -> Outcome {

@@ -17,12 +17,11 @@ use shoal_api::Timestamp;
 use shoal_api::job::{CatchUp, Clocks, JobSpec, RepeatedHour, Schedule, SkippedHour, Step};
 
 use super::cron::Cron;
+use super::cursor::Cursor;
 use crate::limits::ON_TIME;
 
 /// Times on the wall that are passed over for one that is ahead. Ours.
 const LOOKS: u32 = 10_000;
-/// Times of one job that a leader looks back over at once. Ours.
-const LOOKS_DUE: u32 = 500;
 
 /// Of the calendar, on average.
 const DAYS_OF_A_MONTH: f64 = 30.436_875;
@@ -94,7 +93,7 @@ fn fixed(name: &str) -> Option<TimeZone> {
         .map(TimeZone::fixed)
 }
 
-fn zoned(at: Timestamp, zone: &TimeZone) -> Option<ZonedDateTime> {
+pub(super) fn zoned(at: Timestamp, zone: &TimeZone) -> Option<ZonedDateTime> {
     let at = jiff::Timestamp::from_nanosecond(at.as_nanos().into()).ok()?;
     Some(at.to_zoned_datetime(zone.clone()))
 }
@@ -126,8 +125,22 @@ pub fn following(schedule: &Schedule, at: Timestamp) -> Option<Timestamp> {
             months,
             days,
             nanos,
-        } => following_day(schedule, (*months, *days, *nanos), &zone, at),
+        } => following_day(schedule, (*months, *days, *nanos), 0, &zone, at),
+        Step::PeriodFromGap {
+            months,
+            days,
+            nanos,
+            gap_seconds,
+        } => following_day(schedule, (*months, *days, *nanos), *gap_seconds, &zone, at),
         Step::Cron(text) => following_cron(&Cron::parse(text).ok()?, schedule.clocks, &zone, at),
+    }
+}
+
+/// The first time of a schedule. It follows the start if the start is in a skipped hour that the job leaves out.
+pub fn first_time(schedule: &Schedule) -> Option<Timestamp> {
+    match schedule.step {
+        Step::Period { .. } | Step::Cron(_) => Some(schedule.first),
+        Step::PeriodFromGap { .. } => following(schedule, just_before(schedule.first)),
     }
 }
 
@@ -135,10 +148,13 @@ pub fn following(schedule: &Schedule, at: Timestamp) -> Option<Timestamp> {
 fn following_day(
     schedule: &Schedule,
     (months, days, nanos): (u32, u32, u64),
+    gap_seconds: u32,
     zone: &TimeZone,
     at: Timestamp,
 ) -> Option<Timestamp> {
     let first = zoned(schedule.first, zone)?;
+    let gap = SignedDuration::from_secs(gap_seconds.into());
+    let written = first.datetime().checked_sub(gap).ok()?;
     let days_each = f64::from(months) * DAYS_OF_A_MONTH + f64::from(days);
     let each = days_each * NANOS_OF_A_DAY + nanos as f64;
     let since = at.as_nanos().saturating_sub(schedule.first.as_nanos());
@@ -149,9 +165,13 @@ fn following_day(
             .try_months(i64::from(months).checked_mul(count)?)
             .and_then(|span| span.try_days(i64::from(days) * count));
         let exact = i64::try_from(nanos).ok()?.checked_mul(count)?;
-        let span = span.and_then(|span| span.try_nanoseconds(exact)).ok()?;
-        let next = first.checked_add(span).ok()?;
-        let wall = first.datetime().checked_add(span).ok()?;
+        let wall = written.checked_add(span.ok()?).ok()?;
+        let day = match count {
+            // The start may be in the second pass of a repeated hour.
+            0 => first.clone(),
+            _ => wall.to_zoned_datetime(zone.clone()).ok()?,
+        };
+        let next = day.checked_add(SignedDuration::from_nanos(exact)).ok()?;
         let is_skipped = nanos == 0 && next.datetime() != wall;
         Some(by_clocks(&next, is_skipped, schedule.clocks))
     });
@@ -187,7 +207,7 @@ fn on_wall(wall: DateTime, offset: Offset) -> Option<Timestamp> {
     Some(Timestamp::from_nanos(nanos))
 }
 
-fn following_cron(
+pub(super) fn following_cron(
     cron: &Cron,
     clocks: Clocks,
     zone: &TimeZone,
@@ -199,21 +219,36 @@ fn following_cron(
     {
         return Some(next);
     }
+    let runs_skipped = clocks.skipped == SkippedHour::Run;
+    // Times of a skipped hour come after it, among the regular ones: the next time is the earliest of both kinds.
+    let mut shifted = runs_skipped.then(|| after_skipped(cron, &now)).flatten();
     let mut wall = now.datetime();
     for _ in 0..LOOKS {
         wall = cron.after(wall)?;
         let offset = zone.to_ambiguous_timestamp(wall).offset();
-        let is_skipped = matches!(offset, AmbiguousOffset::Gap { .. });
-        if is_skipped && clocks.skipped == SkippedHour::Skip {
+        if let AmbiguousOffset::Gap { before, .. } = offset {
+            shifted = shifted.or_else(|| on_wall(wall, before).filter(|_| runs_skipped));
             continue;
         }
         // Of an hour that comes twice the second is past the first.
         let next = timestamp(&wall.to_zoned_datetime(zone.clone()).ok()?)?;
         if next > at {
-            return Some(next);
+            return Some(shifted.map_or(next, |shifted| shifted.min(next)));
         }
     }
-    None
+    shifted
+}
+
+/// The next time of a skipped hour, if clocks were put forward so recently that such times are still to come.
+fn after_skipped(cron: &Cron, now: &ZonedDateTime) -> Option<Timestamp> {
+    let (zone, at) = (now.time_zone(), now.timestamp());
+    let before = zone.to_offset(at.checked_sub(SignedDuration::from_hours(24)).ok()?);
+    if before >= now.offset() {
+        return None;
+    }
+    let wall = cron.after(before.to_datetime(at))?;
+    let offset = zone.to_ambiguous_timestamp(wall).offset();
+    on_wall(wall, before).filter(|_| matches!(offset, AmbiguousOffset::Gap { .. }))
 }
 
 /// The next time in an hour that clocks repeat and in which it is now, where each of its times comes twice.
@@ -260,17 +295,6 @@ impl Series {
             times: 1,
         }
     }
-
-    /// Takes in the next time.
-    fn add(series: &mut Option<Series>, at: Timestamp) {
-        match series {
-            Some(series) => {
-                series.last = at;
-                series.times = series.times.saturating_add(1);
-            }
-            None => *series = Some(Series::of(at)),
-        }
-    }
 }
 
 /// What a leader finds that a job was due: each time since the last look has its fate.
@@ -301,6 +325,11 @@ impl Due {
     }
 }
 
+fn earlier(at: Timestamp, by: Duration) -> Timestamp {
+    let nanos = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
+    Timestamp::from_nanos(at.as_nanos().saturating_sub(nanos))
+}
+
 /// A time so much later.
 pub(super) fn later(at: Timestamp, by: Duration) -> Timestamp {
     let nanos = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
@@ -315,115 +344,55 @@ pub fn due(
     left: Option<u32>,
     now: Timestamp,
 ) -> Due {
-    let mut due = Due::default();
-    let mut left = left.unwrap_or(u32::MAX);
-    let mut ahead = Some(next);
-    if let Some(series) = long_over(spec, schedule, next, left, now) {
-        left -= series.times;
-        ahead = following(schedule, series.last).filter(|_| left > 0);
-        due.missed = Some(series);
-    }
-    for _ in 0..LOOKS_DUE {
-        let Some(at) = ahead.filter(|at| *at <= now) else {
-            break;
-        };
-        left = left.saturating_sub(1);
-        ahead = following(schedule, at).filter(|_| left > 0);
-        let is_over = match spec.lateness {
-            Some(lateness) => later(at, lateness) < now,
-            None => ahead.is_some_and(|next| next <= now),
-        };
-        match spec.catch_up {
-            _ if is_over => Series::add(&mut due.missed, at),
-            CatchUp::None if later(at, ON_TIME) < now => Series::add(&mut due.skipped, at),
-            // Each time stands for itself.
-            CatchUp::All => {
-                due.at = Some(at);
-                break;
-            }
-            CatchUp::None | CatchUp::Last => {
-                if let Some(before) = due.at.replace(at) {
-                    Series::add(&mut due.skipped, before);
-                }
-            }
-        }
-    }
-    due.next = ahead;
-    // There are later ones, which the next look finds.
-    if spec.catch_up != CatchUp::All
-        && ahead.is_some_and(|next| next <= now)
-        && let Some(at) = due.at.take()
-    {
-        Series::add(&mut due.skipped, at);
-    }
-    due
+    let cursor = Cursor::new(schedule, Some(next), left);
+    due_by(spec.catch_up, spec.lateness, cursor, now)
 }
 
-/// The next so many times that a job has runs for, from one on that may be long past.
+/// Sorts the times from the cursor until `now` by their fates.
+pub(super) fn due_by(
+    catch_up: CatchUp,
+    lateness: Option<Duration>,
+    mut cursor: Cursor<'_>,
+    now: Timestamp,
+) -> Due {
+    let missed = match lateness {
+        Some(lateness) => cursor.take_before(earlier(now, lateness)),
+        None => cursor.take_all_but_last(now),
+    };
+    let mut skipped = match catch_up {
+        CatchUp::All => None,
+        CatchUp::None | CatchUp::Last => cursor.take_all_but_last(now),
+    };
+    let mut at = cursor.take_one(now);
+    let is_late = |at: &mut Timestamp| catch_up == CatchUp::None && later(*at, ON_TIME) < now;
+    if let Some(last) = at.take_if(is_late) {
+        skipped = Some(skipped.map_or(Series::of(last), |series| Series {
+            last,
+            times: series.times.saturating_add(1),
+            ..series
+        }));
+    }
+    Due {
+        missed,
+        skipped,
+        at,
+        next: cursor.upcoming(),
+    }
+}
+
+/// The next `count` times for which a job runs, from a time that may be in the past.
 pub fn runs_from(
     spec: &JobSpec,
     schedule: &Schedule,
-    mut next: Option<Timestamp>,
+    (next, left): (Option<Timestamp>, Option<u32>),
     now: Timestamp,
     count: usize,
 ) -> Vec<Timestamp> {
-    let mut left = schedule.times;
-    // Each look goes over so many times only, and walking all of them may take for ever.
-    for _ in 0..LOOKS_DUE {
-        let Some(first) = next.filter(|next| *next <= now) else {
-            break;
-        };
-        let found = due(spec, schedule, first, left, now);
-        (next, left) = (
-            found.next,
-            left.map(|left| left.saturating_sub(found.times())),
-        );
-        if let Some(at) = found.at {
-            let later = upcoming(schedule, next, left, count.saturating_sub(1));
-            return std::iter::once(at).chain(later).collect();
-        }
-    }
-    if next.is_some_and(|next| next <= now) {
-        return between(schedule, now, END, count);
-    }
-    upcoming(schedule, next, left, count)
-}
-
-/// The times that are over of a job that is due at exact intervals: there may be very many.
-fn long_over(
-    spec: &JobSpec,
-    schedule: &Schedule,
-    next: Timestamp,
-    left: u32,
-    now: Timestamp,
-) -> Option<Series> {
-    let Step::Period {
-        months: 0,
-        days: 0,
-        nanos,
-    } = schedule.step
-    else {
-        return None;
-    };
-    let step = i64::try_from(nanos).ok().filter(|step| *step > 0)?;
-    // The last time has no next one that could end it.
-    let (late, most) = match spec.lateness {
-        Some(lateness) => (later(Timestamp::from_nanos(1), lateness), left),
-        None => (Timestamp::from_nanos(step), left.saturating_sub(1)),
-    };
-    let since = now.as_nanos().checked_sub(late.as_nanos())?;
-    let since = since
-        .checked_sub(next.as_nanos())
-        .filter(|since| *since >= 0)?;
-    let times = u32::try_from(since / step + 1)
-        .unwrap_or(u32::MAX)
-        .min(most);
-    let last = next.as_nanos() + step * (i64::from(times) - 1);
-    (times > 0).then_some(Series {
-        first: next,
-        last: Timestamp::from_nanos(last),
-        times,
-    })
+    let cursor = Cursor::new(schedule, next, left);
+    let found = due_by(spec.catch_up, spec.lateness, cursor, now);
+    let left = left.map(|left| left.saturating_sub(found.times()));
+    let later = upcoming(schedule, found.next, left, count);
+    found.at.into_iter().chain(later).take(count).collect()
 }
 
 /// The last moment that there is.
@@ -432,6 +401,11 @@ pub const END: Timestamp = Timestamp::from_nanos(i64::MAX);
 /// The next moment.
 pub fn just_after(at: Timestamp) -> Timestamp {
     Timestamp::from_nanos(at.as_nanos().saturating_add(1))
+}
+
+/// The previous moment.
+pub(super) fn just_before(at: Timestamp) -> Timestamp {
+    Timestamp::from_nanos(at.as_nanos().saturating_sub(1))
 }
 
 /// The next times of a job, its next one among them.
@@ -450,9 +424,8 @@ pub fn upcoming(
 /// The times of a schedule from one moment to another, both included, but at most so many.
 pub fn between(schedule: &Schedule, from: Timestamp, to: Timestamp, most: usize) -> Vec<Timestamp> {
     let nanos = |at: Timestamp| at.as_nanos();
-    let just_before = Timestamp::from_nanos(nanos(from).saturating_sub(1));
     let first = match schedule.step {
-        Step::Cron(_) => following(schedule, just_before),
+        Step::Cron(_) => following(schedule, just_before(from)),
         Step::Period {
             months: 0, days: 0, ..
         } if schedule.first >= from => Some(schedule.first),
@@ -468,7 +441,7 @@ pub fn between(schedule: &Schedule, from: Timestamp, to: Timestamp, most: usize)
             at.and_then(|at| at.checked_add(nanos(schedule.first)))
                 .map(Timestamp::from_nanos)
         }
-        Step::Period { .. } => following(schedule, just_before),
+        Step::Period { .. } | Step::PeriodFromGap { .. } => following(schedule, just_before(from)),
     };
     let times = std::iter::successors(first, |at| following(schedule, *at));
     let times = times.take(LOOKS as usize).skip_while(|at| *at < from);
@@ -502,10 +475,7 @@ pub(super) fn tomorrow(day: Date) -> Option<Date> {
 /// Reads a start as Chronos takes it: a date, perhaps with a time, perhaps with an offset. A zone takes the place of
 /// the offset, and the fields stay as they are.
 pub fn start(text: &str, zone_name: &str) -> Option<Timestamp> {
-    let from = text.find('T').unwrap_or(text.len());
-    let offset = text[from..].find(['Z', '+', '-']).map(|at| at + from);
-    let (wall, offset) = text.split_at(offset.unwrap_or(text.len()));
-    let wall: DateTime = wall.parse().ok()?;
+    let (wall, offset) = split_start(text)?;
     if !zone_name.is_empty() {
         return at_wall(wall, zone_name);
     }
@@ -524,6 +494,47 @@ pub fn start(text: &str, zone_name: &str) -> Option<Timestamp> {
     };
     let nanos = utc.as_nanos().checked_sub(seconds * 1_000_000_000)?;
     Some(Timestamp::from_nanos(nanos))
+}
+
+/// The local time and the offset of a start.
+fn split_start(text: &str) -> Option<(DateTime, &str)> {
+    let from = text.find('T').unwrap_or(text.len());
+    let offset = text[from..].find(['Z', '+', '-']).map(|at| at + from);
+    let (wall, offset) = text.split_at(offset.unwrap_or(text.len()));
+    Some((wall.parse().ok()?, offset))
+}
+
+/// Makes a period of days or months count from the day and hour that `start` names, where `first` alone loses them.
+pub fn anchor(schedule: &mut Schedule, start: &str) {
+    let Step::Period {
+        months,
+        days,
+        nanos,
+    } = schedule.step
+    else {
+        return;
+    };
+    let first = zone(&schedule.zone).and_then(|zone| zoned(schedule.first, &zone));
+    let Some(((written, offset), first)) = split_start(start).zip(first) else {
+        return;
+    };
+    let offset_at = first.time_zone().to_ambiguous_timestamp(written).offset();
+    if let AmbiguousOffset::Gap { before, after } = offset_at
+        && (months, days) != (0, 0)
+    {
+        schedule.step = Step::PeriodFromGap {
+            months,
+            days,
+            nanos,
+            gap_seconds: after.seconds().abs_diff(before.seconds()),
+        };
+    }
+    // The 1st at 00:30+02:00 is the 28th, 30th or 31st in UTC, so months must be added at that offset.
+    let at_offset = format!("GMT{offset}");
+    let is_other_day = schedule.zone.is_empty() && first.date() != written.date();
+    if months > 0 && is_other_day && fixed(&at_offset).is_some() {
+        schedule.zone = at_offset.into();
+    }
 }
 
 /// A time by the calendar of a zone, as `2026-01-31T13:05:09.250+01:00`.

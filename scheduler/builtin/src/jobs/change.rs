@@ -303,6 +303,7 @@ impl Jobs {
                 self.close(id, Fate::Killed, why, now);
             }
             Some(Stage::Placed { .. }) => {
+                self.note_kill(id, now);
                 out.extend(self.task_of(id).map(|task| Consequence::Kill(task, None)));
             }
             Some(Stage::Paused | Stage::Behind | Stage::Waiting) | None => {

@@ -13,6 +13,16 @@ impl Set {
         self.0 & (1 << number) != 0
     }
 
+    /// How many members are greater than `number`.
+    fn count_above(self, number: i8) -> u32 {
+        (self.0 >> (number + 1)).count_ones()
+    }
+
+    /// The greatest member.
+    fn last(self) -> Option<i8> {
+        self.0.checked_ilog2().map(|bit| bit as i8)
+    }
+
     /// The first that is at least this.
     fn from(self, least: i8) -> Option<i8> {
         (least..60).find(|number| self.has(*number))
@@ -96,6 +106,16 @@ impl Cron {
             day = tomorrow(day)?;
         }
         None
+    }
+
+    /// For one of the expression's times: how many follow in the same hour, and the seconds until the last of them.
+    pub(super) fn rest_of_hour(&self, at: DateTime) -> Option<(u32, u64)> {
+        let (minute, second) = (at.minute(), at.second());
+        let count = self.minutes.count_above(minute) * self.seconds.0.count_ones()
+            + self.seconds.count_above(second);
+        let minutes = i64::from(self.minutes.last()? - minute);
+        let seconds = minutes * 60 + i64::from(self.seconds.last()? - second);
+        Some((count, u64::try_from(seconds).ok()?))
     }
 
     fn is_on(&self, day: Date) -> bool {

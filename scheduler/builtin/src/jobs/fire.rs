@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use shoal_api::job::{CatchUp, Delivery, JobName, JobRefusal, JobRunId, News, Overlap, Switch};
-use shoal_api::{TaskState, Timestamp};
+use shoal_api::job::{
+    CatchUp, Delivery, JobName, JobRefusal, JobRunId, JobSpec, News, Overlap, Switch, Trigger,
+};
+use shoal_api::{FormatLevel, TaskState, Timestamp};
 
-use super::calendar::{Due, Series, later};
+use super::calendar::{Due, Series, due_by, just_after, later};
+use super::cursor::Cursor;
 use super::history::Why;
 use super::row::Mark;
-use super::{Cause, Consequence, Counter, Fate, Jobs, Moment, RunRow, Stage};
+use super::{Cause, Consequence, Counter, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_RUNS, ON_TIME};
 
 impl RunRow {
@@ -29,6 +32,79 @@ impl RunRow {
 }
 
 impl Jobs {
+    /// What a leader proposes for a job whose next time has come; none while it must wait. It reads time zone data,
+    /// so apply must not call it.
+    pub fn find_due(&self, job: u64, now: Timestamp, level: FormatLevel) -> Option<Due> {
+        let (_, row) = self.numbered(job).filter(|_| !self.is_restoring())?;
+        let (Trigger::Schedule(schedule), Some(next)) = (&row.spec.trigger, row.next) else {
+            return None;
+        };
+        let mut cursor = Cursor::new(schedule, row.next, row.left);
+        if let Some(until) = self.lost_until(job, next) {
+            return Some(Due {
+                missed: cursor.take_before(just_after(until)),
+                next: cursor.upcoming(),
+                ..Due::default()
+            });
+        }
+        // All times but the last share a fate if none can run, or if each would replace the one before it.
+        let is_pointless = || {
+            row.spec.delivery == Delivery::Local
+                || row.spec.overlap == Overlap::Replace
+                || self.barred(&row.spec).is_some()
+                || self.runs_of(job).count() >= JOB_RUNS
+        };
+        let catch_up = match row.spec.catch_up {
+            CatchUp::All if !level1::fires_one_by_one(level) && is_pointless() => CatchUp::Last,
+            CatchUp::All | CatchUp::Last | CatchUp::None => row.spec.catch_up,
+        };
+        Some(due_by(catch_up, row.spec.lateness, cursor, now))
+    }
+
+    /// Why no time of a job can run at the moment.
+    fn barred(&self, spec: &JobSpec) -> Option<Why> {
+        match (spec.switch, self.is_paused()) {
+            (Switch::Off, _) => Some(Why::Off),
+            (Switch::On, true) => Some(Why::Paused),
+            (Switch::On, false) => None,
+        }
+    }
+
+    /// Records the times that a leader passed over.
+    fn pass_over(
+        &mut self,
+        job: u64,
+        spec: &JobSpec,
+        found: &Due,
+        written: Timestamp,
+        now: Moment,
+    ) {
+        // Of a time before the job was written nobody expected a run.
+        let expected = |series: &Series| series.last >= written;
+        if let Some(series) = found.missed.filter(expected) {
+            let why = match self.lost_until(job, series.last) {
+                Some(_) => self.barred(spec).unwrap_or(Why::Restored),
+                None => Why::TooLate,
+            };
+            self.leave_out(job, Cause::Time, series, &why, now);
+        }
+        if let Some(series) = found.skipped.filter(expected) {
+            let wants_all = spec.catch_up == CatchUp::All && spec.overlap != Overlap::Replace;
+            let is_full = wants_all && self.runs_of(job).count() >= JOB_RUNS;
+            let why = self
+                .barred(spec)
+                .or(is_full.then_some(Why::TooMany(JOB_RUNS)));
+            let why = why.filter(|_| !level1::fires_one_by_one(now.level));
+            self.leave_out(
+                job,
+                Cause::Time,
+                series,
+                &why.unwrap_or(Why::NotMadeUp),
+                now,
+            );
+        }
+    }
+
     /// Takes the times of a job that are due, unless somebody took them before.
     pub(super) fn fire(
         &mut self,
@@ -45,6 +121,9 @@ impl Jobs {
             return;
         }
         let (name, spec, written) = (name.clone(), Arc::clone(&row.spec), row.written);
+        // The previous schedule may have taken a time while the edit was on its way to the ledger.
+        let before_edit = row.taken.filter(|taken| *taken <= written);
+        let before_edit = before_edit.filter(|_| !level1::retakes_times(now.level));
         let left = row.left.map(|left| left.saturating_sub(found.times()));
         let next = found.next.filter(|_| left != Some(0));
         self.set_time(&name, job, next);
@@ -56,24 +135,12 @@ impl Jobs {
             // Its agents take the times; that the job moves on here is for people.
             return;
         }
-        // Of a time before the job was written nobody expected a run.
-        let expected = |series: &Series| series.last >= written;
-        if let Some(series) = found.missed.filter(expected) {
-            self.leave_out(job, Cause::Time, series, &Why::TooLate, now);
-        }
-        if let Some(series) = found.skipped.filter(expected) {
-            self.leave_out(job, Cause::Time, series, &Why::NotMadeUp, now);
-        }
-        let Some(at) = found.at else {
+        self.pass_over(job, &spec, found, written, now);
+        let Some(at) = found.at.filter(|at| Some(*at) > before_edit) else {
             self.finish_schedule(job, now);
             return;
         };
-        let barred = match (spec.switch, self.is_paused()) {
-            (Switch::Off, _) => Some(Why::Off),
-            (Switch::On, true) => Some(Why::Paused),
-            (Switch::On, false) => None,
-        };
-        if let Some(why) = barred {
+        if let Some(why) = self.barred(&spec) {
             self.leave_out(job, Cause::Time, Series::of(at), &why, now);
             return;
         }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use shoal_api::AgentId;
 use shoal_api::Timestamp;
 use shoal_api::job::{JobRunId, News};
 use shoal_api::task::Exit;
 
 use super::calendar::{Series, later};
 use super::observe::Ended;
-use super::{Cause, Counter, EndedRow, Fate, Jobs, Moment, Place, RunRow, Stage, TookRow};
+use super::{Cause, Counter, EndedRow, Fate, Jobs, Moment, Place, RunRow, Stage, TookRow, level1};
 use crate::limits::{JOB_HISTORY, JOB_HISTORY_AGE, LOCAL_HISTORY};
 
 /// Why there is no run for a time.
@@ -27,17 +26,19 @@ pub(super) enum Why {
     Off,
     /// All are.
     Paused,
+    /// The ledger lost the period of the time in a restore.
+    Restored,
 }
 
 impl Why {
     fn fate(self) -> Fate {
         match self {
-            Why::TooLate | Why::TooMany(_) => Fate::Missed,
+            Why::TooLate | Why::TooMany(_) | Why::Restored => Fate::Missed,
             Why::NotMadeUp | Why::Overlap | Why::Off | Why::Paused => Fate::Skipped,
         }
     }
 
-    fn message(self) -> Arc<str> {
+    pub(super) fn message(self) -> Arc<str> {
         Arc::from(match self {
             Why::TooLate => "no master could begin it in time",
             Why::NotMadeUp => {
@@ -47,6 +48,9 @@ impl Why {
             Why::TooMany(count) => return Arc::from(format!("{count} runs of the job are there")),
             Why::Off => "the job is off",
             Why::Paused => "all jobs are paused",
+            Why::Restored => {
+                "the cluster was restored, and the job may have run for this time before"
+            }
         })
     }
 }
@@ -173,6 +177,7 @@ impl Jobs {
         let run = self.runs.remove(&id)?;
         self.unqueue(id);
         self.sent.remove(&id);
+        self.killed.remove(&id);
         if let Some(until) = run.until {
             self.late.remove(&(until, id));
         }
@@ -200,18 +205,20 @@ impl Jobs {
         if self.names.get(&id.job).is_none() {
             return;
         }
-        let taker = row.taker();
+        // Abandoned runs are counted separately, so that they outlast a long partition.
+        let is_apart = !level1::forgets_abandoned_runs(now.level);
+        let kind = |row: &EndedRow| (row.taker(), is_apart && row.is_abandoned());
+        let own = kind(&row);
         self.ended.insert(id, row);
-        for id in self.surplus(id.job, taker) {
+        for id in self.surplus(id.job, |row| kind(row) == own) {
             self.forget(id);
         }
         self.forget_old(now);
     }
 
-    /// The oldest runs of a job that are too many: of those that one agent took by itself, or of the others, and of all
-    /// together.
-    fn surplus(&self, job: u64, taker: Option<AgentId>) -> Vec<JobRunId> {
-        let own = self.ended_of(job).filter(|(_, row)| row.taker() == taker);
+    /// The oldest runs of a job that are too many: of one kind, or of all together.
+    fn surplus(&self, job: u64, is_of_kind: impl Fn(&EndedRow) -> bool) -> Vec<JobRunId> {
+        let own = self.ended_of(job).filter(|(_, row)| is_of_kind(row));
         let mut own: Vec<JobRunId> = own.map(|(id, _)| id).collect();
         if own.len() > JOB_HISTORY {
             own.truncate(own.len() - JOB_HISTORY);

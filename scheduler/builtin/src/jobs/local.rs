@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use shoal_api::job::{Delivery, JobName, JobRefusal, JobRunId, JobSpec, News, Switch, Trigger};
 use shoal_api::local::{Coming, LocalJob, LocalReport, LocalResult, Progress, Times};
 use shoal_api::{
-    AgentId, AgentInfo, Command, Instant, LaunchIndex, Origin, TaskId, TaskState, Timestamp,
+    AgentId, AgentInfo, Command, FormatLevel, Instant, LaunchIndex, Origin, TaskId, TaskState,
+    Timestamp,
 };
 use shoal_ledger::Row;
 
@@ -32,7 +33,7 @@ pub fn coming(job: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
         return Coming::default();
     };
     let next = match progress.taken {
-        None => Some(schedule.first),
+        None => calendar::first_time(schedule),
         Some(taken) => {
             let (from, to) = (calendar::just_after(taken), calendar::END);
             let next = calendar::between(schedule, from, to, 1).first().copied();
@@ -252,9 +253,12 @@ impl Jobs {
             is_wanted && may_have(**agent) && spread.allows(candidate.info)
         });
         let on = on.take(PINS_AT_ONCE).map(|(agent, candidate)| {
-            let came = candidate.registered;
+            let pin = self.pins.get(&(job, *agent));
+            // An agent that an edit of the constraints adds runs no time from before the edit.
+            let added = row.written.max(candidate.registered);
+            let came = pin.map_or(added, |_| candidate.registered);
             let came = (came > row.beginning.written).then_some(came);
-            (*agent, row.resume(self.pins.get(&(job, *agent)), came))
+            (*agent, row.resume(pin, came))
         });
         let on: Vec<(AgentId, Progress)> = on.collect();
         (!on.is_empty() || !off.is_empty()).then_some(PinOrder {
@@ -359,6 +363,20 @@ impl Jobs {
         }
     }
 
+    /// After an edit, agents that once had a job and get it back run no time from before the edit.
+    pub(super) fn skip_past_on_idle_agents(&mut self, job: u64, now: Moment) {
+        let is_idle = |pin: &PinRow| pin.run.is_none() && pin.progress.left != Some(0);
+        let idle = self.pins_of(job).filter(|(_, pin)| is_idle(pin));
+        let idle: Vec<AgentId> = idle.map(|(agent, _)| agent).collect();
+        for agent in idle {
+            self.pins.update(&(job, agent), |pin| {
+                pin.progress.taken = pin.progress.taken.max(Some(now.wall));
+                // The remaining times are counted again.
+                pin.since = Timestamp::default();
+            });
+        }
+    }
+
     /// An agent gives a job up; the run that is there has so long to end by itself.
     fn end_pin(&mut self, id: JobRunId, grace: Duration, out: &mut Vec<Consequence>) {
         let is_placed = |run: &RunRow| matches!(run.stage, Stage::Placed { .. });
@@ -370,6 +388,11 @@ impl Jobs {
             });
             return;
         }
+        self.drop_queued_pin(id);
+    }
+
+    /// Removes a pin that has no task yet.
+    pub(super) fn drop_queued_pin(&mut self, id: JobRunId) {
         let pin = self.take_run(id).and_then(|run| run.pin);
         if let Some(pin) = pin {
             self.pins.update(&(id.job, pin.agent), |row| row.run = None);
@@ -452,12 +475,13 @@ impl Jobs {
         }
     }
 
-    /// What an agent is told of the job that a pin is of.
-    pub(super) fn local_job(&self, id: JobRunId) -> Option<Arc<LocalJob>> {
+    /// The job of a pin, as it is sent to an agent of format level `level`.
+    pub(super) fn local_job(&self, id: JobRunId, level: FormatLevel) -> Option<Arc<LocalJob>> {
         let pin = self.runs.get(&id)?.pin?;
         let (name, row) = self.numbered(id.job)?;
         let mut spec = JobSpec::clone(&row.spec);
         spec.definition = Bytes::new();
+        super::level1::downgrade(&mut spec, level);
         // What each run is stands in the pin's own task, which is long enough.
         let task = &mut spec.task;
         task.command = Command::Shell(Arc::from(""));

@@ -7,18 +7,23 @@
 pub mod calendar;
 mod change;
 pub mod cron;
+mod cursor;
 mod fire;
 mod history;
+mod interrupt;
 mod letters;
+mod level1;
 pub mod local;
 mod observe;
 mod orders;
 mod output;
 mod plan;
+mod restore;
 mod row;
 #[cfg(test)]
 mod tests;
 mod waves;
+mod write;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,11 +47,12 @@ pub use row::{
     Cause, EndedRow, Fate, JobRow, OutputRow, Past, Place, RunRow, Stage, Tail, TookRow,
 };
 use row::{Count, Mark, Named, Waves};
+pub use write::{JobWrite, WriteMode};
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobsCommand {
-    /// This is the definition of a job.
+    /// Writes a job at format level 1. Later levels use [`JobsCommand::Write`].
     Set {
         /// Which.
         job: JobName,
@@ -107,6 +113,8 @@ pub enum JobsCommand {
     Runs(RunOrder),
     /// A job that agents run by themselves is to be elsewhere.
     Pin(PinOrder),
+    /// Creates or edits a job.
+    Write(Box<JobWrite>),
 }
 
 /// What a change brings for others.
@@ -141,6 +149,10 @@ enum Counter {
     LastLetter,
     /// The number of the job whose history was looked at last for what is too old.
     Swept,
+    /// Jobs and runs up to this number were created before the last restore. From level 2.
+    LastRestored,
+    /// When the period ended that the last restore lost, in nanoseconds; absent until then. From level 2.
+    RestoredUntil,
 }
 
 /// The module's state; a clone is an image and shares all rows.
@@ -151,6 +163,7 @@ enum Counter {
 /// - a run is in `sent` exactly if it has a task of which its agent has said nothing;
 /// - a run that waits, or stands behind another one, and may be too late is in `late`;
 /// - a run that has not ended is of a job that is there, or is placed;
+/// - a run in `killed` is in `runs`;
 /// - a run in `outputs` or in `unread` is in `ended`;
 /// - a job in `pins` is in `locals`, and the run that is named there is of that agent.
 #[derive(Clone, Debug)]
@@ -178,6 +191,8 @@ pub struct Jobs {
     locals: Table<u64, Mark>,
     /// Where they are, by the numbers of jobs.
     pins: Table<(u64, AgentId), PinRow>,
+    /// Runs that a user or the overlap policy is killing. From level 2.
+    killed: Table<JobRunId, Mark>,
 }
 
 impl Default for Jobs {
@@ -200,6 +215,7 @@ impl Default for Jobs {
             took: Table::new(section(15)),
             locals: Table::new(section(20)),
             pins: Table::new(section(21)),
+            killed: Table::new(section(22)),
         }
     }
 }
@@ -252,7 +268,10 @@ impl Jobs {
 
     /// When [`JobsCommand::Tick`] has something to do.
     pub fn next_due(&self) -> Option<Instant> {
-        self.due.first().map(|((at, _), _)| *at)
+        match self.is_restoring() {
+            true => Some(Instant::ZERO),
+            false => self.due.first().map(|((at, _), _)| *at),
+        }
     }
 
     /// The last time of a job that had its run, or was left out.
@@ -312,13 +331,6 @@ impl Jobs {
         self.set(Counter::Asks, u64::from(asks));
     }
 
-    /// Begins a new life of the cluster: numbers are above `last` at least.
-    pub fn begin_life(&mut self, last: u64) {
-        for counter in [Counter::LastJob, Counter::LastRun, Counter::LastLetter] {
-            self.set(counter, last.max(self.counter(counter)));
-        }
-    }
-
     /// Applies a command.
     ///
     /// # Errors
@@ -329,7 +341,9 @@ impl Jobs {
         command: JobsCommand,
         out: &mut Vec<Consequence>,
     ) -> Result<(), JobRefusal> {
+        self.finish_restore(now);
         match command {
+            JobsCommand::Write(write) => self.write_job(*write, now),
             JobsCommand::Set {
                 job,
                 spec,
@@ -442,6 +456,7 @@ impl Module for Jobs {
             .with(self.took.hash())
             .with(self.locals.hash())
             .with(self.pins.hash())
+            .with(self.killed.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -462,6 +477,7 @@ impl Module for Jobs {
         self.took.write(VERSION, writer);
         self.locals.write(VERSION, writer);
         self.pins.write(VERSION, writer);
+        self.killed.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Jobs, SnapshotError> {
@@ -488,6 +504,7 @@ impl Module for Jobs {
             took: Table::read(section(15), VERSION, snapshot)?,
             locals: Table::read(section(20), VERSION, snapshot)?,
             pins: Table::read(section(21), VERSION, snapshot)?,
+            killed: Table::read_or_empty(section(22), VERSION, snapshot)?,
         })
     }
 
@@ -547,6 +564,9 @@ impl Jobs {
             if is_sent != self.sent.contains(id) || (is_ahead && !self.names.contains(&id.job)) {
                 return Err(format!("{id:?}: {row:?}"));
             }
+        }
+        if let Some((id, _)) = self.killed.iter().find(|(id, _)| !self.runs.contains(id)) {
+            return Err(format!("{id:?} is being killed, but has ended"));
         }
         let listed = (self.queue.len(), self.sent.len(), self.late.len());
         if listed != (waiting, sent, late) {

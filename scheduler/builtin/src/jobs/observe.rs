@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use shoal_api::job::{Completion, Delivery, Failure, JobRunId, JobSpec, News, Switch, Trigger};
 use shoal_api::task::Exit;
-use shoal_api::{AgentId, TaskState, Timestamp};
+use shoal_api::{AgentId, Reason, TaskState, Timestamp};
 
 use super::calendar::later;
 use super::row::Mark;
-use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage};
+use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_CALL, LATE, RUN_AWAY, RUN_MOVES};
 
 /// A run that is over.
@@ -20,12 +20,25 @@ pub(super) type Ended = (JobRunId, EndedRow);
 pub struct Seen<'a> {
     /// How it is.
     pub state: TaskState,
+    /// Why, if the agent or the master says so.
+    pub reason: Option<Reason>,
     /// When it became so, by its agent's calendar.
     pub at: Timestamp,
     /// How its process ended.
     pub exit: Option<Exit>,
     /// For people.
     pub message: &'a Arc<str>,
+}
+
+impl Seen<'_> {
+    /// The fate of a run whose task ended like this.
+    pub(super) fn fate(&self) -> Fate {
+        match self.state {
+            TaskState::Finished => Fate::Succeeded,
+            TaskState::Killed => Fate::Killed,
+            _ => Fate::Failed,
+        }
+    }
 }
 
 impl Jobs {
@@ -71,6 +84,7 @@ impl Jobs {
         out: &mut Vec<Consequence>,
     ) {
         let Some(run) = self.runs.get(&id).cloned() else {
+            self.observe_abandoned(id, seen, now);
             return;
         };
         // Its offer was gone before it had a task: the next one does as well.
@@ -89,31 +103,16 @@ impl Jobs {
             }
             return;
         };
-        let has_begun = *before != TaskState::Staging;
+        if self.interrupt(id, &run, seen, now, out) {
+            self.advance(id.job);
+            return;
+        }
         let spec = self.numbered(id.job).map(|(_, row)| Arc::clone(&row.spec));
         let is_called = spec
             .as_ref()
             .is_some_and(|spec| spec.completion == Completion::Call);
         let delivery = spec.map_or(Delivery::AtMostOnce, |spec| spec.delivery);
-        let begins_again = match (seen.state, delivery) {
-            // It never was at a process.
-            (TaskState::Dropped, _) => true,
-            (
-                TaskState::Lost
-                | TaskState::Gone
-                | TaskState::GoneByOperator
-                | TaskState::Unreachable,
-                Delivery::Once,
-            ) => !has_begun,
-            (
-                TaskState::Lost
-                | TaskState::Gone
-                | TaskState::GoneByOperator
-                | TaskState::Unreachable,
-                Delivery::AtLeastOnce,
-            ) => true,
-            (_, _) => false,
-        };
+        let begins_again = level1::restarts(now.level, delivery, *before, seen.state);
         if begins_again && run.moves < RUN_MOVES {
             self.move_on(id, seen.message, now, out);
         } else if seen.state.is_terminal() && !(is_called && seen.state == TaskState::Finished) {
@@ -124,7 +123,7 @@ impl Jobs {
         self.advance(id.job);
     }
 
-    fn goes_on(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
+    pub(super) fn goes_on(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
         let began = matches!(seen.state, TaskState::Starting | TaskState::Running);
         let written = self.numbered(id.job).map(|(_, row)| row.written);
         let late = self.runs.update(&id, |row| {
@@ -165,11 +164,7 @@ impl Jobs {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) {
-        let fate = match seen.state {
-            TaskState::Finished => Fate::Succeeded,
-            TaskState::Killed => Fate::Killed,
-            _ => Fate::Failed,
-        };
+        let fate = seen.fate();
         let ended = self.close_with(
             id,
             fate,
@@ -192,15 +187,26 @@ impl Jobs {
         let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
         let may_move = spec.is_some_and(|spec| spec.delivery != Delivery::AtMostOnce);
         let moves = self.runs.get(&id).map_or(0, |row| row.moves);
-        if is_sent && may_move && moves < RUN_MOVES {
+        if is_sent && may_move && moves < RUN_MOVES && !self.is_restored(id.number) {
             let why = Arc::from("its agent was not heard of before it said that the run began");
-            self.move_on(id, &why, now, out);
+            if self.killed.contains(&id) {
+                self.close(id, Fate::Killed, &why, now);
+                self.finish_schedule(id.job, now);
+            } else {
+                self.move_on(id, &why, now, out);
+            }
             self.advance(id.job);
         }
     }
 
     /// A run begins elsewhere, and ends where it was, should it have begun there.
-    fn move_on(&mut self, id: JobRunId, why: &Arc<str>, now: Moment, out: &mut Vec<Consequence>) {
+    pub(super) fn move_on(
+        &mut self,
+        id: JobRunId,
+        why: &Arc<str>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
         let Some(run) = self.runs.get(&id).cloned() else {
             return;
         };

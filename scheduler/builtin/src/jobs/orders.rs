@@ -153,6 +153,7 @@ impl Jobs {
         };
         let seen = Seen {
             state,
+            reason: None,
             at: now.wall,
             exit: u8::try_from(status).ok().map(Exit::Code),
             message: &Arc::from(message),

@@ -7,7 +7,7 @@ use shoal_api::call::{AgentName, Launch};
 use shoal_api::job::{JobName, JobRunId, JobSpec};
 use shoal_api::offer::Offer;
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, AgentInfo, Command, Resources, TaskSpec};
+use shoal_api::{AgentId, AgentInfo, Command, FormatLevel, Resources, TaskSpec};
 
 use super::{Jobs, RunRow};
 use crate::limits::PLACEMENTS_PER_PLAN;
@@ -73,7 +73,9 @@ pub fn place<'a>(
         let Some(mut spec) = task_spec(name, &job.spec, *id, run, &agent.http.host) else {
             continue;
         };
-        spec.demands.extend(jobs.local_job(*id).map(Demand::Pin));
+        let level = FormatLevel::of_version(&agent.version);
+        spec.demands
+            .extend(jobs.local_job(*id, level).map(Demand::Pin));
         if free.subtract(wanted).is_err() {
             continue;
         }

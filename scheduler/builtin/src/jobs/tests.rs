@@ -1,7 +1,11 @@
 //! Jobs under a calendar of their own.
 
+mod clocks;
+mod interrupt;
 mod local;
+mod restore;
 mod waves;
+mod write;
 
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, News, Overlap, RepeatedHour, Schedule,
@@ -94,18 +98,28 @@ impl World {
     }
 
     fn set(&mut self, job: &str, spec: JobSpec) -> Result<Vec<Consequence>, JobRefusal> {
-        let next = match &spec.trigger {
-            Trigger::Schedule(schedule) => Some(schedule.first),
-            Trigger::Parents(_) => None,
-        };
-        let (job, spec) = (name(job), Box::new(spec));
-        let past = Past::default();
-        self.apply(JobsCommand::Set {
-            job,
-            spec,
-            next,
-            past,
-        })
+        self.write(job, spec, WriteMode::Replace)
+    }
+
+    fn write(
+        &mut self,
+        job: &str,
+        spec: JobSpec,
+        mode: WriteMode,
+    ) -> Result<Vec<Consequence>, JobRefusal> {
+        let write = JobWrite::new(name(job), spec, Past::default(), mode, self.now.wall);
+        let command = self
+            .jobs
+            .write_command(write, self.now.level, self.now.wall);
+        command.map_or(Ok(Vec::new()), |command| self.apply(command))
+    }
+
+    fn row(&self, job: &str) -> &JobRow {
+        self.jobs.job(&name(job)).unwrap()
+    }
+
+    fn news(&self) -> Vec<News> {
+        self.jobs.letters().map(|(_, letter)| letter.news).collect()
     }
 
     /// What a leader does as time passes.
@@ -115,11 +129,9 @@ impl World {
         self.now.wall = Timestamp::from_nanos(nanos);
         let found: Vec<_> = self.jobs.due_at(self.now.wall).collect();
         for (from, job) in found {
-            let (_, row) = self.jobs.numbered(job).unwrap();
-            let Trigger::Schedule(schedule) = &row.spec.trigger else {
-                panic!("it has no times");
+            let Some(found) = self.jobs.find_due(job, self.now.wall, self.now.level) else {
+                continue;
             };
-            let found = due(&row.spec, schedule, from, row.left, self.now.wall);
             let fire = JobsCommand::Fire {
                 job,
                 from,
@@ -155,6 +167,7 @@ impl World {
     fn hear(&mut self, id: JobRunId, state: TaskState) -> Vec<Consequence> {
         let seen = Seen {
             state,
+            reason: None,
             at: self.now.wall,
             exit: None,
             message: &Arc::from(""),
@@ -440,7 +453,7 @@ fn a_run_that_nobody_saw_begin_begins_elsewhere() {
     let kills = world.apply(JobsCommand::Doubt(vec![run])).unwrap();
     assert!(matches!(&kills[..], [Consequence::Kill(task, None)] if task.contains("job")));
     assert_eq!(world.run(TaskState::Finished), ["job"]);
-    // What the first agent says later is of no interest.
+    // What the first agent says later starts nothing.
     world.hear(run, TaskState::Finished);
     assert_eq!(
         world.fates("job"),
@@ -1032,6 +1045,6 @@ fn a_plan_looks_over_all_times_that_are_past() {
     };
     let spec = spec(Trigger::Schedule(schedule.clone()));
     let now = day(9_000) + Duration::from_secs(1);
-    let runs = calendar::runs_from(&spec, &schedule, Some(day(0)), now, 2);
+    let runs = calendar::runs_from(&spec, &schedule, (Some(day(0)), None), now, 2);
     assert_eq!(runs, [day(9_000), day(9_001)]);
 }

@@ -97,6 +97,10 @@ impl Call<'_> {
             .collect();
         let mut document = job(jobs, &name, row);
         document["paused"] = json!(jobs.is_paused());
+        document["schedule"] = match &row.spec.trigger {
+            Trigger::Schedule(schedule) => show::stored_schedule(schedule),
+            Trigger::Parents(_) => Value::Null,
+        };
         document["upcoming"] = json!(upcoming);
         document["runs"] = json!(runs);
         document["histogram"] = show::histogram(jobs, row);

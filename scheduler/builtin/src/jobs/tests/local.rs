@@ -103,7 +103,10 @@ impl World {
     }
 
     fn progress(&self, pin: JobRunId) -> Progress {
-        self.jobs.local_job(pin).unwrap().progress
+        self.jobs
+            .local_job(pin, shoal_api::FormatLevel::NEWEST)
+            .unwrap()
+            .progress
     }
 }
 
@@ -181,7 +184,11 @@ fn an_agent_goes_on_where_it_was_with_a_new_definition() {
     assert_eq!(world.jobs.whereabouts(&task), place);
 
     world.pass(300);
-    world.set("tidy", local(60, None)).unwrap();
+    let edited = JobSpec {
+        retries: 5,
+        ..local(60, None)
+    };
+    world.set("tidy", edited).unwrap();
     let ends = world.look();
     let task = world.jobs.task_of(pin).unwrap();
     assert!(ends.contains(&Consequence::Kill(task, Some(PIN_GRACE))));
@@ -208,7 +215,7 @@ fn no_time_is_taken_again_by_another_schedule() {
     let old = world.place()[0];
     world.hear(old, TaskState::Running);
     world.pass(250);
-    world.set("tidy", local(30, Some(9))).unwrap();
+    world.set("tidy", local(30, Some(20))).unwrap();
     world.look();
     // The agent tells of what it did before it heard of that.
     world.told(old, times(4, 4), LocalResult::Succeeded);
@@ -216,7 +223,7 @@ fn no_time_is_taken_again_by_another_schedule() {
     world.look();
     let placed = world.place()[0];
     let progress = world.progress(placed);
-    let expected = (Some(times(4, 4).last), Some(9));
+    let expected = (Some(times(4, 4).last), Some(11));
     assert_eq!((progress.taken, progress.left), expected);
 }
 
@@ -250,7 +257,10 @@ fn an_agent_finds_its_times_by_itself() {
     world.set("tidy", local(60, Some(5))).unwrap();
     world.look();
     let pin = world.place()[0];
-    let job = world.jobs.local_job(pin).unwrap();
+    let job = world
+        .jobs
+        .local_job(pin, shoal_api::FormatLevel::NEWEST)
+        .unwrap();
     let begin = times(0, 0).first;
     let found = coming(&job, &job.progress, begin);
     assert_eq!(
@@ -391,14 +401,18 @@ fn a_schedule_that_begins_at_once_does_though_the_job_was_off() {
     let Trigger::Schedule(schedule) = &mut once.trigger else {
         panic!("it has times");
     };
-    // A moment ago, as of `R1//PT1M`.
-    schedule.first = times(1, 1).first;
+    let first = Schedule::empty_start(world.now.wall);
+    schedule.first = first;
     world.set("tidy", once).unwrap();
+    world.pass(1);
     world.look();
     let pin = world.place()[0];
-    let job = world.jobs.local_job(pin).unwrap();
+    let job = world
+        .jobs
+        .local_job(pin, shoal_api::FormatLevel::NEWEST)
+        .unwrap();
     let found = coming(&job, &job.progress, world.now.wall);
-    assert_eq!(found.at, Some(times(1, 1).first));
+    assert_eq!(found.at, Some(first));
 }
 
 #[test]
@@ -425,11 +439,119 @@ fn times_are_expected_from_when_they_were_written() {
     let pin = world.place()[0];
     world.pass(300);
     // The definition is new, its times are not.
-    world.set("tidy", local(60, None)).unwrap();
+    let edited = JobSpec {
+        retries: 5,
+        ..local(60, None)
+    };
+    world.set("tidy", edited).unwrap();
     world.told(pin, times(2, 3), LocalResult::Missed);
     assert_eq!(world.fates("tidy"), [(Fate::Missed, 120, 1)]);
     // Nobody expected those of another schedule that are over.
     world.set("tidy", local(30, None)).unwrap();
     world.told(pin, times(4, 4), LocalResult::Missed);
     assert_eq!(world.fates("tidy").len(), 1);
+}
+
+#[test]
+fn an_unchanged_definition_keeps_its_pins() {
+    let mut world = World::new();
+    world.set("tidy", local(60, None)).unwrap();
+    world.look();
+    let pins = world.place();
+    world.told(pins[0], times(0, 0), LocalResult::Succeeded);
+    for (mode, successes) in [(WriteMode::Apply, 1), (WriteMode::Replace, 0)] {
+        world.pass(1);
+        world.write("tidy", local(60, None), mode).unwrap();
+        assert_eq!(world.look(), []);
+        assert_eq!(world.row("tidy").successes, successes);
+    }
+}
+
+#[test]
+fn agents_run_one_past_time_of_a_new_job_and_none_of_an_edit() {
+    let patient = |seconds| JobSpec {
+        lateness: Some(Duration::from_secs(3_600)),
+        catch_up: CatchUp::All,
+        ..local(seconds, Some(20))
+    };
+    let start = |world: &mut World| {
+        world.look();
+        let pin = world.place()[0];
+        let job = world
+            .jobs
+            .local_job(pin, shoal_api::FormatLevel::NEWEST)
+            .unwrap();
+        let found = coming(&job, &job.progress, world.now.wall);
+        (found.at, found.next, job.progress.left)
+    };
+    let minute = |number| Some(times(number, number).first);
+    let mut world = World::new();
+    world.pass(630);
+    world.set("tidy", patient(60)).unwrap();
+    assert_eq!(start(&mut world), (minute(10), minute(11), Some(10)));
+
+    let mut world = World::new();
+    world.pass(630);
+    world.set("tidy", patient(60)).unwrap();
+    world.set("tidy", patient(120)).unwrap();
+    assert_eq!(start(&mut world), (None, minute(12), Some(14)));
+}
+
+#[test]
+fn an_agent_that_gets_a_job_after_a_restore_starts_from_the_restore() {
+    let mut world = World::new();
+    world.set("tidy", local(60, None)).unwrap();
+    world.look();
+    world.restore_after(600);
+    world.look();
+    let pin = world.place()[0];
+    assert_eq!(world.progress(pin).taken, Some(world.now.wall));
+}
+
+#[test]
+fn a_local_run_that_a_drain_kills_is_a_failure() {
+    let mut world = World::new();
+    world.set("tidy", local(60, None)).unwrap();
+    world.look();
+    let pin = world.place()[0];
+    let report = LocalReport {
+        written: world.now.wall,
+        run: None,
+        times: times(0, 0),
+        attempt: 0,
+        started: Some(world.now.wall),
+        exit: None,
+        result: LocalResult::Killed,
+        message: Arc::from(""),
+        progress: Progress::default(),
+    };
+    let drained = world.jobs.drained(pin, &report, world.now);
+    assert_eq!(drained.unwrap().result, LocalResult::Failed);
+    world.apply(JobsCommand::Stop(name("tidy"))).unwrap();
+    assert_eq!(world.jobs.drained(pin, &report, world.now), None);
+}
+
+#[test]
+fn an_agent_that_an_edit_adds_runs_no_past_time() {
+    let mut world = World::new();
+    let mut old: Option<JobRunId> = None;
+    for host in ["a", "b", "a"] {
+        let mut tidy = local(60, Some(100));
+        tidy.task.constraints.push(Constraint {
+            field: Field::Hostname,
+            rule: Rule::Is(Arc::from(host)),
+        });
+        world.set("tidy", tidy).unwrap();
+        world.look();
+        let pin = world.place()[0];
+        if let Some(old) = old.replace(pin) {
+            world.hear(old, TaskState::Killed);
+            let expected = (Some(world.now.wall), world.row("tidy").left);
+            assert_eq!(
+                (world.progress(pin).taken, world.progress(pin).left),
+                expected
+            );
+        }
+        world.pass(150);
+    }
 }

@@ -1,0 +1,196 @@
+//! Where a schedule starts after a write, and what a long absence costs.
+
+use shoal_api::FormatLevel;
+
+use super::*;
+use crate::limits::JOB_RUNS;
+
+/// A job that catches up with every time of the last 100 days.
+fn patient(trigger: Trigger) -> JobSpec {
+    JobSpec {
+        lateness: Some(Duration::from_secs(100 * 86_400)),
+        catch_up: CatchUp::All,
+        overlap: Overlap::Allow,
+        ..spec(trigger)
+    }
+}
+
+fn changed(trigger: Trigger, change: impl FnOnce(&mut Schedule)) -> Trigger {
+    let Trigger::Schedule(mut schedule) = trigger else {
+        panic!("it has no times");
+    };
+    change(&mut schedule);
+    Trigger::Schedule(schedule)
+}
+
+impl World {
+    /// `R[times]//PT[seconds]S`, written now.
+    fn with_empty_start(&self, seconds: u64, times: Option<u32>) -> JobSpec {
+        let first = Schedule::empty_start(self.now.wall);
+        spec(changed(every(seconds, times), |schedule| {
+            schedule.first = first
+        }))
+    }
+
+    /// Fires until the job has caught up, and returns the number of entries.
+    fn catch_up(&mut self, seconds: u64) -> usize {
+        self.pass(seconds);
+        let mut entries = 1;
+        while self.jobs.due_at(self.now.wall).next().is_some() {
+            self.pass(0);
+            entries += 1;
+        }
+        entries
+    }
+}
+
+#[test]
+fn a_new_job_runs_only_its_latest_past_time() {
+    for (times, due, left) in [
+        (None, 100, None),
+        (Some(20), 100, Some(9)),
+        (Some(3), 20, Some(0)),
+    ] {
+        let mut world = World::new();
+        world.pass(105);
+        world.set("job", patient(every(10, times))).unwrap();
+        assert_eq!(world.catch_up(0), 1);
+        world.run(TaskState::Finished);
+        assert_eq!(world.fates("job"), [(Fate::Succeeded, due, 0)]);
+        assert_eq!(world.row("job").left, left);
+    }
+}
+
+#[test]
+fn an_edit_runs_no_past_time() {
+    for before in [every(1_000, None), Trigger::Parents(vec![name("parent")])] {
+        let mut world = World::new();
+        world.set("parent", spec(every(10, Some(0)))).unwrap();
+        world.set("job", spec(before)).unwrap();
+        world.pass(105);
+        world.run(TaskState::Finished);
+        world.set("job", patient(every(10, Some(20)))).unwrap();
+        world.catch_up(0);
+        assert!(!world.jobs.is_waiting());
+        let row = world.row("job");
+        assert_eq!(
+            (row.next, row.left),
+            (Some(at("2026-01-01T00:01:50Z")), Some(9))
+        );
+
+        world.set("job", patient(every(10, Some(2)))).unwrap();
+        let row = world.row("job");
+        assert_eq!((row.next, row.spec.switch), (None, Switch::Off));
+    }
+}
+
+#[test]
+fn a_delayed_edit_does_not_repeat_a_time() {
+    let mut world = World::new();
+    world.set("job", patient(every(10, None))).unwrap();
+    world.pass(5);
+    let (spec, mode) = (patient(every(5, None)), WriteMode::Apply);
+    let edit = JobWrite::new(name("job"), spec, Past::default(), mode, world.now.wall);
+    world.pass(5);
+    assert_eq!(world.run(TaskState::Finished).len(), 2);
+    world.apply(JobsCommand::Write(Box::new(edit))).unwrap();
+    world.catch_up(0);
+    assert!(!world.jobs.is_waiting());
+}
+
+#[test]
+fn applying_the_same_schedule_restarts_nothing() {
+    for level in [FormatLevel::FIRST, FormatLevel::NEWEST] {
+        let mut world = World::new();
+        world.now.level = level;
+        world
+            .set("job", world.with_empty_start(100, Some(3)))
+            .unwrap();
+        world.pass(1);
+        assert_eq!(world.run(TaskState::Finished), ["job"]);
+        // The job of an earlier level is recognized after the upgrade.
+        for level in [level, FormatLevel::NEWEST] {
+            world.now.level = level;
+            world.pass(1);
+            let before = world.row("job").clone();
+            world
+                .write(
+                    "job",
+                    world.with_empty_start(100, Some(3)),
+                    WriteMode::Apply,
+                )
+                .unwrap();
+            assert_eq!(*world.row("job"), before);
+        }
+        let edited = JobSpec {
+            retries: 7,
+            ..world.with_empty_start(100, Some(3))
+        };
+        world.write("job", edited, WriteMode::Apply).unwrap();
+        world.pass(1);
+        let row = world.row("job");
+        assert_eq!((row.left, row.successes, row.spec.retries), (Some(2), 1, 7));
+        assert!(!world.jobs.is_waiting());
+
+        world
+            .write("job", world.with_empty_start(50, None), WriteMode::Apply)
+            .unwrap();
+        world.pass(1);
+        assert!(
+            world.jobs.is_waiting(),
+            "another schedule with an empty start starts now"
+        );
+    }
+}
+
+#[test]
+fn a_finished_one_off_job_runs_again_only_by_chronos_rules() {
+    let mut world = World::new();
+    let mut runs = |mode| {
+        world
+            .write("job", world.with_empty_start(100, Some(1)), mode)
+            .unwrap();
+        world.pass(1);
+        (
+            world.run(TaskState::Finished).len(),
+            world.row("job").spec.switch,
+        )
+    };
+    assert_eq!(runs(WriteMode::Apply), (1, Switch::Off));
+    assert_eq!(runs(WriteMode::Apply), (0, Switch::Off));
+    assert_eq!(runs(WriteMode::Replace), (1, Switch::Off));
+}
+
+#[test]
+fn times_with_one_fate_cost_one_entry() {
+    const MONTH: u32 = 30 * 86_400;
+    let cron = changed(every(1, None), |schedule| {
+        schedule.step = Step::Cron(Arc::from("* * * * * *"))
+    });
+    for trigger in [every(1, None), cron] {
+        let after_a_month = |spec: JobSpec| {
+            let mut world = World::new();
+            world.set("job", spec).unwrap();
+            (world.catch_up(MONTH.into()), world.fates("job"))
+        };
+        let all = patient(trigger);
+        let off = JobSpec {
+            switch: Switch::Off,
+            ..all.clone()
+        };
+        assert_eq!(after_a_month(off), (1, vec![(Fate::Skipped, 0, MONTH)]));
+        let all_but_last = (1, vec![(Fate::Skipped, 0, MONTH - 1)]);
+        let last = JobSpec {
+            catch_up: CatchUp::Last,
+            ..all.clone()
+        };
+        assert_eq!(after_a_month(last), all_but_last);
+        let replace = JobSpec {
+            overlap: Overlap::Replace,
+            ..all.clone()
+        };
+        assert_eq!(after_a_month(replace), all_but_last);
+        let too_many = (Fate::Missed, JOB_RUNS as i64, MONTH - JOB_RUNS as u32);
+        assert_eq!(after_a_month(all), (JOB_RUNS + 1, vec![too_many]));
+    }
+}
