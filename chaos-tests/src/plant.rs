@@ -13,6 +13,7 @@ use crate::invariants::{
     RECONCILIATIONS_ARE_CURRENT, REPORTS_ARE_DURABLE, RESCINDS_ARE_TOLD, TASKS_HAVE_OWNERS,
     THE_LIVING_ARE_NOT_FAILED, TIMES_ARE_TOLD, TIMES_RUN_ONCE, UPDATES_ARE_KEPT, VOTES_ARE_KEPT,
 };
+use crate::invariants::{DELIVERY_IS_KEPT, PAST_TIMES_STAY_PAST, STARTED_RUNS_ARE_RECORDED};
 use crate::worlds::World;
 
 /// One deliberate defect.
@@ -153,6 +154,10 @@ pub const PLANTED: &[Planted] = {
         planted(C, ConfirmUpdatesEarly, &[UPDATES_ARE_KEPT]),
         planted(C, Machine(ReportBeforeCheckpoint), &[REPORTS_ARE_DURABLE]),
         planted(C, Machine(StopBeforeReplacement), &[DRAINS_KEEP_MINIMUM]),
+        planted(C, Machine(NewJobsCatchUp), &[PAST_TIMES_STAY_PAST]),
+        planted(C, Machine(EditsRunPastTimes), &[PAST_TIMES_STAY_PAST]),
+        planted(C, Machine(RestartStartedRuns), &[DELIVERY_IS_KEPT]),
+        planted(C, Machine(IgnoreLateReports), &[STARTED_RUNS_ARE_RECORDED]),
         planted(A, Machine(ForgetTimes), &[TIMES_RUN_ONCE, TIMES_ARE_TOLD]),
     ]
 };

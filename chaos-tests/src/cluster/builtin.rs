@@ -18,7 +18,7 @@ use shoal_api::service::{
 };
 use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_api::{Amount, Dice, InstanceId, Resources, Role, ServiceId, ServiceSpec, Timestamp};
-use shoal_builtin::jobs::{JobsCommand, Past, RunOrder};
+use shoal_builtin::jobs::{JobWrite, JobsCommand, Past, RunOrder, WriteMode};
 use shoal_builtin::services::{
     Cancel, Measurement, Others, Scale, ServiceChange, ServicesCommand, Steer, Wanted,
 };
@@ -365,14 +365,10 @@ pub(super) fn of_jobs(
             JobsCommand::Start { job, arguments }
         }
         _ => {
-            let (spec, next) = job_spec(dice, jobs, &job, wall);
-            let spec = Box::new(spec);
-            JobsCommand::Set {
-                job,
-                spec,
-                next,
-                past: Past::default(),
-            }
+            let spec = job_spec(dice, jobs, &job, wall);
+            let mode = any(dice, [WriteMode::Replace, WriteMode::Apply]);
+            let write = JobWrite::new(job, spec, Past::default(), mode, wall);
+            JobsCommand::Write(Box::new(write))
         }
     })
 }
@@ -381,19 +377,18 @@ pub(super) fn any<T: Copy, const N: usize>(dice: &mut Dice, of: [T; N]) -> T {
     of[dice.below(N as u64) as usize]
 }
 
-fn job_spec(
-    dice: &mut Dice,
-    jobs: &Jobs,
-    job: &JobName,
-    wall: Timestamp,
-) -> (JobSpec, Option<Timestamp>) {
+fn job_spec(dice: &mut Dice, jobs: &Jobs, job: &JobName, wall: Timestamp) -> JobSpec {
     let parents = jobs.jobs().map(|(name, _)| name.clone());
     let parents: Vec<JobName> = parents.filter(|parent| parent != job).collect();
-    let (trigger, next) = match !parents.is_empty() && dice.chance(300) {
-        true => (Trigger::Parents(parents), None),
+    let trigger = match !parents.is_empty() && dice.chance(300) {
+        true => Trigger::Parents(parents),
         false => {
+            let past = Timestamp::from_nanos(wall.as_nanos() - dice.below(20_000_000_000) as i64);
             let schedule = Schedule {
-                first: wall,
+                first: any(
+                    dice,
+                    [Schedule::empty_start(wall), Schedule::written_start(past)],
+                ),
                 times: dice.chance(300).then(|| dice.below(4) as u32),
                 zone: Arc::from("Europe/Berlin"),
                 step: Step::Period {
@@ -403,11 +398,11 @@ fn job_spec(
                 },
                 clocks: Clocks::default(),
             };
-            (Trigger::Schedule(schedule), Some(wall))
+            Trigger::Schedule(schedule)
         }
     };
     let runs = Duration::from_millis(dice.below(3_000));
-    let spec = JobSpec {
+    JobSpec {
         task: template(dice, runs),
         trigger,
         retries: dice.below(3) as u32,
@@ -416,7 +411,9 @@ fn job_spec(
             factor: 2000,
             most: Duration::from_secs(3),
         },
-        lateness: dice.chance(500).then(|| Duration::from_secs(2)),
+        lateness: dice
+            .chance(500)
+            .then(|| Duration::from_secs(any(dice, [2, 30]))),
         catch_up: any(dice, [CatchUp::None, CatchUp::Last, CatchUp::All]),
         overlap: any(
             dice,
@@ -445,6 +442,5 @@ fn job_spec(
         untrusted_clock: shoal_api::job::UntrustedClock::Run,
         kept_uris: Vec::new(),
         secrets: Vec::new(),
-    };
-    (spec, next)
+    }
 }

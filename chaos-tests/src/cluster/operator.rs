@@ -193,6 +193,9 @@ impl Cluster {
         if let Order::Services(ServicesCommand::Kill { instances, .. }) = &order {
             self.tell(&Fact::Unwanted { instances });
         }
+        if let Order::Jobs(JobsCommand::Write(write)) = &order {
+            self.tell(&Fact::JobWritten(write));
+        }
         let request = match &order {
             Order::Create(spec) => Request::CreateRun(spec.clone()),
             Order::Kill(run) => Request::KillRun(*run),

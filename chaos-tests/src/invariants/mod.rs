@@ -5,6 +5,7 @@ mod acknowledged_is_durable;
 mod applied_once;
 mod convergence;
 mod drains_keep_minimum;
+mod delivery_is_kept;
 mod equal_hashes;
 mod given_up_jobs_rest;
 mod histories_merge;
@@ -20,10 +21,12 @@ mod offers_disjoint;
 mod offers_have_owners;
 mod one_end;
 mod one_leader;
+mod past_times_stay_past;
 mod reads_are_current;
 mod reconciliations_are_current;
 mod reports_are_durable;
 mod rescinds_are_told;
+mod started_runs_are_recorded;
 mod tasks_have_owners;
 mod the_living_are_not_failed;
 mod times_are_told;
@@ -44,7 +47,7 @@ use shoal_api::{
     AgentId, Fence, FrameworkId, Index, InstanceId, Instant, NodeId, OfferId, RaftId, Resources,
     TaskKey, Term, Timestamp,
 };
-use shoal_builtin::jobs::EndedRow;
+use shoal_builtin::jobs::{EndedRow, JobWrite};
 use shoal_ledger::StateHash;
 use shoal_master::State;
 
@@ -54,6 +57,7 @@ pub use acknowledged_is_durable::NAME as ACKNOWLEDGED_IS_DURABLE;
 pub use applied_once::NAME as APPLIED_ONCE;
 pub use convergence::NAME as CONVERGENCE;
 pub use drains_keep_minimum::NAME as DRAINS_KEEP_MINIMUM;
+pub use delivery_is_kept::NAME as DELIVERY_IS_KEPT;
 pub use equal_hashes::NAME as EQUAL_HASHES;
 pub use given_up_jobs_rest::NAME as GIVEN_UP_JOBS_REST;
 pub use histories_merge::NAME as HISTORIES_MERGE;
@@ -69,10 +73,12 @@ pub use offers_disjoint::NAME as OFFERS_DISJOINT;
 pub use offers_have_owners::NAME as OFFERS_HAVE_OWNERS;
 pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
+pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use reads_are_current::NAME as READS_ARE_CURRENT;
 pub use reconciliations_are_current::NAME as RECONCILIATIONS_ARE_CURRENT;
 pub use reports_are_durable::NAME as REPORTS_ARE_DURABLE;
 pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
+pub use started_runs_are_recorded::NAME as STARTED_RUNS_ARE_RECORDED;
 pub use tasks_have_owners::NAME as TASKS_HAVE_OWNERS;
 pub use the_living_are_not_failed::NAME as THE_LIVING_ARE_NOT_FAILED;
 pub use times_are_told::NAME as TIMES_ARE_TOLD;
@@ -247,6 +253,8 @@ pub enum Fact<'a> {
     },
     /// A process was started for such a time.
     Fired(Firing),
+    /// A master is asked to create or edit a job.
+    JobWritten(&'a JobWrite),
     /// Somebody orders that instances of services end.
     Unwanted {
         /// Which.
@@ -389,6 +397,9 @@ impl Watch {
                 Box::new(volumes_have_one_user::VolumesHaveOneUser),
                 Box::new(times_run_once::TimesRunOnce::default()),
                 Box::new(no_time_early::NoTimeEarly),
+                Box::new(past_times_stay_past::PastTimesStayPast::default()),
+                Box::new(delivery_is_kept::DeliveryIsKept::default()),
+                Box::new(started_runs_are_recorded::StartedRunsAreRecorded::default()),
                 Box::new(given_up_jobs_rest::GivenUpJobsRest::default()),
                 Box::new(histories_merge::HistoriesMerge::default()),
                 Box::new(times_are_told::TimesAreTold::default()),
