@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use shoal_api::job::{Delivery, JobRunId, JobSpec, Overlap};
 use shoal_api::member::MemberStatus;
-use shoal_api::{AgentId, Instant, NodeId, Timestamp};
+use shoal_api::{AgentId, AgentInfo, FormatLevel, Instant, NodeId, Timestamp};
 use shoal_builtin::JobsCommand;
 use shoal_builtin::jobs::{self, Stage};
 
@@ -191,7 +191,12 @@ impl Master {
         let offers = rows.offers_of(&framework).map(|row| &row.offer);
         let (heard, unheard): (Vec<_>, Vec<_>) = offers.partition(|offer| self.hears(offer.agent));
         let agent = |id| rows.agent(id).map(|row| &*row.info);
-        let mut plan = jobs::place(&self.state.jobs, heard, agent, self.state.charter.region());
+        let level_of = |agent: &AgentInfo| {
+            let process = self.members.process(agent.node);
+            process.map_or(FormatLevel::FIRST, |process| process.level)
+        };
+        let region = self.state.charter.region();
+        let mut plan = jobs::place(&self.state.jobs, heard, agent, level_of, region);
         plan.declines.extend(unheard.iter().map(|offer| offer.id));
         self.answer_offers(&framework, JOBS_STREAM, plan);
     }

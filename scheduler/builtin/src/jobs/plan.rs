@@ -18,11 +18,12 @@ use crate::spread::Spread;
 type Open<'a> = (&'a Offer, &'a AgentInfo, Resources, Placement<JobRunId>);
 
 /// Plans for `offers` as the ledger stands, which knows agents by `agent`. Every offer whose agent is known is in
-/// the plan exactly once.
+/// the plan exactly once. `level_of` gives the newest format level that an agent can decode.
 pub fn place<'a>(
     jobs: &Jobs,
     offers: impl IntoIterator<Item = &'a Offer>,
     agent: impl Fn(AgentId) -> Option<&'a AgentInfo>,
+    level_of: impl Fn(&AgentInfo) -> FormatLevel,
     home_region: Option<&str>,
 ) -> Plan<JobRunId> {
     let (mut plan, mut excess) = (Plan::default(), Excess::default());
@@ -73,9 +74,8 @@ pub fn place<'a>(
         let Some(mut spec) = task_spec(name, &job.spec, *id, run, &agent.http.host) else {
             continue;
         };
-        let level = FormatLevel::of_version(&agent.version);
-        spec.demands
-            .extend(jobs.local_job(*id, level).map(Demand::Pin));
+        let local = jobs.local_job(*id, level_of(agent));
+        spec.demands.extend(local.map(Demand::Pin));
         if free.subtract(wanted).is_err() {
             continue;
         }

@@ -6,7 +6,8 @@ use shoal_api::local::{Coming, LocalReport, LocalResult, Progress, Times};
 use shoal_api::offer::Offer;
 use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::{
-    AgentInfo, FrameworkId, HostPort, LaunchIndex, Name, NodeId, OfferId, Role, TaskId, TaskKey,
+    AgentInfo, FormatLevel, FrameworkId, HostPort, LaunchIndex, Name, NodeId, OfferId, Role,
+    TaskId, TaskKey,
 };
 
 use super::super::local::{Candidate, coming};
@@ -104,7 +105,7 @@ impl World {
 
     fn progress(&self, pin: JobRunId) -> Progress {
         self.jobs
-            .local_job(pin, shoal_api::FormatLevel::NEWEST)
+            .local_job(pin, FormatLevel::NEWEST)
             .unwrap()
             .progress
     }
@@ -243,7 +244,13 @@ fn a_job_comes_to_an_agent_by_its_own_offer() {
         role: Role::any(),
         resources: info.resources.clone(),
     };
-    let plan = place(&world.jobs, [&offer], |_| Some(&info), None);
+    let plan = place(
+        &world.jobs,
+        [&offer],
+        |_| Some(&info),
+        |_| FormatLevel::NEWEST,
+        None,
+    );
     assert_eq!((plan.placements.len(), plan.unplaced), (1, 1));
     let [pin] = plan.placements[0].claims[..] else {
         panic!("{plan:?}");
@@ -257,10 +264,7 @@ fn an_agent_finds_its_times_by_itself() {
     world.set("tidy", local(60, Some(5))).unwrap();
     world.look();
     let pin = world.place()[0];
-    let job = world
-        .jobs
-        .local_job(pin, shoal_api::FormatLevel::NEWEST)
-        .unwrap();
+    let job = world.jobs.local_job(pin, FormatLevel::NEWEST).unwrap();
     let begin = times(0, 0).first;
     let found = coming(&job, &job.progress, begin);
     assert_eq!(
@@ -407,10 +411,7 @@ fn a_schedule_that_begins_at_once_does_though_the_job_was_off() {
     world.pass(1);
     world.look();
     let pin = world.place()[0];
-    let job = world
-        .jobs
-        .local_job(pin, shoal_api::FormatLevel::NEWEST)
-        .unwrap();
+    let job = world.jobs.local_job(pin, FormatLevel::NEWEST).unwrap();
     let found = coming(&job, &job.progress, world.now.wall);
     assert_eq!(found.at, Some(first));
 }
@@ -477,10 +478,7 @@ fn agents_run_one_past_time_of_a_new_job_and_none_of_an_edit() {
     let start = |world: &mut World| {
         world.look();
         let pin = world.place()[0];
-        let job = world
-            .jobs
-            .local_job(pin, shoal_api::FormatLevel::NEWEST)
-            .unwrap();
+        let job = world.jobs.local_job(pin, FormatLevel::NEWEST).unwrap();
         let found = coming(&job, &job.progress, world.now.wall);
         (found.at, found.next, job.progress.left)
     };
@@ -554,4 +552,37 @@ fn an_agent_that_an_edit_adds_runs_no_past_time() {
         }
         world.pass(150);
     }
+}
+
+#[test]
+fn an_agent_of_level_1_gets_a_schedule_that_it_can_decode() {
+    let mut tidy = local(60, None);
+    let (months, days, nanos) = (0, 1, 0);
+    let from_gap = Step::PeriodFromGap {
+        months,
+        days,
+        nanos,
+        gap_seconds: 3_600,
+    };
+    let Trigger::Schedule(schedule) = &mut tidy.trigger else {
+        panic!("it has times");
+    };
+    schedule.step = from_gap.clone();
+    let mut world = World::new();
+    world.set("tidy", tidy).unwrap();
+    world.look();
+    let pin = world.place()[0];
+    let step = |level| match &world.jobs.local_job(pin, level).unwrap().spec.trigger {
+        Trigger::Schedule(schedule) => schedule.step.clone(),
+        Trigger::Parents(_) => panic!("it has times"),
+    };
+    assert_eq!(
+        step(FormatLevel::FIRST),
+        Step::Period {
+            months,
+            days,
+            nanos
+        }
+    );
+    assert_eq!(step(FormatLevel::NEWEST), from_gap);
 }
