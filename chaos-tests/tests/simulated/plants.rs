@@ -54,6 +54,7 @@ fn bugs_in_the_cluster_are_found() {
         "ReportBeforeCheckpoint",
         "RescindLost",
         "StopBeforeReplacement",
+        "RestartStartedRuns",
     ];
     find_all(World::Cluster, &names);
 }

@@ -32,13 +32,7 @@ pub fn place<'a>(
         Some((offer, agent, free, Placement::new(offer.id)))
     });
     let mut open: Vec<Open<'a>> = open.collect();
-    // What is for one agent alone looks at none of the others.
-    let mut of_agents: BTreeMap<AgentId, Vec<usize>> = BTreeMap::new();
-    if jobs.locals().next().is_some() {
-        for (at, (offer, ..)) in open.iter().enumerate() {
-            of_agents.entry(offer.agent).or_default().push(at);
-        }
-    }
+    let of_agents = offers_by_agent(jobs, &open);
     let mut placed = 0;
     for ((_, id), _) in jobs.queue.iter() {
         if placed == PLACEMENTS_PER_PLAN {
@@ -90,6 +84,17 @@ pub fn place<'a>(
         plan.push(placement);
     }
     plan
+}
+
+/// The positions in `open` of each agent's offers, so that a pin looks at no other offers. Empty without local jobs.
+fn offers_by_agent(jobs: &Jobs, open: &[Open<'_>]) -> BTreeMap<AgentId, Vec<usize>> {
+    let mut of_agents: BTreeMap<AgentId, Vec<usize>> = BTreeMap::new();
+    if jobs.locals().next().is_some() {
+        for (at, (offer, ..)) in open.iter().enumerate() {
+            of_agents.entry(offer.agent).or_default().push(at);
+        }
+    }
+    of_agents
 }
 
 pub(super) fn task_spec(
