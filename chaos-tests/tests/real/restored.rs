@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::said;
 use crate::nodes::{Nodes, SOON};
@@ -34,6 +34,31 @@ fn until_runs(nodes: &Nodes, master: &str, name: &str, orphan: bool) -> String {
         let id = found.and_then(|task| task["id"].as_str());
         id.map(str::to_string).ok_or_else(|| document.to_string())
     })
+}
+
+/// Deploys a service whose two instances each log their index to their volume.
+fn deploy(nodes: &Nodes, version: u32) {
+    let log = nodes.path("indexes");
+    let line = "echo $SHOAL_INSTANCE_INDEX >> data/indexes; echo $(cat data/indexes)";
+    let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 16 } });
+    let app = json!({
+        "id": "/db", "instances": 2, "cpus": 0.1, "mem": 16,
+        "cmd": format!("{line} v{version} >> {}; exec sleep 1000", log.display()),
+        "container": { "type": "MESOS", "volumes": [volume] },
+    });
+    let file = nodes.path("db.json");
+    fs::write(&file, app.to_string()).expect("a file can be written");
+    nodes.run("m1", &["apply", "--wait", &text(&file)]);
+}
+
+/// The instances of version 2 are orphans. Version 1 replaces them, each on the volume of its index.
+fn orphans_are_replaced(nodes: &Nodes) {
+    until("the service is back at version 1", SOON, || {
+        let log = fs::read_to_string(nodes.path("indexes")).unwrap_or_default();
+        let is_back = |line| log.lines().any(|own| own == line);
+        check(is_back("0 0 0 v1") && is_back("1 1 1 v1"), || log.clone())
+    });
+    nodes.run("m1", &["stop", "--wait", "/db"]);
 }
 
 fn text(path: &Path) -> String {
@@ -76,6 +101,7 @@ fn bad_files(nodes: &Nodes, good: &Path) {
 fn a_backup_begins_a_new_life() {
     let mut nodes = Nodes::cluster(3, 2, &[]);
     start_task(&nodes, "older");
+    deploy(&nodes, 1);
     let backup = nodes.path("backup");
     let file = text(&backup);
     let told = nodes.json("m1", &["backup", &file]).expect("a document");
@@ -88,6 +114,7 @@ fn a_backup_begins_a_new_life() {
         said(&again)
     );
     start_task(&nodes, "newer");
+    deploy(&nodes, 2);
 
     refused(&nodes, &backup, &nodes.path("elsewhere"), "lives");
     nodes.lose("m1");
@@ -106,6 +133,7 @@ fn a_backup_begins_a_new_life() {
     );
     nodes.start("m1", &["--roles=master"]);
     nodes.until_usable("m1", 2);
+    orphans_are_replaced(&nodes);
     until_runs(&nodes, "m1", "older", false);
     let orphan = until_runs(&nodes, "m1", "newer", true);
     let table = nodes.run("m1", &["ps"]);

@@ -124,6 +124,8 @@ catalogue! {
         "Agents given up as unreachable by this master as leader.";
     REMOVAL_PAUSED = Kind::Gauge, "shoal_agent_removal_paused", [],
         "Whether too many agents vanished together to give them up: 1 or 0.";
+    RECOVERY_AWAITED = Kind::Gauge, "shoal_recovery_awaited_agents", [],
+        "Agents that services wait for after a restore; 0 when services are not on hold.";
     SESSIONS = Kind::Gauge, "shoal_agent_sessions", [],
         "Agent sessions that this master holds.";
     STREAMS = Kind::Gauge, "shoal_framework_streams", [],

@@ -202,6 +202,12 @@ fn clients() -> Row {
                 shown(&catalogue::REMOVAL_PAUSED, &[]),
             ),
             lines(
+                "Agents awaited after a restore",
+                Unit::Count,
+                "{{instance}}",
+                shown(&catalogue::RECOVERY_AWAITED, &[]),
+            ),
+            lines(
                 "HTTP answers by endpoint",
                 Unit::PerSecond,
                 "{{endpoint}}",

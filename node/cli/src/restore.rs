@@ -150,7 +150,8 @@ fn tell(
          2. Start the other masters in empty directories with --join; `shoal quorum promote NAME` gives \
          each its vote.\n\
          Agents come back by themselves. Tasks newer than the backup keep running and are shown as \
-         orphans; those that the backup knows and that do not run any more are given up, not run again.\n",
+         orphans; those that the backup knows and that do not run any more are given up, not run again.\n\
+         Services wait up to 60 s for the agents, then replace their orphans by a rolling update.\n",
         header.cluster,
         header.index,
         contents(&replayed.state),

@@ -62,6 +62,16 @@ pub enum Plant {
     RestartStartedRuns,
     /// Reports about a job run are ignored once the run was given up.
     IgnoreLateReports,
+    /// A volume loses its index when its instance ends.
+    ForgetVolumeIndex,
+    /// System services do not follow changes of the agents.
+    IgnoreAgentChanges,
+    /// Services do not wait for the agents after a restore.
+    IgnoreRecoveryHold,
+    /// Services do not adopt orphans after a restore.
+    IgnoreOrphans,
+    /// An adopted orphan gets any free index instead of its own.
+    ForgetOrphanIndex,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

@@ -29,6 +29,8 @@ pub const CREATION_WATCH: Duration = Duration::from_secs(2);
 pub const GROUPS: usize = 100_000;
 /// Versions of everything that are remembered, by which groups are made what they were. Source: the same.
 pub const ROOT_VERSIONS: usize = 50;
+/// How long services wait for the known agents after a restore or a forced recovery. Ours.
+pub const RECOVERY_HOLD: Duration = Duration::from_secs(60);
 /// Jobs that there may be. Ours.
 pub const JOBS: usize = 200_000;
 /// Steps of one walk over a job's calendar; the next entry continues the walk. A step passes one time, or one hour

@@ -209,6 +209,7 @@ impl Join<'_> {
     /// the next update, so this goes on to the end of the effects.
     pub(crate) fn answer_for_built_in(&mut self) {
         let (mut at, mut touched) = (0, BTreeSet::new());
+        let mut quiet = Vec::new();
         loop {
             while let Some(effect) = self.applied.effects.get(at) {
                 at += 1;
@@ -216,8 +217,11 @@ impl Join<'_> {
                     let agent = *agent;
                     self.follow_homes(agent);
                     self.forget_drain(agent);
+                    self.forget_removed(agent);
                 } else if let Effect::SessionChanged { agent } = effect {
-                    self.follow_address(*agent);
+                    let agent = *agent;
+                    self.follow_address(agent);
+                    quiet.extend(self.take_report(agent));
                 } else if let Effect::Notice {
                     framework, notice, ..
                 } = effect
@@ -237,6 +241,10 @@ impl Join<'_> {
                     let (executor, agent) = (executor.clone(), *agent);
                     self.clear_homes_of(&executor, agent);
                 }
+            }
+            self.finish_reports(std::mem::take(&mut quiet), &mut touched);
+            if at < self.applied.effects.len() {
+                continue;
             }
             // Once for all that was heard of a service, as it looks at each of its instances.
             let Some(service) = touched.pop_first() else {
@@ -390,7 +398,7 @@ impl Join<'_> {
         self.want_offers(jobs_framework(), JOBS_STREAM, wants);
     }
 
-    fn ensure(&mut self, framework: FrameworkId, name: &str, stream: StreamId) {
+    pub(crate) fn ensure(&mut self, framework: FrameworkId, name: &str, stream: StreamId) {
         if self.state.offers.framework(&framework).is_none() {
             self.subscribe(framework, name, stream);
             self.enable_regions();

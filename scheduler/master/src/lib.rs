@@ -39,6 +39,7 @@ mod proposals;
 mod propose;
 mod queue;
 mod reads;
+mod recovery;
 mod replicate;
 mod requests;
 mod required_level;

@@ -677,6 +677,7 @@ impl Join<'_> {
                 let last = life::last_run(incarnation);
                 self.state.runs.begin_life(last);
                 self.state.services.begin_life(last);
+                self.begin_recovery(last);
                 let now = self.moment();
                 self.state.jobs.begin_life(last, now);
             }

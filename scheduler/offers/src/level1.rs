@@ -6,3 +6,8 @@ use shoal_api::FormatLevel;
 pub(crate) fn refuses_shrunk_agents(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
+
+/// Whether a task that is starting in a restored backup stays in that state although its agent reports it as running.
+pub(crate) fn keeps_stale_starting_state(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}

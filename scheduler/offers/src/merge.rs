@@ -413,6 +413,10 @@ impl Offers {
                 row.sequence = 1;
                 row.reported = report.state;
             });
+        } else if (row.reported, report.state) == (TaskState::Starting, TaskState::Running)
+            && !level1::keeps_stale_starting_state(context.header.level())
+        {
+            self.change_task(key, |row| row.reported = report.state);
         }
     }
 }

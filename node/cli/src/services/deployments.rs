@@ -164,6 +164,7 @@ pub fn tell_why(document: &Value) -> String {
             text += &format!("  {} {sentence}\n", count(key));
         }
     }
+    text += &tell_hold(&document["hold"]);
     if document["given_up"].is_object() {
         text += &format!(
             "  it was given up after {} failures: `shoal restart` begins anew, or `shoal resume` where its deployment \
@@ -213,6 +214,17 @@ pub fn tell_why(document: &Value) -> String {
         );
     }
     text
+}
+
+/// The hold on all services after a restore, if there is one.
+fn tell_hold(hold: &Value) -> String {
+    let (Some(agents), Some(left)) = (hold["agents"].as_u64(), hold["seconds"].as_f64()) else {
+        return String::new();
+    };
+    format!(
+        "  on hold after a restore: no instance starts or stops until all known agents have reported \
+         ({agents} missing), for at most {left:.0} s more\n"
+    )
 }
 
 /// Who made room for a service, and for whom it made some.

@@ -4,6 +4,8 @@ use metrics::{Counter, Gauge};
 use shoal_master::{Master, Stats};
 use shoal_telemetry::metrics::{catalogue, counter, gauge};
 
+use super::hold::HoldWatch;
+
 /// The handles, and what was exported last.
 pub struct Export {
     last: Stats,
@@ -23,6 +25,7 @@ pub struct Export {
     refused_messages: Counter,
     held_messages: Counter,
     paused: Gauge,
+    hold: HoldWatch,
     sessions: Gauge,
     streams: Gauge,
     applied: Gauge,
@@ -54,6 +57,7 @@ impl Export {
             refused_messages: counter(&catalogue::RAFT_MESSAGES_DROPPED, &["refused"]),
             held_messages: counter(&catalogue::RAFT_MESSAGES_DROPPED, &["disk_slow"]),
             paused: gauge(&catalogue::REMOVAL_PAUSED, &[]),
+            hold: HoldWatch::new(),
             sessions: gauge(&catalogue::SESSIONS, &[]),
             streams: gauge(&catalogue::STREAMS, &[]),
             applied: gauge(&catalogue::LEDGER_APPLIED, &[]),
@@ -102,6 +106,7 @@ impl Export {
         self.held_messages
             .increment(quorum.held_dropped - before.held_dropped);
         self.paused.set(f64::from(u8::from(stats.removal_paused)));
+        self.hold.show(master.state());
         self.sessions.set(stats.sessions as f64);
         self.streams.set(stats.streams as f64);
         self.applied.set(master.applied().0 as f64);

@@ -9,6 +9,7 @@ mod disk;
 mod export;
 mod feed;
 mod founding;
+mod hold;
 mod inbound;
 mod level;
 mod machine;

@@ -290,7 +290,8 @@ impl Services {
     }
 
     fn create(&mut self, id: &ServiceId, version: Timestamp, spec: Arc<ServiceSpec>) -> u64 {
-        let number = self.next(Counter::LastService);
+        let taken_over = self.take_unknown_number(id, &spec);
+        let number = taken_over.unwrap_or_else(|| self.next(Counter::LastService));
         let row = ServiceRow {
             number,
             spec: Arc::clone(&spec),
@@ -315,6 +316,7 @@ impl Services {
         self.remember(id, &row);
         self.services.insert(id.clone(), row);
         self.names.insert(number, Named(id.clone()));
+        self.keep_orphans(id, number);
         number
     }
 
@@ -375,6 +377,7 @@ impl Services {
             self.end(instance, out);
         }
         self.doom_homes(number, out);
+        self.remove_orphans(id, number, out);
         self.services.remove(id);
         self.names.remove(&number);
         self.scales.remove(&number);

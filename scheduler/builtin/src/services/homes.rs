@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shoal_api::operation::Change;
-use shoal_api::service::uuid;
+use shoal_api::service::{parse_uuid, uuid};
 use shoal_api::{
     AgentId, AgentInfo, Disk, InstanceId, Reservation, ReservationKind, Resource, Resources,
     ServiceId, ServiceSpec, Terms, Value, Volume,
@@ -49,6 +49,13 @@ pub fn kept(resources: &Resources, home: InstanceId) -> Resources {
         let terms = resource.terms.as_ref();
         terms.and_then(|terms| label_of(terms)) == Some(name.as_str())
     })
+}
+
+/// The home that some of these resources are reserved for.
+pub(super) fn held_by(resources: &Resources) -> Option<InstanceId> {
+    let mut labels = resources.iter().filter_map(|one| one.terms.as_deref());
+    let (service, number) = parse_uuid(labels.find_map(label_of)?)?;
+    Some(InstanceId { service, number })
 }
 
 /// Whether something is kept for any.

@@ -35,6 +35,12 @@ pub(super) fn deletes_volumes_on_removal(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
+/// Whether services carry on after a restore as if the backup were current. From level 2 they wait for the agents and
+/// adopt orphans.
+pub(super) fn ignores_restores(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
 /// The instances of one service, by what they are for its goal.
 #[derive(Default)]
 struct Census {

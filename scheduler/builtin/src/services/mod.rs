@@ -22,12 +22,14 @@ mod level1;
 mod migrate;
 mod networks;
 mod observe;
+mod orphans;
 mod partial;
 mod plan;
 mod pods;
 mod ports;
 mod preemption;
 mod rebalance;
+mod recovery;
 mod reserved;
 mod rolling;
 mod rollout;
@@ -40,6 +42,7 @@ mod system;
 mod tests;
 mod trash;
 mod trial;
+mod unknown;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,8 +53,8 @@ use shoal_api::network::Joined;
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::trash::VolumeKey;
 use shoal_api::{
-    AgentId, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot, TaskState,
-    Timestamp,
+    AgentId, InstanceId, Instant, Plant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot,
+    TaskState, Timestamp,
 };
 use shoal_ledger::{
     Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
@@ -68,11 +71,14 @@ pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
 pub use migrate::MigrationEvent;
 pub use observe::Seen;
+pub use orphans::Orphan;
 use partial::Reach;
 pub use plan::{Claim, INDEX_VARIABLE, Obstacle, obstacles, place, places};
 pub use ports::PORTS;
 pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
 pub use rebalance::Move;
+pub use recovery::Hold;
+use recovery::Recovery;
 pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,
@@ -413,6 +419,7 @@ pub struct Services {
     indexes: IndexTables,
     /// The volumes of removed services that are on their way to a trash.
     pub trash: TrashMoves,
+    recovery: Recovery,
 }
 
 impl Default for Services {
@@ -434,6 +441,7 @@ impl Default for Services {
             homes: Table::new(section(13)),
             indexes: IndexTables::default(),
             trash: TrashMoves::default(),
+            recovery: Recovery::default(),
         }
     }
 }
@@ -606,6 +614,9 @@ impl Services {
             }
             ServicesCommand::SyncAgents(services) => {
                 for service in services {
+                    if now.plants.has(Plant::IgnoreAgentChanges) {
+                        continue;
+                    }
                     self.sync_agents(service, now, out);
                     self.settle(service, now, out);
                 }
@@ -657,6 +668,7 @@ impl Services {
             match key.1 {
                 Due::Service(number) => self.settle(number, now, out),
                 Due::Deployment(number) => self.forget_done(number),
+                Due::Hold => self.release_hold(now, out),
                 Due::Home(home) => self.wipe_home(home, out),
             }
         }
@@ -702,6 +714,7 @@ impl Module for Services {
             .with(self.homes.hash())
             .with(self.indexes.hash())
             .with(self.trash.hash())
+            .with(self.recovery.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -721,6 +734,7 @@ impl Module for Services {
         self.indexes.write(writer);
         self.version_records.write_unless_empty(1, writer);
         self.trash.write(writer);
+        self.recovery.write(writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -753,6 +767,7 @@ impl Module for Services {
             homes: Table::read(section(13), VERSION, snapshot)?,
             indexes: IndexTables::read(snapshot)?,
             trash: TrashMoves::read(snapshot)?,
+            recovery: Recovery::read(snapshot)?,
         })
     }
 

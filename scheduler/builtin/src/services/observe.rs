@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_api::check::{Findings, Found};
 use shoal_api::network::Joined;
 use shoal_api::standing::Finished;
-use shoal_api::{AgentId, InstanceId, Instant, Reason, ServiceId, ServiceSpec, TaskState};
+use shoal_api::{AgentId, InstanceId, Instant, Plant, Reason, ServiceId, ServiceSpec, TaskState};
 
 use super::containers::ContainerRow;
 use super::row::Due;
@@ -241,6 +241,11 @@ impl Services {
             self.tell_of(id, placed, what, ServiceId::of_task(seen.task), out);
         }
         let restarts = self.definition_of(id).map(|spec| spec.restarts);
+        if now.plants.has(Plant::ForgetVolumeIndex)
+            && let Some(home) = self.home_of(id)
+        {
+            self.indexes.homes.remove(&home);
+        }
         self.remove_instance(id);
         self.move_out(id, out);
         let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);

@@ -431,6 +431,8 @@ pub enum Due {
     Deployment(u64),
     /// Volumes that are to be removed.
     Home(InstanceId),
+    /// The end of the hold after a restore.
+    Hold,
 }
 
 /// A counter's value.

@@ -18,6 +18,9 @@ use super::{
 impl Services {
     /// Brings a service to where it should be, and the deployments that wait for it on.
     pub fn settle(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        if self.is_on_hold(*now) {
+            return;
+        }
         self.judge(service, now, out);
         self.begin_batch(service, now);
         self.keep(service, now, out);
@@ -26,7 +29,8 @@ impl Services {
 
     /// Starts, ends and replaces instances of one service.
     pub(super) fn keep(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        let Some(goal) = self.numbered(service).map(|row| row.goal.clone()) else {
+        let row = self.numbered(service).filter(|_| !self.is_on_hold(*now));
+        let Some(goal) = row.map(|row| row.goal.clone()) else {
             return;
         };
         self.give_up(service, &goal.spec, now.time, out);

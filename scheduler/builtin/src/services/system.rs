@@ -60,6 +60,9 @@ impl Services {
 
     /// The system services that need [`ServicesCommand::SyncAgents`](super::ServicesCommand::SyncAgents).
     pub fn outdated_system_services(&self, now: Context<'_>) -> Vec<u64> {
+        if self.is_on_hold(*now) {
+            return Vec::new();
+        }
         let all = self.services.iter().map(|(_, row)| row);
         let system = all.filter(|row| row.goal.spec.kind == ServiceKind::Everywhere);
         let outdated = system.filter(|row| {
@@ -80,7 +83,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let any = InstanceId { service, number: 0 };
-        let found = self.service_of(any);
+        let found = self.service_of(any).filter(|_| !self.is_on_hold(*now));
         let Some((id, _)) = found.filter(|(_, row)| row.goal.spec.kind == ServiceKind::Everywhere)
         else {
             return;

@@ -27,6 +27,7 @@ mod files;
 mod fleet;
 mod hoarding;
 mod long;
+mod restore;
 mod silence;
 mod subscriptions;
 mod upgrade;

@@ -306,7 +306,16 @@ fn queued(view: &View, id: &ServiceId, row: &ServiceRow) -> Option<Value> {
         let first = first.map_or(since, |first| since.min(first));
         (count + 1, Some(first))
     });
-    let (since, left) = (since?, row.delay.until.since(view.time));
+    let (count, since, until) = match view.state.services.hold() {
+        // During the hold after a restore, missing instances have no rows yet.
+        Some(hold) => {
+            let there = view.state.services.instances_of(row.number).count();
+            let missing = (row.goal.instances as usize).saturating_sub(there);
+            (missing, (missing > 0).then_some(row.version), hold.until)
+        }
+        None => (count, since, row.delay.until),
+    };
+    let (since, left) = (since?, until.since(view.time));
     let (key, shown) = match row.spec.is_pod() {
         true => {
             let pod = show_pods::definition(id, &row.spec, row.version);

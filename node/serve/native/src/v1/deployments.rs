@@ -8,8 +8,8 @@ use shoal_api::service::DeploymentId;
 use shoal_api::{ServiceId, TaskState};
 use shoal_builtin::Services;
 use shoal_builtin::services::{
-    Action, ActionKind, DeploymentRow, Done, Fate, Moment, Obstacle, Placed, RoomGiven, RoomMade,
-    ServiceRow, ServicesCommand, Steer, obstacles,
+    Action, ActionKind, DeploymentRow, Done, Fate, Hold, Moment, Obstacle, Placed, RoomGiven,
+    RoomMade, ServiceRow, ServicesCommand, Steer, obstacles,
 };
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, State, View, is_within_quota};
@@ -105,6 +105,7 @@ impl Call<'_> {
             "waiting": counts.waiting,
             "deployment": deployment.map(|(id, row)| describe(&state.services, id, row)),
             "delay_seconds": (!left.is_zero() && !gave_up).then_some(left.as_secs_f64()),
+            "hold": state.services.hold().map(|hold| describe_hold(hold, view)),
             "given_up": gave_up.then(|| json!({ "failures": row.delay.tries.count })),
             "priority": row.spec.priority.map(|priority| priority.level),
             "room": row.room.as_deref().map(|room| room_made(state, room)),
@@ -114,6 +115,11 @@ impl Call<'_> {
             "agents": (counts.waiting > 0).then(|| agents(state, &id)),
         }))
     }
+}
+
+/// The hold on all services after a restore.
+fn describe_hold(hold: Hold, view: &View) -> Value {
+    json!({ "agents": hold.agents, "seconds": hold.until.since(view.time).as_secs_f64() })
 }
 
 /// At how many instances a service is kept, which a deployment that is under way or was ended may not have come to

@@ -1,0 +1,174 @@
+//! Services that a restored ledger does not know, although their tasks still run.
+//!
+//! Their orphans are instances without a service: nothing replaces or stops them. A service that is created at the
+//! same path takes over their service number, and with it the instances and their volumes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::{InstanceId, ServiceId, ServiceSpec};
+use shoal_ledger::Proto;
+
+use super::{Consequence, Context, Others, Pace, ServiceChange, Services, ServicesCommand, Wanted};
+
+/// A service number of an earlier incarnation that no current service has.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct UnknownService {
+    #[prost(string, tag = "1")]
+    path: String,
+    #[prost(bool, tag = "2")]
+    is_pod: bool,
+    /// An operator removed the service after the restore, so orphans that appear later must stop.
+    #[prost(bool, tag = "3")]
+    is_removed: bool,
+}
+
+impl Services {
+    /// Records the service of an orphan, unless the ledger knows it.
+    pub(super) fn note_service(&mut self, number: u64, path: &ServiceId, is_pod: bool) {
+        if !self.names.contains(&number) && !self.recovery.unknown.contains(&number) {
+            let row = UnknownService {
+                path: path.as_str().to_owned(),
+                is_pod,
+                is_removed: false,
+            };
+            self.recovery.unknown.insert(number, Proto(row));
+        }
+    }
+
+    /// Whether an operator has removed this service of an earlier incarnation.
+    pub(super) fn was_removed(&self, number: u64) -> bool {
+        let row = self.recovery.unknown.get(&number);
+        row.is_some_and(|row| row.0.is_removed)
+    }
+
+    /// The unknown services at a path, oldest first.
+    fn unknown_at(&self, path: &ServiceId) -> impl Iterator<Item = (u64, &UnknownService)> {
+        let all = self.recovery.unknown.iter();
+        let all = all.map(|(number, row)| (*number, &row.0));
+        all.filter(move |(_, row)| !row.is_removed && row.path == path.as_str())
+    }
+
+    /// The newest unknown service whose instances can belong to this definition.
+    fn adoptable(&self, path: &ServiceId, spec: &ServiceSpec) -> Option<u64> {
+        let same_kind = self.unknown_at(path);
+        let same_kind = same_kind.filter(|(_, row)| row.is_pod == spec.is_pod());
+        same_kind.map(|(number, _)| number).last()
+    }
+
+    /// The number for a new service that takes over the orphans at its path, if there are any.
+    pub(super) fn take_unknown_number(
+        &mut self,
+        path: &ServiceId,
+        spec: &ServiceSpec,
+    ) -> Option<u64> {
+        let number = self.adoptable(path, spec)?;
+        self.recovery.unknown.remove(&number);
+        Some(number)
+    }
+
+    /// Keeps the orphans that a new service has taken over until its deployment reaches it.
+    pub(super) fn keep_orphans(&mut self, path: &ServiceId, number: u64) {
+        let placed = self.instances_of(number);
+        let indexes: BTreeSet<u32> = placed.filter_map(|(id, _)| self.index_of(id)).collect();
+        if indexes.is_empty() {
+            return;
+        }
+        for index in &indexes {
+            self.activate(number, *index);
+        }
+        self.services.update(path, |row| {
+            row.goal.instances = indexes.len() as u32;
+            row.goal.pace = Pace::Held;
+        });
+    }
+
+    /// Extends the removal of a service to the orphans at its path, including those that are reported later.
+    pub(super) fn remove_orphans(
+        &mut self,
+        path: &ServiceId,
+        number: u64,
+        out: &mut Vec<Consequence>,
+    ) {
+        let unknown: Vec<u64> = self.unknown_at(path).map(|(number, _)| number).collect();
+        for number in unknown {
+            self.remove_unknown(path, number, out);
+        }
+        if self.recovery.is_older(number) {
+            self.mark_removed(number);
+        }
+    }
+
+    fn mark_removed(&mut self, number: u64) {
+        let row = UnknownService {
+            is_removed: true,
+            ..UnknownService::default()
+        };
+        self.recovery.unknown.insert(number, Proto(row));
+    }
+
+    /// Stops the instances of an unknown service. Its volumes stay on their agents, for the operator to destroy.
+    pub(super) fn remove_unknown(
+        &mut self,
+        path: &ServiceId,
+        number: u64,
+        out: &mut Vec<Consequence>,
+    ) {
+        let all: Vec<InstanceId> = self.instances_of(number).map(|(id, _)| id).collect();
+        for id in all {
+            let placed = self.instances.get(&id).and_then(|row| row.placed());
+            let tasks = placed.into_iter().flat_map(|placed| placed.tasks(id, path));
+            out.extend(tasks.map(|task| Consequence::Kill(task, None)));
+            self.instances.update(&id, |row| row.stage.end());
+        }
+        let homes = self.homes_of(number).filter(|(_, row)| !row.doomed);
+        for home in homes.map(|(home, _)| home).collect::<Vec<_>>() {
+            self.wiped(home);
+        }
+        self.mark_removed(number);
+    }
+
+    /// Repeats the removal and creation of each service that was removed and created again after the backup.
+    ///
+    /// Such a service has no instance left, and orphans with a newer service number run at its path.
+    pub(super) fn follow_recreated_services(
+        &mut self,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let paths = self.recovery.unknown.iter();
+        let paths = paths.filter_map(|(_, row)| ServiceId::new(&row.0.path).ok());
+        for path in paths.collect::<Vec<ServiceId>>() {
+            let Some(row) = self.services.get(&path) else {
+                continue;
+            };
+            let is_empty = self.instances_of(row.number).next().is_none();
+            let newer = self.adoptable(&path, &row.spec);
+            let Some(newer) = newer.filter(|newer| is_empty && *newer > row.number) else {
+                continue;
+            };
+            let (version, spec) = (row.version, Arc::clone(&row.spec));
+            let change = |known, wanted| ServicesCommand::Change {
+                changes: vec![ServiceChange {
+                    service: path.clone(),
+                    known,
+                    wanted,
+                }],
+                groups: Vec::new(),
+                others: Others::Cancel,
+            };
+            // The copy makes both changes one: if a limit refuses either, the service stays as it is.
+            let (mut next, mut told) = (self.clone(), Vec::new());
+            let kept = next.recovery.unknown.remove(&newer);
+            let removed = next.apply(now, change(Some(version), Wanted::Nothing), &mut told);
+            next.recovery
+                .unknown
+                .insert(newer, kept.expect("it was adoptable"));
+            let wanted = Wanted::Spec(Box::new(ServiceSpec::clone(&spec)));
+            if removed.is_ok() && next.apply(now, change(None, wanted), &mut told).is_ok() {
+                *self = next;
+                out.append(&mut told);
+            }
+        }
+    }
+}
