@@ -9,10 +9,11 @@ use shoal_api::Plants;
 use crate::invariants::{
     ACKNOWLEDGED_IS_DURABLE, APPLIED_ONCE, CONVERGENCE, DELIVERY_IS_KEPT, DRAINS_KEEP_MINIMUM,
     EQUAL_HASHES, LOSSES_ARE_NOTICED, NO_FAILED_ASSERTION, NO_OVERCOMMIT, NO_STALE_COMMAND,
-    NO_TASK_TWICE, OFFERS_CONSERVE, OFFERS_HAVE_OWNERS, ONE_END, ONE_LEADER, PAST_TIMES_STAY_PAST,
-    READS_ARE_CURRENT, RECONCILIATIONS_ARE_CURRENT, REPORTS_ARE_DURABLE, RESCINDS_ARE_TOLD,
-    STARTED_RUNS_ARE_RECORDED, TASKS_HAVE_OWNERS, THE_LIVING_ARE_NOT_FAILED, TIMES_ARE_TOLD,
-    TIMES_RUN_ONCE, UPDATES_ARE_KEPT, VOTES_ARE_KEPT,
+    NO_TASK_TWICE, OFFERS_CONSERVE, OFFERS_HAVE_OWNERS, ONE_END, ONE_LEADER, ONE_SYSTEM_INSTANCE,
+    PAST_TIMES_STAY_PAST, READS_ARE_CURRENT, RECONCILIATIONS_ARE_CURRENT, REPORTS_ARE_DURABLE,
+    RESCINDS_ARE_TOLD, RESTORES_WAIT_AND_ADOPT, STARTED_RUNS_ARE_RECORDED, TASKS_HAVE_OWNERS,
+    THE_LIVING_ARE_NOT_FAILED, TIMES_ARE_TOLD, TIMES_RUN_ONCE, UPDATES_ARE_KEPT,
+    VOLUMES_KEEP_THEIR_INDEX, VOTES_ARE_KEPT,
 };
 use crate::worlds::World;
 
@@ -88,7 +89,7 @@ const CONSERVED: &[&str] = &[OFFERS_CONSERVE, NO_FAILED_ASSERTION];
 pub const PLANTED: &[Planted] = {
     use Defect::*;
     use Plant::*;
-    use World::{Alone as A, Cluster as C, Replicas as R};
+    use World::{Alone as A, Cluster as C, Replicas as R, Services as S};
     &[
         planted(R, ForgetSync, LOST),
         planted(R, SyncLate, LOST),
@@ -159,6 +160,11 @@ pub const PLANTED: &[Planted] = {
         planted(C, Machine(RestartStartedRuns), &[DELIVERY_IS_KEPT]),
         planted(C, Machine(IgnoreLateReports), &[STARTED_RUNS_ARE_RECORDED]),
         planted(A, Machine(ForgetTimes), &[TIMES_RUN_ONCE, TIMES_ARE_TOLD]),
+        planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
+        planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
+        planted(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),
+        planted(S, Machine(IgnoreRecoveryHold), &[RESTORES_WAIT_AND_ADOPT]),
+        planted(S, Machine(IgnoreOrphans), &[RESTORES_WAIT_AND_ADOPT]),
     ]
 };
 

@@ -16,11 +16,18 @@ pub enum World {
     Cluster,
     /// The same without frameworks: agents that reach no master for most of the time run jobs by themselves.
     Alone,
+    /// The same with services only, under routine operations and restores from backups.
+    Services,
 }
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 3] = [World::Replicas, World::Cluster, World::Alone];
+    pub const ALL: [World; 4] = [
+        World::Replicas,
+        World::Cluster,
+        World::Alone,
+        World::Services,
+    ];
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -28,6 +35,7 @@ impl World {
             World::Replicas => "replicas",
             World::Cluster => "cluster",
             World::Alone => "alone",
+            World::Services => "services",
         }
     }
 
@@ -41,6 +49,7 @@ impl World {
         match self {
             World::Replicas => Replicas::new(seed, faulty, plant).run(faulty),
             World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
+            World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
             World::Alone => Cluster::alone(seed, faulty, plant).run(faulty),
         }
     }

@@ -38,7 +38,7 @@ const HELP: &str = "Runs seeds of the simulator, with M minutes of faults each, 
      With --plants it looks for every planted bug.\n";
 
 const USAGE: &str = "usage: sim [--plants] [--seeds N] [--seed S] [--minutes M] \
-     [--world replicas|cluster|alone] [--plant BUG]";
+     [--world replicas|cluster|alone|services] [--plant BUG]";
 
 /// What is asked for; nothing if that is help.
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, String> {

@@ -80,7 +80,7 @@ pub(super) struct AgentNode {
     pub(super) keeper: Keeper,
     /// The highest fence that it obeyed.
     pub(super) obeyed: Fence,
-    info: AgentInfo,
+    pub(super) info: AgentInfo,
     lends: Option<Share>,
     machine: Option<Agent>,
     disk: Disk<Records>,

@@ -291,7 +291,7 @@ impl Cluster {
         let alone = Alone::new(dice.child("jobs"));
         let (period, end) = (alone.steady[0].period, Instant::ZERO + faulty);
         let plan = plan(&mut dice.child("faults"), period, end);
-        Cluster::build(seed, plan, plant, (None, Some(alone)))
+        Cluster::build(seed, plan, plant, (None, Some(alone), None))
     }
 
     /// The faults; then the jobs go on for a while, are off, and are gone.

@@ -156,50 +156,62 @@ fn spec_after(dice: &mut Dice, old: Option<&ServiceSpec>) -> ServiceSpec {
     let (mut spec, kind) = (spec(dice), dice.below(10));
     let is_pod = old.map_or(kind < 2, ServiceSpec::is_pod);
     if is_pod {
-        let containers = ["one", "two"].map(|name| container(dice, name));
-        let overhead = Resources::scalar_of("cpus", Amount(10));
-        spec.task.resources = overhead.clone();
-        for container in &containers {
-            let sum = spec.task.resources.add(&container.task.resources);
-            sum.expect("amounts add up");
-        }
-        spec.pod = Some(Box::new(Pod {
-            containers: containers.into(),
-            overhead,
-        }));
+        spec = as_pod(spec, [container_task(dice), container_task(dice)]);
     }
     let is_resident = old.map_or((1..4).contains(&kind), ServiceSpec::is_resident);
     if is_resident {
-        spec.holding = Holding {
-            role: Role::new("data").expect("it is a role"),
-            accepts: Accepts::Both,
-            volumes: vec![KeptVolume {
-                path: Arc::from("data"),
-                size: Amount(64_000),
-            }],
-        };
+        spec = with_volume(spec);
         if let Some(old) = old {
             spec.task.resources = old.task.resources.clone();
             spec.pod = old.pod.clone();
         }
-        // As the border has it of all that have volumes.
-        spec.kind = ServiceKind::Counted;
-        spec.upgrade.surplus = 0;
-        spec.unreachable = Unreachable::Wait;
     }
     spec
 }
 
-fn container(dice: &mut Dice, name: &str) -> Container {
-    let runs = Duration::from_secs(if dice.chance(200) { 3 } else { 10_000 });
-    Container {
-        name: Arc::from(name),
-        task: template(dice, runs),
-        ports: 0,
-        health: None,
-        check: None,
-        demands: Vec::new(),
+/// Turns a service into a pod of these two tasks.
+pub(super) fn as_pod(mut spec: ServiceSpec, tasks: [TaskTemplate; 2]) -> ServiceSpec {
+    let overhead = Resources::scalar_of("cpus", Amount(10));
+    spec.task.resources = overhead.clone();
+    let mut containers = Vec::new();
+    for (name, task) in ["one", "two"].into_iter().zip(tasks) {
+        let sum = spec.task.resources.add(&task.resources);
+        sum.expect("amounts add up");
+        containers.push(Container {
+            name: Arc::from(name),
+            task,
+            ports: 0,
+            health: None,
+            check: None,
+            demands: Vec::new(),
+        });
     }
+    spec.pod = Some(Box::new(Pod {
+        containers,
+        overhead,
+    }));
+    spec
+}
+
+/// Gives a service a persistent volume, and the settings that the APIs require with one.
+pub(super) fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.holding = Holding {
+        role: Role::new("data").expect("it is a role"),
+        accepts: Accepts::Both,
+        volumes: vec![KeptVolume {
+            path: Arc::from("data"),
+            size: Amount(64_000),
+        }],
+    };
+    spec.kind = ServiceKind::Counted;
+    spec.upgrade.surplus = 0;
+    spec.unreachable = Unreachable::Wait;
+    spec
+}
+
+fn container_task(dice: &mut Dice) -> TaskTemplate {
+    let runs = Duration::from_secs(if dice.chance(200) { 3 } else { 10_000 });
+    template(dice, runs)
 }
 
 fn restarts(dice: &mut Dice) -> Restarts {

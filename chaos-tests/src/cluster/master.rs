@@ -54,7 +54,12 @@ impl MasterNode {
         MasterNode::with(node, all[at], LogImage::of(found(all)), plant)
     }
 
-    fn with(node: NodeId, raft: RaftId, image: LogImage, plant: Option<Plant>) -> MasterNode {
+    pub(super) fn with(
+        node: NodeId,
+        raft: RaftId,
+        image: LogImage,
+        plant: Option<Plant>,
+    ) -> MasterNode {
         MasterNode {
             node,
             raft,

@@ -15,6 +15,8 @@ mod handed;
 mod master;
 mod operator;
 pub mod processes;
+mod restore;
+mod services;
 mod settle;
 mod storage;
 pub mod times;
@@ -201,6 +203,8 @@ pub struct Cluster {
     times: Option<times::Times>,
     /// The same, where agents run them by themselves.
     alone: Option<alone::Alone>,
+    /// The operator of a cluster that runs only services.
+    workload: Option<services::Workload>,
     /// Faults that are at work, and when the last one began or ended.
     trouble: (usize, Instant),
     settled_at: Instant,
@@ -223,14 +227,18 @@ impl Cluster {
             begin,
             Instant::ZERO + faulty,
         );
-        Cluster::build(seed, plan, plant, (None, None))
+        Cluster::build(seed, plan, plant, (None, None, None))
     }
 
     fn build(
         seed: u64,
         plan: Vec<Planned>,
         plant: Option<Plant>,
-        (times, alone): (Option<times::Times>, Option<alone::Alone>),
+        (times, alone, workload): (
+            Option<times::Times>,
+            Option<alone::Alone>,
+            Option<services::Workload>,
+        ),
     ) -> Cluster {
         let dice = Dice::new(seed).child("cluster");
         let hosts = HOSTS;
@@ -267,6 +275,7 @@ impl Cluster {
             echoes: echo::Echoes::new(dice.child("echoes")),
             times,
             alone,
+            workload,
             trouble: (0, Instant::ZERO),
             settled_at: Instant::ZERO,
             aimed: Aimed::new(dice.child("ambushes")),
@@ -281,7 +290,7 @@ impl Cluster {
 
     /// Whether anybody uses the cluster but those who have jobs in it.
     fn has_frameworks(&self) -> bool {
-        self.times.is_none() && self.alone.is_none()
+        self.times.is_none() && self.alone.is_none() && self.workload.is_none()
     }
 
     fn begin(&mut self) {
@@ -328,6 +337,9 @@ impl Cluster {
         if self.alone.is_some() {
             return self.live_alone(calm);
         }
+        if self.workload.is_some() {
+            return self.live_with_services(calm);
+        }
         self.run_until(calm);
         self.network.set_weather(Weather::FAIR);
         for framework in &mut self.frameworks {
@@ -366,6 +378,7 @@ impl Cluster {
             ("settled after", self.settled_at.since(calm).as_secs()),
         ];
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));
+        counts.extend(self.workload.map(|own| ("restores", own.restores)));
         Report {
             seed: self.seed,
             trace: self.trace,

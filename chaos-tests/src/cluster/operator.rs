@@ -149,6 +149,9 @@ impl Cluster {
         if self.alone.is_some() {
             return self.look_after_jobs();
         }
+        if self.workload.is_some() {
+            return self.operate_services();
+        }
         let open: Vec<RunId> = self
             .newest
             .1

@@ -131,7 +131,7 @@ impl Cluster {
         Some(format!("deployment {id} does not end: {row:?}"))
     }
 
-    fn unsettled_tasks(&self) -> Option<String> {
+    pub(super) fn unsettled_tasks(&self) -> Option<String> {
         let task = self.newest.1.offers.tasks().next()?;
         Some(format!("task {} still has a row: {:?}", task.key, task.row))
     }
@@ -168,7 +168,7 @@ impl Cluster {
         found.map_or_else(|| "nothing".to_owned(), |found| format!("{:?}", found.seen))
     }
 
-    fn unsettled_world(&self) -> Option<String> {
+    pub(super) fn unsettled_world(&self) -> Option<String> {
         for (at, agent) in self.agents.iter().enumerate() {
             if let Some(process) = agent.keeper.processes().next() {
                 let key = &process.assignment.key;

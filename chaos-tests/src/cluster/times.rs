@@ -205,7 +205,7 @@ impl Cluster {
     /// One trial: jobs are added while things break, then all runs are read and judged.
     pub fn keep_times(seed: u64, terms: Terms) -> Trial {
         let times = Times::new(terms, &Dice::new(seed));
-        let mut world = Cluster::build(seed, Vec::new(), None, (Some(times), None));
+        let mut world = Cluster::build(seed, Vec::new(), None, (Some(times), None, None));
         let end = Instant::ZERO + terms.adds + terms.rest;
         if let Err(why) = unwound(|| world.run_until(end)) {
             world.tell(&Fact::Panicked(why));

@@ -21,11 +21,13 @@ mod offers_disjoint;
 mod offers_have_owners;
 mod one_end;
 mod one_leader;
+mod one_system_instance;
 mod past_times_stay_past;
 mod reads_are_current;
 mod reconciliations_are_current;
 mod reports_are_durable;
 mod rescinds_are_told;
+mod restores_wait_and_adopt;
 mod started_runs_are_recorded;
 mod tasks_have_owners;
 mod the_living_are_not_failed;
@@ -34,6 +36,7 @@ mod times_run_once;
 mod updates_are_kept;
 mod updates_are_orderly;
 mod volumes_have_one_user;
+mod volumes_keep_their_index;
 mod votes_are_kept;
 
 use std::fmt;
@@ -44,8 +47,8 @@ use shoal_api::local::LocalRun;
 use shoal_api::notice::TaskStatus;
 use shoal_api::task::Assignment;
 use shoal_api::{
-    AgentId, Fence, FrameworkId, Index, InstanceId, Instant, NodeId, OfferId, RaftId, Resources,
-    TaskKey, Term, Timestamp,
+    AgentId, AgentInfo, Fence, FrameworkId, Index, InstanceId, Instant, NodeId, OfferId, RaftId,
+    Resources, TaskKey, Term, Timestamp,
 };
 use shoal_builtin::jobs::{EndedRow, JobWrite};
 use shoal_ledger::StateHash;
@@ -73,11 +76,13 @@ pub use offers_disjoint::NAME as OFFERS_DISJOINT;
 pub use offers_have_owners::NAME as OFFERS_HAVE_OWNERS;
 pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
+pub use one_system_instance::NAME as ONE_SYSTEM_INSTANCE;
 pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use reads_are_current::NAME as READS_ARE_CURRENT;
 pub use reconciliations_are_current::NAME as RECONCILIATIONS_ARE_CURRENT;
 pub use reports_are_durable::NAME as REPORTS_ARE_DURABLE;
 pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
+pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
 pub use started_runs_are_recorded::NAME as STARTED_RUNS_ARE_RECORDED;
 pub use tasks_have_owners::NAME as TASKS_HAVE_OWNERS;
 pub use the_living_are_not_failed::NAME as THE_LIVING_ARE_NOT_FAILED;
@@ -86,6 +91,7 @@ pub use times_run_once::NAME as TIMES_RUN_ONCE;
 pub use updates_are_kept::NAME as UPDATES_ARE_KEPT;
 pub use updates_are_orderly::NAME as UPDATES_ARE_ORDERLY;
 pub use volumes_have_one_user::NAME as VOLUMES_HAVE_ONE_USER;
+pub use volumes_keep_their_index::NAME as VOLUMES_KEEP_THEIR_INDEX;
 pub use votes_are_kept::NAME as VOTES_ARE_KEPT;
 
 /// What tells apart the runs of jobs that agents run by themselves.
@@ -220,6 +226,15 @@ pub enum Fact<'a> {
         index: Index,
         /// All of it.
         state: &'a State,
+    },
+    /// All masters were replaced by new ones that start from this backup.
+    Restored(&'a State),
+    /// After the faults, services have had the time to converge.
+    Converged {
+        /// The newest ledger.
+        state: &'a State,
+        /// The agents, as they are configured.
+        agents: &'a [&'a AgentInfo],
     },
     /// Offers were used by an accept that was answered as done.
     Used {
@@ -395,6 +410,7 @@ impl Watch {
                 Box::new(drains_keep_minimum::DrainsKeepMinimum::default()),
                 Box::new(updates_are_orderly::UpdatesAreOrderly::default()),
                 Box::new(volumes_have_one_user::VolumesHaveOneUser),
+                Box::new(volumes_keep_their_index::VolumesKeepTheirIndex::default()),
                 Box::new(times_run_once::TimesRunOnce::default()),
                 Box::new(no_time_early::NoTimeEarly),
                 Box::new(past_times_stay_past::PastTimesStayPast::default()),
@@ -406,6 +422,34 @@ impl Watch {
                 Box::new(convergence::Convergence),
             ],
             violation: None,
+        }
+    }
+
+    /// The invariants of a cluster that runs only services, and that is restored from backups.
+    pub fn of_services() -> Watch {
+        let mut watch = Watch::of_cluster();
+        let own: [Box<dyn Invariant>; 2] = [
+            Box::new(one_system_instance::OneSystemInstance::default()),
+            Box::new(restores_wait_and_adopt::RestoresWaitAndAdopt::default()),
+        ];
+        watch.invariants.extend(own);
+        watch
+    }
+
+    /// Resets the invariants that remember the ledger's history, which a restore cuts off. Those that remember
+    /// processes and volumes hold across it.
+    pub fn forget_ledger(&mut self) {
+        let kept = [
+            NO_TASK_TWICE,
+            INSTANCES_STAY,
+            VOLUMES_KEEP_THEIR_INDEX,
+            ONE_SYSTEM_INSTANCE,
+        ];
+        let fresh = Watch::of_services().invariants;
+        for (invariant, fresh) in self.invariants.iter_mut().zip(fresh) {
+            if !kept.contains(&invariant.name()) {
+                *invariant = fresh;
+            }
         }
     }
 

@@ -134,7 +134,9 @@ fn not_too_many(
         !is_lost(one) && !was_lost
     });
     let there = there.count();
-    let begins = is.keys().any(|id| !was.contains_key(id));
+    // An adopted orphan is placed from the start.
+    let mut waiting = is.iter().filter(|(_, one)| one.placed().is_none());
+    let begins = waiting.any(|(id, _)| !was.contains_key(id));
     match begins && there > most as usize {
         false => Ok(()),
         true => Err(format!(

@@ -5,4 +5,5 @@ mod cluster;
 mod gossip;
 mod plants;
 mod replicas;
+mod services;
 mod times;

@@ -63,3 +63,15 @@ fn bugs_in_the_cluster_are_found() {
 fn bugs_of_agents_without_a_master_are_found() {
     find_all(World::Alone, &["ForgetTimes"]);
 }
+
+#[test]
+fn bugs_in_services_are_found() {
+    let names = [
+        "ForgetOrphanIndex",
+        "ForgetVolumeIndex",
+        "IgnoreAgentChanges",
+        "IgnoreOrphans",
+        "IgnoreRecoveryHold",
+    ];
+    find_all(World::Services, &names);
+}

@@ -1,0 +1,286 @@
+//! A cluster that runs only services, under routine operations: scaling, updates, kills, changes of agent attributes,
+//! backups and restores.
+//!
+//! After the faults each service must converge to its definition. Then all of them are removed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::service::{Constraint, Field, Rule, ServiceKind, Unreachable, Upgrade};
+use shoal_api::{
+    Amount, Attribute, AttributeValue, Dice, Incarnation, Instant, Resources, ServiceId,
+    ServiceSpec,
+};
+use shoal_builtin::Services;
+use shoal_builtin::services::{
+    InstanceRow, Others, Scale, ServiceChange, ServiceRow, ServicesCommand, Wanted,
+};
+
+use super::builtin::{any, as_pod, of_services, steady_service, with_volume};
+use super::operator::{DESK, Order};
+use super::restore::Backup;
+use super::{AGENTS, Cluster, Event, HOSTS, MASTERS, NODES, Packet};
+use crate::disk::Loss;
+use crate::faults::{self, Targets};
+use crate::invariants::{Fact, Watch};
+use crate::network::{Death, Host, Weather, between};
+use crate::plant::Plant;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The time to converge after the faults. It exceeds the hold after a restore plus a rolling update.
+const CONVERGES_WITHIN: Duration = Duration::from_secs(180);
+/// The attribute that the system service may be constrained to.
+const ATTRIBUTE: &str = "tier";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Operating,
+    Converging,
+    Removing,
+}
+
+/// The operator of this world.
+#[derive(Debug)]
+pub(super) struct Workload {
+    dice: Dice,
+    phase: Phase,
+    /// The first definition of each service.
+    services: Vec<(ServiceId, ServiceSpec)>,
+    backup: Option<Backup>,
+    pub(super) restores: u64,
+}
+
+impl Workload {
+    fn new(mut dice: Dice) -> Workload {
+        let web = definition(&mut dice);
+        let database = with_volume(definition(&mut dice));
+        let mut system = definition(&mut dice);
+        system.kind = ServiceKind::Everywhere;
+        system.task.constraints.push(Constraint {
+            field: Field::Attribute(Arc::from(ATTRIBUTE)),
+            rule: Rule::Unlike(Arc::from("edge")),
+        });
+        let services = [("/web", web), ("/db", database), ("/logs", system)];
+        let services = services.map(|(path, spec)| (ServiceId::new(path).expect("a path"), spec));
+        Workload {
+            dice,
+            phase: Phase::Operating,
+            services: services.into(),
+            backup: None,
+            restores: 0,
+        }
+    }
+
+    /// The incarnation that the last restore began.
+    fn incarnation(&self) -> Incarnation {
+        Incarnation(1 + self.restores)
+    }
+
+    /// Creates a service that is missing, or else changes one.
+    fn next_command(&mut self, services: &Services) -> Option<ServicesCommand> {
+        let dice = &mut self.dice;
+        if self.phase == Phase::Removing {
+            return of_services(dice, services, true);
+        }
+        let mut all = self.services.iter();
+        if let Some((id, spec)) = all.find(|(id, _)| services.service(id).is_none()) {
+            return Some(change(id, None, Wanted::Spec(Box::new(spec.clone()))));
+        }
+        if self.phase == Phase::Converging {
+            return None;
+        }
+        let (id, _) = &self.services[dice.below(self.services.len() as u64) as usize];
+        let row = services.service(id)?;
+        let mut spec = ServiceSpec::clone(&row.spec);
+        match dice.below(20) {
+            0 => return Some(change(id, Some(row), Wanted::Nothing)),
+            1..8 => return Some(kill(dice, services, row)),
+            8..14 if spec.kind == ServiceKind::Counted => spec.instances = 1 + dice.below(4) as u32,
+            8.. => spec.config += 1,
+        }
+        Some(change(id, Some(row), Wanted::Spec(Box::new(spec))))
+    }
+}
+
+/// A service whose instances are small enough to fit on every agent.
+fn definition(dice: &mut Dice) -> ServiceSpec {
+    let mut spec = steady_service(dice, 2);
+    spec.task.constraints.clear();
+    spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+    spec.upgrade = Upgrade {
+        minimum: any(dice, [500, 1000]),
+        surplus: any(dice, [500, 1000]),
+    };
+    if dice.chance(300) {
+        spec.unreachable = Unreachable::Wait;
+    }
+    if !dice.chance(250) {
+        return spec;
+    }
+    let tasks = [spec.task.clone(), spec.task.clone()];
+    as_pod(spec, tasks)
+}
+
+fn change(service: &ServiceId, known: Option<&ServiceRow>, wanted: Wanted) -> ServicesCommand {
+    ServicesCommand::Change {
+        changes: vec![ServiceChange {
+            service: service.clone(),
+            known: known.map(|row| row.version),
+            wanted,
+        }],
+        groups: Vec::new(),
+        others: Others::Cancel,
+    }
+}
+
+/// Kills most instances of a service at once, so that several volumes are vacant together.
+fn kill(dice: &mut Dice, services: &Services, row: &ServiceRow) -> ServicesCommand {
+    let all = services.instances_of(row.number).map(|(id, _)| id);
+    ServicesCommand::Kill {
+        instances: all.filter(|_| dice.chance(700)).collect(),
+        scale: match dice.chance(200) {
+            true => Scale::Wipe,
+            false => Scale::Keep,
+        },
+    }
+}
+
+impl Cluster {
+    /// A cluster that runs only services, with faults for the duration `faulty`.
+    pub fn of_services(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
+        let dice = Dice::new(seed).child("services");
+        let targets = Targets {
+            hosts: HOSTS,
+            nodes: NODES,
+            wipeable: MASTERS,
+        };
+        let (begin, end) = (Instant::ZERO + 10 * SECOND, Instant::ZERO + faulty);
+        let plan = faults::draw(&mut dice.child("faults"), targets, begin, end);
+        let workload = Workload::new(dice.child("workload"));
+        let mut world = Cluster::build(seed, plan, plant, (None, None, Some(workload)));
+        world.watch = Watch::of_services();
+        world
+    }
+
+    /// Runs the faults, the convergence and the removal.
+    pub(super) fn live_with_services(&mut self, calm: Instant) {
+        self.run_until(calm);
+        self.network.set_weather(Weather::FAIR);
+        self.enter(Phase::Converging);
+        // The second round gives the leader's periodic decisions time to act on the result of the first.
+        let end = calm + CONVERGES_WITHIN;
+        let open = self
+            .settle_by(end, Cluster::unconverged)
+            .or_else(|| self.settle_by(end, Cluster::unconverged));
+        let agents: Vec<_> = self.agents.iter().map(|agent| &agent.info).collect();
+        let fact = Fact::Converged {
+            state: &self.newest.1,
+            agents: &agents,
+        };
+        self.watch.tell(self.queue.now(), &fact);
+        self.settled_at = self.queue.now();
+        self.enter(Phase::Removing);
+        let end = self.queue.now() + CONVERGES_WITHIN;
+        if let Some(what) = open.or_else(|| self.settle_by(end, Cluster::unremoved)) {
+            self.tell(&Fact::Unsettled(what));
+        }
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        if let Some(workload) = &mut self.workload {
+            workload.phase = phase;
+        }
+    }
+
+    /// Performs the next operation.
+    pub(super) fn operate_services(&mut self) {
+        let Some(workload) = &mut self.workload else {
+            return;
+        };
+        let wait = between(&mut workload.dice, SECOND / 10, 2 * SECOND);
+        self.queue.push(self.queue.now() + wait, Event::Operate);
+        let is_operating = workload.phase == Phase::Operating;
+        let is_founded = self.newest.1.charter.identity().is_some();
+        match workload.dice.below(20) {
+            0..=3 if is_operating && is_founded && workload.backup.is_none() => {
+                workload.backup = Some(self.newest.clone());
+            }
+            4 | 5 if is_operating && workload.backup.is_some() => {
+                workload.restores += 1;
+                let backup = workload.backup.take().expect("the guard checked it");
+                let incarnation = workload.incarnation();
+                self.restore(backup, incarnation);
+            }
+            6 | 7 if is_operating => {
+                let agent = workload.dice.below(AGENTS as u64) as usize;
+                self.toggle_attribute(agent);
+            }
+            _ => {
+                let to = Host(workload.dice.below(MASTERS as u64) as usize);
+                if let Some(command) = workload.next_command(&self.newest.1.services) {
+                    self.send_datagram(DESK, to, Packet::Order(Order::Services(command)));
+                }
+            }
+        }
+    }
+
+    /// Restarts an agent with or without the attribute that excludes the system service.
+    fn toggle_attribute(&mut self, agent: usize) {
+        let attributes = &mut self.agents[agent].info.attributes;
+        if attributes.pop().is_none() {
+            attributes.push(Attribute {
+                name: Arc::from(ATTRIBUTE),
+                value: AttributeValue::Text(Arc::from("edge")),
+            });
+        }
+        let host = Host(MASTERS + agent);
+        if self.hosts.get(host).up {
+            self.crash(host, Death::Process, Loss::UnderWay);
+            self.queue
+                .push(self.queue.now() + SECOND / 2, Event::Start { host });
+        }
+    }
+
+    /// The first difference between the services and their definitions.
+    fn unconverged(&self) -> Option<String> {
+        let state = &self.newest.1;
+        let workload = self.workload.as_ref()?;
+        if state.incarnation() != workload.incarnation() {
+            return Some("the restored masters have not started".to_owned());
+        }
+        let connected = state.offers.agents().filter(|(_, row)| row.is_connected());
+        if connected.count() != AGENTS {
+            return Some("an agent is not connected".to_owned());
+        }
+        if let Some(hold) = state.services.hold() {
+            return Some(format!("services are on hold: {hold:?}"));
+        }
+        for (id, _) in &workload.services {
+            let Some(row) = state.services.service(id) else {
+                return Some(format!("{id} does not exist"));
+            };
+            let is_current = |one: &InstanceRow| {
+                one.configured == row.configured && one.placed().is_some_and(|at| at.serves())
+            };
+            let all: Vec<_> = state.services.instances_of(row.number).collect();
+            let is_system = row.spec.kind == ServiceKind::Everywhere;
+            let has_all = is_system || all.len() == row.spec.instances as usize;
+            if !has_all || !all.iter().all(|(_, one)| is_current(one)) {
+                return Some(format!("{id} wants {:?} and has {all:?}", row.goal));
+            }
+        }
+        None
+    }
+
+    /// The first thing that is left of the removed services.
+    fn unremoved(&self) -> Option<String> {
+        let services = &self.newest.1.services;
+        if let Some((id, _)) = services.services().next() {
+            return Some(format!("{id} is not removed"));
+        }
+        if services.has_homes() {
+            return Some("a volume is not destroyed".to_owned());
+        }
+        self.unsettled_tasks().or_else(|| self.unsettled_world())
+    }
+}

@@ -1,0 +1,17 @@
+//! Services under routine operations, faults and restores.
+
+use std::time::Duration;
+
+use chaos_tests::worlds::World;
+
+#[test]
+fn services_converge_and_keep_their_volumes() {
+    let mut restores = 0;
+    for seed in 1..=10 {
+        let report = World::Services.run(seed, Duration::from_secs(60), None);
+        assert_eq!(report.violation, None, "seed {seed}");
+        let counted = report.counts.iter().find(|(name, _)| *name == "restores");
+        restores += counted.map_or(0, |(_, count)| *count);
+    }
+    assert!(restores >= 10, "only {restores} restores");
+}
