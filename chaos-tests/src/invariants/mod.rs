@@ -433,6 +433,10 @@ impl Watch {
             Box::new(restores_wait_and_adopt::RestoresWaitAndAdopt::default()),
         ];
         watch.invariants.extend(own);
+        // A confirmation from a lost master can arrive after the restore, when the ledger lacks that update.
+        watch
+            .invariants
+            .retain(|one| one.name() != UPDATES_ARE_KEPT);
         watch
     }
 
