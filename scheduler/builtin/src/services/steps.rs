@@ -226,10 +226,9 @@ impl Services {
                 self.sync_agents(action.number, now, out);
             }
             self.services.update(&action.service, |row| {
-                if row.number == action.number {
-                    if let Some(first) = first_stop(row, action.kind).filter(|_| is_judged) {
-                        row.goal.pace = Pace::Upto(first);
-                    }
+                let first = first_stop(row, action.kind).filter(|_| is_judged);
+                if let Some(first) = first.filter(|_| row.number == action.number) {
+                    row.goal.pace = Pace::Upto(first);
                 }
             });
             self.remind_of_limit(action.number);
