@@ -221,9 +221,6 @@ pub fn task(
         "localVolumes": local_volumes(services, (id, row), own),
         "role": row.spec.holding.role.as_str(),
     });
-    if let Some(index) = services.index_of(own) {
-        task["instanceIndex"] = json!(index);
-    }
     if let Some(started) = placed.started {
         task["startedAt"] = json!(started.to_string());
     }

@@ -106,9 +106,6 @@ pub fn instance(
         "lastChanged": since,
         "role": spec.holding.role.as_str(),
     });
-    if let Some(index) = services.index_of(own) {
-        shown["instanceIndex"] = json!(index);
-    }
     if let Some(why) = why {
         shown["message"] = json!(why);
     }
