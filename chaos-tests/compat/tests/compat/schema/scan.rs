@@ -181,7 +181,9 @@ fn attributes(all: &[Attribute], name: &str) -> String {
 }
 
 fn shape(fields: &Fields) -> String {
-    let list = fields.iter().map(describe).collect::<Vec<_>>().join(", ");
+    let is_encoded = |field: &&syn::Field| attributes(&field.attrs, "serde") != " #[serde(skip)]";
+    let encoded = fields.iter().filter(is_encoded);
+    let list = encoded.map(describe).collect::<Vec<_>>().join(", ");
     match fields {
         Fields::Named(_) => format!(" {{ {list} }}"),
         Fields::Unnamed(_) => format!("({list})"),
