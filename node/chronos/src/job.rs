@@ -507,7 +507,9 @@ fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
             Pattern::new(value)?;
         }
         let field = match field.as_str() {
-            "hostname" => Field::Hostname,
+            "hostname" | "@hostname" => Field::Hostname,
+            "@region" => Field::Region,
+            "@zone" => Field::Zone,
             name => Field::Attribute(Arc::from(name)),
         };
         Ok(Constraint { field, rule })
@@ -658,6 +660,14 @@ mod tests {
         ] {
             assert!(job(bad.clone(), Dialect::Three).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn constraints_can_name_the_region_and_the_zone() {
+        let all = [["@region", "EQUALS", "a"], ["@zone", "LIKE", "b"]];
+        let read = constraints(json!({ "constraints": all }).as_object().unwrap()).unwrap();
+        let fields: Vec<Field> = read.into_iter().map(|one| one.field).collect();
+        assert_eq!(fields, [Field::Region, Field::Zone]);
     }
 
     #[test]

@@ -259,6 +259,51 @@ fn a_job_comes_to_an_agent_by_its_own_offer() {
 }
 
 #[test]
+fn a_job_uses_a_remote_agent_only_if_a_constraint_asks_for_it() {
+    use shoal_api::service::{Constraint, Field, Rule};
+    use shoal_api::{Attribute, AttributeValue, FaultDomain};
+
+    let mut far = info("b");
+    let (region, zone) = (Arc::<str>::from("far"), Arc::from("z"));
+    let asks = Constraint {
+        field: Field::Region,
+        rule: Rule::Is(Arc::clone(&region)),
+    };
+    far.attributes = vec![Attribute {
+        name: Arc::from(""),
+        value: AttributeValue::Domain(FaultDomain { region, zone }),
+    }];
+    let offer = Offer {
+        id: OfferId {
+            origin: Origin(1),
+            number: 0,
+        },
+        framework: FrameworkId::new("shoal-jobs").unwrap(),
+        agent: other(),
+        role: Role::any(),
+        resources: far.resources.clone(),
+    };
+    for (constraints, placed) in [(vec![], 0), (vec![asks], 1)] {
+        let (mut world, mut job) = (World::new(), local(60, None));
+        job.task.constraints = constraints;
+        world.set("tidy", job).unwrap();
+        let candidate = Candidate {
+            info: &far,
+            registered: world.now.wall,
+        };
+        let there = BTreeMap::from([(other(), candidate)]);
+        let (number, time) = (world.jobs.locals().next().unwrap(), world.now.time);
+        let repin = |region| world.jobs.repin(number, &there, |_| true, region, time);
+        assert_eq!(repin(Some("home")).iter().count(), placed);
+        let order = repin(None).unwrap();
+        world.apply(JobsCommand::Pin(order)).unwrap();
+        let level = |_| FormatLevel::NEWEST;
+        let plan = place(&world.jobs, [&offer], |_| Some(&far), level, Some("home"));
+        assert_eq!(plan.placements.len(), placed);
+    }
+}
+
+#[test]
 fn an_agent_finds_its_times_by_itself() {
     let mut world = World::new();
     world.set("tidy", local(60, Some(5))).unwrap();
