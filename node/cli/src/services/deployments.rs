@@ -178,6 +178,10 @@ pub fn tell_why(document: &Value) -> String {
         text += &format!("  of {} connected agents\n", count("connected"));
         for (key, sentence) in [
             ("free_enough", "have room: it should start in a moment"),
+            (
+                "not_schedulable",
+                "have room, but are cordoned, drained or out of disk space",
+            ),
             ("quota_limit", "have room, but its role's quota has none"),
             ("excluded_by_constraints", "are excluded by its constraints"),
             ("cpus", "have too little of cpus free"),

@@ -6,11 +6,11 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::service::DeploymentId;
 use shoal_api::{ServiceId, TaskState};
-use shoal_builtin::Services;
 use shoal_builtin::services::{
     Action, ActionKind, DeploymentRow, Done, Fate, Hold, Moment, Obstacle, Placed, RoomGiven,
     RoomMade, ServiceRow, ServicesCommand, Steer, obstacles,
 };
+use shoal_builtin::{Fleet, Services};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, State, View, is_within_quota};
 use shoal_serve_core::authorization;
@@ -164,15 +164,17 @@ fn room_given(given: &RoomGiven) -> Value {
 fn agents(state: &State, id: &ServiceId) -> Value {
     let offers = &state.offers;
     let connected = offers.agents().filter(|(_, agent)| agent.is_connected());
-    let free = connected.map(|(id, agent)| (id, &agent.free));
+    let connected: Vec<_> = connected.collect();
+    let free = connected.iter().map(|(id, agent)| (*id, &agent.free));
     let fleet = state.fleet();
     let now = Moment::new(state.charter.time(), shoal_host::clock::calendar());
     let found = obstacles(&state.services, id, free, now.with(&fleet));
     let row = state.services.service(id);
     let has_quota = row.is_none_or(|row| is_within_quota(offers, &row.goal.spec));
     let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
-    for obstacle in &found {
+    for ((agent, _), obstacle) in connected.iter().zip(&found) {
         let name = match obstacle {
+            None if !fleet.is_schedulable(*agent) => "not_schedulable",
             None if has_quota => "free_enough",
             None => "quota_limit",
             Some(Obstacle::Constraint) => "excluded_by_constraints",
