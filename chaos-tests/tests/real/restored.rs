@@ -42,13 +42,13 @@ fn deploy(nodes: &Nodes, version: u32) {
     let line = "echo $SHOAL_INSTANCE_INDEX >> data/indexes; echo $(cat data/indexes)";
     let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 16 } });
     let app = json!({
-        "id": "/db", "instances": 2, "cpus": 0.1, "mem": 16,
+        "id": "/db", "instances": 2, "cpus": 0.1, "mem": 16, "portDefinitions": [],
         "cmd": format!("{line} v{version} >> {}; exec sleep 1000", log.display()),
         "container": { "type": "MESOS", "volumes": [volume] },
     });
     let file = nodes.path("db.json");
     fs::write(&file, app.to_string()).expect("a file can be written");
-    nodes.run("m1", &["apply", "--wait", &text(&file)]);
+    nodes.run("m1", &["apply", "--wait", "--timeout=90", &text(&file)]);
 }
 
 /// The instances of version 2 are orphans. Version 1 replaces them, each on the volume of its index.
@@ -58,7 +58,7 @@ fn orphans_are_replaced(nodes: &Nodes) {
         let is_back = |line| log.lines().any(|own| own == line);
         check(is_back("0 0 0 v1") && is_back("1 1 1 v1"), || log.clone())
     });
-    nodes.run("m1", &["stop", "--wait", "/db"]);
+    nodes.run("m1", &["stop", "--wait", "--timeout=90", "/db"]);
 }
 
 fn text(path: &Path) -> String {
