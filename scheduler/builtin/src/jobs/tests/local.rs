@@ -297,7 +297,7 @@ fn a_job_uses_a_remote_agent_only_if_a_constraint_asks_for_it() {
         assert_eq!(repin(Some("home")).iter().count(), placed);
         let order = repin(None).unwrap();
         world.apply(JobsCommand::Pin(order)).unwrap();
-        let level = |_| FormatLevel::NEWEST;
+        let level = |_: &AgentInfo| FormatLevel::NEWEST;
         let plan = place(&world.jobs, [&offer], |_| Some(&far), level, Some("home"));
         assert_eq!(plan.placements.len(), placed);
     }
