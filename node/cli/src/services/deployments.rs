@@ -144,6 +144,32 @@ pub fn steer(
     confirm(form, &done, &line)
 }
 
+/// How many agents have each reason not to take the next instance.
+fn agent_counts(agents: &serde_json::Map<String, Value>) -> String {
+    let count = |key: &str| agents.get(key).and_then(Value::as_u64).unwrap_or_default();
+    let mut text = format!("  of {} connected agents\n", count("connected"));
+    for (key, sentence) in [
+        ("free_enough", "have room: it should start in a moment"),
+        (
+            "not_schedulable",
+            "have room, but are cordoned, drained or out of disk space",
+        ),
+        ("quota_limit", "have room, but its role's quota has none"),
+        ("excluded_by_constraints", "are excluded by its constraints"),
+        ("cpus", "have too little of cpus free"),
+        ("mem", "have too little of mem free"),
+        ("disk", "have too little of disk free"),
+        ("gpus", "have too little of gpus free"),
+        ("ports", "have the ports not free"),
+        ("volumes", "do not have its volumes, which it waits for"),
+    ] {
+        if count(key) > 0 {
+            text += &format!("  {:>6} {sentence}\n", count(key));
+        }
+    }
+    text
+}
+
 /// Why a service is not as it should be, for people.
 pub fn tell_why(document: &Value) -> String {
     let at = |pointer: &str| printable(&text_at(document, pointer));
@@ -174,27 +200,7 @@ pub fn tell_why(document: &Value) -> String {
     } else if let Some(left) = document["delay_seconds"].as_f64() {
         text += &format!("  after failures nothing is started for {left:.0} s\n");
     } else if let Some(agents) = document["agents"].as_object() {
-        let count = |key: &str| agents.get(key).and_then(Value::as_u64).unwrap_or_default();
-        text += &format!("  of {} connected agents\n", count("connected"));
-        for (key, sentence) in [
-            ("free_enough", "have room: it should start in a moment"),
-            (
-                "not_schedulable",
-                "have room, but are cordoned, drained or out of disk space",
-            ),
-            ("quota_limit", "have room, but its role's quota has none"),
-            ("excluded_by_constraints", "are excluded by its constraints"),
-            ("cpus", "have too little of cpus free"),
-            ("mem", "have too little of mem free"),
-            ("disk", "have too little of disk free"),
-            ("gpus", "have too little of gpus free"),
-            ("ports", "have the ports not free"),
-            ("volumes", "do not have its volumes, which it waits for"),
-        ] {
-            if count(key) > 0 {
-                text += &format!("  {:>6} {sentence}\n", count(key));
-            }
-        }
+        text += &agent_counts(agents);
     }
     if document["deployment"].is_object() {
         let far = how_far(&document["deployment"]);
