@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shoal_api::service::ServiceKind;
 use shoal_api::{Index, InstanceId, Instant, ServiceId, TaskState};
 use shoal_builtin::Services;
 use shoal_builtin::services::{ActionKind, Fate, Goal, InstanceRow, Pace, ServiceRow};
@@ -67,7 +68,10 @@ impl UpdatesAreOrderly {
                 is_twin && twin.configured == one.configured && stays(twin)
             })
         };
-        let (mut left, mut ended) = (0, None);
+        // Orphans that this entry adopted serve too.
+        let adopted = is.iter().filter(|(id, _)| !was.contains_key(id));
+        let adopted = adopted.filter(|(_, one)| stays(one) && serves(one, goal, time));
+        let (mut left, mut ended) = (adopted.count() as u32, None);
         for (id, before) in was {
             let Some(now) = is.get(id) else {
                 // It may have served until a moment ago.
@@ -77,6 +81,7 @@ impl UpdatesAreOrderly {
             let (served, serves) = (serves(before, goal, time), serves(now, goal, time));
             match (stays(before), stays(now)) {
                 (true, false) if self.unwanted.contains(id) => return Ok(()),
+                (true, false) if has_lost_its_place(services, goal, *id) => {}
                 (true, false) if served && serves && !is_duplicate(*id, now) => ended = Some(id),
                 (_, true) => left += u32::from(served || serves),
                 (_, false) => {}
@@ -89,6 +94,18 @@ impl UpdatesAreOrderly {
             )),
         }
     }
+}
+
+/// Whether an instance stops for a reason other than an update: its agent no longer matches its system service, or
+/// an orphan shows that its volumes were given up after the backup.
+fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool {
+    let home = services.home_of(id).and_then(|home| services.home(home));
+    let mut active = services.indexes_of(id.service);
+    let is_unbound = services
+        .index_of(id)
+        .is_some_and(|own| active.all(|index| index != own));
+    home.is_some_and(|home| home.doomed)
+        || (is_unbound && goal.spec.kind == ServiceKind::Everywhere)
 }
 
 /// Whether a service is kept at the same, and made no room for another one.
