@@ -3,7 +3,7 @@
 //! and no id of a framework runs in two places at one time. Who asks for it is started again by its agent, but
 //! never beside itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use shoal_api::{FrameworkId, LaunchIndex, NodeId, TaskId};
 
@@ -14,7 +14,7 @@ pub const NAME: &str = "no task twice";
 
 #[derive(Debug, Default)]
 pub(super) struct NoTaskTwice {
-    started: BTreeSet<(FrameworkId, TaskId, LaunchIndex)>,
+    started: BTreeMap<(FrameworkId, TaskId, LaunchIndex), NodeId>,
     running: BTreeMap<(FrameworkId, TaskId), NodeId>,
 }
 
@@ -32,16 +32,17 @@ impl Invariant for NoTaskTwice {
         } = fact
         {
             let name = (task.framework.clone(), task.task.clone());
-            if !self
-                .started
-                .insert((name.0.clone(), name.1.clone(), task.launch))
-                && !restarts
-            {
+            let launch = (name.0.clone(), name.1.clone(), task.launch);
+            if self.started.insert(launch, *node).is_some() && !restarts {
                 return Err(format!("{task} is started again, on node {node}"));
             }
             if let Some(other) = self.running.insert(name, *node) {
                 return Err(format!("{task} runs on node {node} and on node {other}"));
             }
+        }
+        // An agent that lost its disk keeps its node id here, and cannot know what it had started.
+        if let Fact::Forgot { node } = fact {
+            self.started.retain(|_, own| own != node);
         }
         if let Fact::Stopped { task } = fact {
             self.running
