@@ -7,9 +7,10 @@ use shoal_keeper::protocol::{Body, Confinement, End, Request, State};
 
 use crate::harness::{Keeper, alive, ended, shell};
 
-/// Reports TERM, waits for the gate `finish`, and saves its work.
+/// Reports TERM, waits for the gate `finish`, and saves its work. Its child opens the gate `ready`, because a child
+/// still has the trap until it calls exec, and would lose a TERM.
 const SERVER: &str = "trap 'echo >> terms; echo > ready; read x < finish; echo > saved; exit' TERM
-echo $$ > pid; sleep 1000 & echo > ready; wait";
+echo $$ > pid; sh -c 'echo > ready; exec sleep 1000' & wait";
 
 const LONG_MS: u64 = 1_000_000;
 
@@ -40,7 +41,7 @@ fn a_task_ends_when_its_last_process_has_exited() {
     for command in [
         "sh server; echo > after",
         "setsid sh server; echo > after",
-        "(setsid sh server &); sleep 1000",
+        "sleep 1000 & (setsid sh server &); wait",
     ] {
         let keeper = Keeper::start();
         let finish = keeper.gate("finish");
