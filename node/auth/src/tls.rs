@@ -1,13 +1,15 @@
-//! How this node trusts who it calls by TLS: as the machine does, or not at all, where a task is asked whether it lives.
+//! TLS configuration for outgoing connections: which servers are trusted, and which certificate is presented.
+
+mod verifier;
 
 use std::sync::{Arc, OnceLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+
+use self::verifier::Verifier;
 
 /// What does the arithmetic.
 #[expect(
@@ -18,44 +20,52 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The authorities that this machine trusts, read once.
-///
-/// # Errors
-/// It trusts none.
-pub fn trusting() -> Result<Arc<ClientConfig>, String> {
-    static TRUST: OnceLock<Arc<ClientConfig>> = OnceLock::new();
-    if let Some(known) = TRUST.get() {
-        return Ok(Arc::clone(known));
-    }
-    let mut roots = RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    roots.add_parsable_certificates(found.certs);
-    if roots.is_empty() {
-        return Err("this machine trusts no authority: install its ca-certificates".to_owned());
-    }
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::clone(TRUST.get_or_init(|| Arc::new(config))))
+/// The certificates that a client trusts and presents. The default trusts the machine's CA certificates.
+#[derive(Debug, Default)]
+pub struct Trust {
+    /// Trusted in addition to the machine's: CA certificates, or a server's own certificate.
+    pub certificates: Vec<CertificateDer<'static>>,
+    /// A client certificate chain and its key.
+    pub identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
+    /// Accepts every server certificate.
+    pub skip_verification: bool,
 }
 
-/// Why a server is not trusted, for people. The library has sentences for a wrong name or time, and for the rest only
-/// the names of its own cases, with their bytes.
-pub fn doubt(error: &std::io::Error) -> String {
-    let Some(Error::InvalidCertificate(why)) =
-        error.get_ref().and_then(|inner| inner.downcast_ref())
-    else {
-        return error.to_string();
-    };
+impl Trust {
+    /// Builds the configuration. The machine's CA certificates are not read before the first handshake.
+    ///
+    /// # Errors
+    /// The client certificate and its key are invalid or do not match.
+    pub fn config(self) -> Result<ClientConfig, String> {
+        let provider = provider();
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier: Arc<dyn ServerCertVerifier> = match self.skip_verification {
+            true => Arc::new(Anybody(algorithms.supported_schemes())),
+            false => Arc::new(Verifier::new(self.certificates, algorithms)),
+        };
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports the default versions")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        match self.identity {
+            Some((chain, key)) => builder
+                .with_client_auth_cert(chain, key)
+                .map_err(|error| format!("the client certificate cannot be used: {error}")),
+            None => Ok(builder.with_no_client_auth()),
+        }
+    }
+}
+
+/// Explains why a certificate was rejected. rustls has readable messages only for a wrong name, time or purpose.
+pub fn rejection(why: &CertificateError) -> String {
     match why {
         CertificateError::ExpiredContext { .. }
         | CertificateError::NotValidYetContext { .. }
         | CertificateError::NotValidForNameContext { .. }
         | CertificateError::InvalidPurposeContext { .. } => why.to_string(),
-        _ => "its certificate is not that of a server, signed by an authority that this machine trusts; add the \
-              authority to the machine's ca-certificates, or name a file with it in SSL_CERT_FILE, and start this node again"
+        _ => "its certificate is not signed by a CA that this machine trusts; add the CA to the machine's \
+              ca-certificates or set SSL_CERT_FILE, and start shoal again"
             .to_owned(),
     }
 }
@@ -65,17 +75,11 @@ pub fn doubt(error: &std::io::Error) -> String {
 pub fn unverified() -> Arc<ClientConfig> {
     static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
     let config = CONFIG.get_or_init(|| {
-        let provider = provider();
-        let schemes = provider
-            .signature_verification_algorithms
-            .supported_schemes();
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("the provider has what these versions need")
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Anybody(schemes)))
-            .with_no_client_auth();
-        Arc::new(config)
+        let trust = Trust {
+            skip_verification: true,
+            ..Trust::default()
+        };
+        Arc::new(trust.config().expect("it has no client certificate"))
     });
     Arc::clone(config)
 }
@@ -126,18 +130,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_doubt_is_told_in_words() {
-        let told = |why| doubt(&std::io::Error::other(Error::InvalidCertificate(why)));
+    fn a_rejection_is_explained() {
         let bytes = CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
             signature_algorithm_id: vec![6, 8],
             public_key_algorithm_id: vec![6, 7],
         };
         for why in [CertificateError::UnknownIssuer, bytes] {
-            assert!(told(why).contains("ca-certificates"));
+            assert!(rejection(&why).contains("ca-certificates"));
         }
         let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let (time, not_after) = (at(9), at(2));
-        assert!(told(CertificateError::ExpiredContext { time, not_after }).contains("expired"));
-        assert_eq!(doubt(&std::io::Error::other("reset")), "reset");
+        assert!(
+            rejection(&CertificateError::ExpiredContext { time, not_after }).contains("expired")
+        );
     }
 }

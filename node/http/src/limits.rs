@@ -56,6 +56,15 @@ pub const HTTP_STREAM_PIECES: usize = 16;
 /// How long a client or an agent may read nothing of much that waits for it, before it is cut off.
 pub const UNREAD: Duration = Duration::from_secs(20);
 
+/// How long an outgoing request may take to resolve a name, connect and complete the TLS handshake. The addresses of
+/// one family share this time; the other family starts after 300 ms. Longer: the request fails.
+pub const OUTGOING_CONNECT: Duration = Duration::from_secs(15);
+/// How long the server of an outgoing request may send nothing. Longer: the request fails. Source: Mesos,
+/// `fetcher_stall_timeout`.
+pub const OUTGOING_STALL: Duration = Duration::from_secs(60);
+/// Redirects that an outgoing request follows. More: the request fails. Source: Go's `net/http`.
+pub const OUTGOING_REDIRECTS: usize = 10;
+
 const _: () = assert!(HTTP_BODY.as_secs() < HTTP_HEAD.as_secs());
 
 const _: () = assert!(HTTP_BODY_BYTES < HTTP_BODIES_BYTES / 4);

@@ -52,11 +52,10 @@ pub async fn ask(
     }
     let name = ServerName::try_from(bare.to_owned());
     let name = name.map_err(|_| format!("{host} is no name that a certificate can have"))?;
-    let stream = TlsConnector::from(tls::trusting()?)
+    let stream = TlsConnector::from(std::sync::Arc::new(tls::Trust::default().config()?))
         .connect(name, stream)
         .await;
-    let stream =
-        stream.map_err(|error| format!("{host}:{port} is not trusted: {}", tls::doubt(&error)))?;
+    let stream = stream.map_err(|error| format!("{host}:{port} is not trusted: {error}"))?;
     send(stream, request).await
 }
 

@@ -301,8 +301,7 @@ async fn who_is_not_trusted_is_not_believed() {
         fetch(&[uri], sandbox.path(), PLAIN, Cancel::default())
     });
     let why = blocking.await.unwrap().unwrap_err();
-    let known = ["is not trusted", "trusts no authority"];
-    assert!(known.iter().any(|part| why.contains(part)), "{why}");
+    assert!(why.contains("is not trusted"), "{why}");
 }
 
 /// A task gets nothing that its user could not read itself.
