@@ -8,6 +8,7 @@ use serde_json::Value;
 use shoal_api::job::News;
 use shoal_auth::credentials;
 
+use super::chat::Chat;
 use super::form::Words;
 use super::template::{Shape, Template};
 use crate::limits::NOTIFY_CHANNELS;
@@ -55,8 +56,8 @@ pub enum Way {
 pub enum PostForm {
     /// All that is known, as JSON, signed with a secret if there is one.
     Webhook(Option<String>),
-    /// As Slack and Mattermost take it.
-    Text,
+    /// A chat message.
+    Chat(Chat),
 }
 
 /// By which server, from whom, to whom.
@@ -178,8 +179,8 @@ fn words(entry: &Entry) -> Result<Words, String> {
 
 fn channel(entry: Entry) -> Result<Channel, String> {
     let words = words(&entry)?;
-    let text = |url: &str| {
-        let form = PostForm::Text;
+    let text = |url: &str, chat: Chat| {
+        let form = PostForm::Chat(chat);
         address(url).map(|url| Way::Post { url, form })
     };
     let ways = [
@@ -187,8 +188,8 @@ fn channel(entry: Entry) -> Result<Channel, String> {
             let form = PostForm::Webhook(entry.secret.clone());
             address(&url).map(|url| Way::Post { url, form })
         }),
-        entry.slack.map(|url| text(&url)),
-        entry.mattermost.map(|url| text(&url)),
+        entry.slack.map(|url| text(&url, Chat::Slack)),
+        entry.mattermost.map(|url| text(&url, Chat::Mattermost)),
         entry
             .mail
             .map(|mail| super::mail::check(&mail).map(|()| Way::Mail(mail))),

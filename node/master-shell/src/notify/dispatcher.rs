@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ring::hmac;
-use serde_json::json;
 use shoal_api::Timestamp;
 use shoal_api::job::JobName;
 use shoal_builtin::jobs::{LetterDelivery, LetterRow, OutputRow};
@@ -309,19 +308,13 @@ async fn send(channel: &Channel, id: &str, page: &Page) -> Result<(), String> {
     match &channel.way {
         Way::Mail(way) => {
             let (subject, text) = (words.subject(&known), words.text(&known));
-            mail::send(way, &page.row, &subject, &text).await
+            mail::send(way, id, &page.row, &subject, &text).await
         }
         Way::Command(line) => command(line, &words.body(&known)).await,
         Way::Post {
             url,
-            form: PostForm::Text,
-        } => {
-            let text = match &words.text {
-                Some(_) => words.text(&known),
-                None => format!("{}: {}", words.subject(&known), words.text(&known)),
-            };
-            post::post(url, &[], json!({ "text": text }).to_string().into_bytes()).await
-        }
+            form: PostForm::Chat(chat),
+        } => post::post(url, &[], chat.body(words, &known)).await,
         Way::Post {
             url,
             form: PostForm::Webhook(secret),

@@ -2,7 +2,8 @@
 
 use std::slice;
 
-use lettre::message::Mailbox;
+use lettre::message::header::{HeaderName, HeaderValue};
+use lettre::message::{Mailbox, SinglePart};
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use shoal_builtin::jobs::LetterRow;
 use tokio::task::JoinSet;
@@ -46,6 +47,7 @@ pub fn check(way: &MailWay) -> Result<(), String> {
 /// What went wrong, for people.
 pub async fn send(
     way: &MailWay,
+    id: &str,
     letter: &LetterRow,
     subject: &str,
     text: &str,
@@ -67,7 +69,7 @@ pub async fn send(
         return Ok(());
     }
     let (transport, until) = (transport(way)?, Instant::now() + NOTIFY_MAILS);
-    let write = |to: &[Mailbox]| write(way, (subject, text), to);
+    let write = |to: &[Mailbox]| write(way, id, (subject, text), to);
     let Err(error) = transport.send(write(&to)?).await else {
         return Ok(());
     };
@@ -103,16 +105,28 @@ pub async fn send(
 }
 
 /// One mail for all of them.
-fn write(way: &MailWay, (subject, text): (&str, &str), to: &[Mailbox]) -> Result<Message, String> {
+fn write(
+    way: &MailWay,
+    id: &str,
+    (subject, text): (&str, &str),
+    to: &[Mailbox],
+) -> Result<Message, String> {
     // A line of a header ends where the next begins.
     let subject: String = subject.split_whitespace().collect::<Vec<_>>().join(" ");
+    let from = mailbox(&way.from)?;
+    // The id is the same on every attempt, so a mail client can drop a duplicate.
+    let message_id = format!("<{id}@{}>", from.email.domain());
+    // Source: RFC 3834. It suppresses automatic replies.
+    let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
     let mut message = Message::builder()
-        .from(mailbox(&way.from)?)
+        .from(from)
+        .message_id(Some(message_id))
+        .raw_header(HeaderValue::new(automatic, "auto-generated".to_owned()))
         .subject(subject);
     for to in to {
         message = message.to(to.clone());
     }
-    let message = message.body(text.to_owned());
+    let message = message.singlepart(SinglePart::plain(text.to_owned()));
     message.map_err(|error| format!("the mail cannot be written: {error}"))
 }
 
@@ -160,6 +174,32 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_mail_has_an_id_and_a_charset() {
+        let way = MailWay {
+            server: String::new(),
+            from: "Shoal <shoal@example.org>".to_owned(),
+            to: Vec::new(),
+        };
+        let to = [mailbox("ops@example.org").unwrap()];
+        let mail = write(
+            &way,
+            "c-7",
+            ("failed", "cannot open the file caf\u{e9}"),
+            &to,
+        );
+        let mail = String::from_utf8(mail.unwrap().formatted()).unwrap();
+        for line in [
+            "Message-ID: <c-7@example.org>",
+            "Auto-Submitted: auto-generated",
+            "MIME-Version: 1.0",
+            "Content-Type: text/plain; charset=utf-8",
+            "cannot open the file caf=C3=A9",
+        ] {
+            assert!(mail.lines().any(|own| own == line), "{line}: {mail}");
+        }
+    }
+
     #[tokio::test]
     async fn an_address_that_is_refused_takes_no_mail_from_others() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -172,13 +212,17 @@ mod tests {
         tokio::spawn(serve(listener, Arc::clone(&known)));
         let owners = "bad@example.org, one@example.org,two@example.org";
         let to_owners = form::sample(owners, &[]);
-        send(&way, &to_owners, "it failed", "no disk")
+        send(&way, "c-1", &to_owners, "it failed", "no disk")
             .await
             .unwrap();
         let mut told = known.lock().unwrap().clone();
         told.sort_unstable();
         assert_eq!(told, ["<one@example.org>", "<two@example.org>"]);
         let nobody = form::sample("bad@example.org,bad2@example.org", &[]);
-        assert!(send(&way, &nobody, "it failed", "no disk").await.is_err());
+        assert!(
+            send(&way, "c-2", &nobody, "it failed", "no disk")
+                .await
+                .is_err()
+        );
     }
 }

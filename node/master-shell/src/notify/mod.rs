@@ -5,6 +5,7 @@
 //! lost: the ledger.
 
 pub mod channels;
+mod chat;
 pub mod dispatcher;
 mod form;
 mod mail;
