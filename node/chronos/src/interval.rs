@@ -20,9 +20,8 @@ pub fn parse(text: &str, zone: &str, clocks: Clocks, now: Timestamp) -> Result<S
         // Source: Java takes a name that it does not know for GMT.
         None => Arc::from("GMT"),
     };
-    // Source: Chronos' own words.
-    let wrong = || format!("Cannot parse schedule '{text}' (wtf bro)");
-    if !text.starts_with('R') {
+    let wrong = || format!("Cannot parse schedule '{text}'");
+    if !text.trim_start().starts_with(['R', 'r']) {
         Cron::parse(text).map_err(|why| format!("{}: {why}", wrong()))?;
         let mut schedule = Schedule {
             first: now,
@@ -34,25 +33,31 @@ pub fn parse(text: &str, zone: &str, clocks: Clocks, now: Timestamp) -> Result<S
         schedule.first = calendar::following(&schedule, now).ok_or_else(wrong)?;
         return Ok(schedule);
     }
-    let form = "R[TIMES]/START/PERIOD with PERIOD above 0, as R5/2026-01-31T13:00:00Z/PT1H";
-    let no_interval = || format!("{}: it is no {form}", wrong());
-    let mut parts = text.splitn(3, '/');
-    let (count, start) = (
-        parts.next().unwrap_or_default(),
-        parts.next().ok_or_else(no_interval)?,
-    );
-    let step = parts.next().and_then(period).ok_or_else(no_interval)?;
-    if let Step::Period {
-        months: 0,
-        days: 0,
-        nanos: ..SECOND,
-    } = step
-    {
-        return Err(format!("{}: a job is due once a second at most", wrong()));
-    }
+    let form = "R[TIMES]/START/PERIOD, such as R5/2026-01-31T13:00:00Z/PT1H";
+    let no_interval = || format!("{}: expected {form}", wrong());
+    let [count, start, step] = text.trim().splitn(3, '/').collect::<Vec<&str>>()[..] else {
+        return Err(no_interval());
+    };
     let times = match &count[1..] {
         "" => None,
         digits => Some(digits.parse().map_err(|_| no_interval())?),
+    };
+    let step = period(if step.is_empty() { "P" } else { step });
+    let step = match step.ok_or_else(no_interval)? {
+        Step::Period {
+            months: 0,
+            days: 0,
+            nanos: ..SECOND,
+        } => match times {
+            // The period of a job that does not repeat has no effect.
+            Some(0 | 1) => Step::Period {
+                months: 0,
+                days: 0,
+                nanos: 24 * 3600 * SECOND,
+            },
+            Some(_) | None => return Err(format!("{}: the shortest period is PT1S", wrong())),
+        },
+        step => step,
     };
     let first = match start {
         "" => Schedule::empty_start(now),
@@ -62,7 +67,7 @@ pub fn parse(text: &str, zone: &str, clocks: Clocks, now: Timestamp) -> Result<S
                 true => {
                     format!("the start of '{text}' is after 2261, which no clock here can tell")
                 }
-                false => no_interval(),
+                false => format!("{}: '{start}' is not an ISO 8601 date or time", wrong()),
             })?,
     };
     if first < Timestamp::from_nanos(SECOND as i64) {
@@ -88,8 +93,9 @@ fn is_far(start: &str) -> bool {
     year.is_some_and(|year| year > 2261)
 }
 
-/// A period such as `P1Y2M3W4DT5H6M7.5S`; weeks are days.
+/// A period such as `P1Y2M3W4DT5H6M7.5S`, in either letter case; weeks are days. It may be zero.
 pub fn period(text: &str) -> Option<Step> {
+    let text = text.to_ascii_uppercase().replace(',', ".");
     let rest = text.strip_prefix('P')?;
     let (date, time) = rest.split_once('T').unwrap_or((rest, ""));
     let (mut months, mut days, mut nanos) = (0_u32, 0_u32, 0_u64);
@@ -116,8 +122,7 @@ pub fn period(text: &str) -> Option<Step> {
             .filter(|number| (0.0..1e9).contains(number))?;
         nanos = nanos.checked_add((number * 1e3).round() as u64 * 1_000_000 * seconds)?;
     }
-    let is_nothing = months == 0 && days == 0 && nanos == 0;
-    (!is_nothing && !rest.is_empty()).then_some(Step::Period {
+    Some(Step::Period {
         months,
         days,
         nanos,
@@ -235,6 +240,18 @@ mod tests {
                 "nowhere",
                 "R0/2014-03-08T20:00:00.000Z/PT1.500S",
             ),
+            (
+                "r/2033-7-9t6:00z/pt1,5s",
+                "",
+                "R/2033-07-09T06:00:00.000Z/PT1.500S",
+            ),
+            (
+                "R1/2033-07-09 06:00+02:00/PT0S",
+                "",
+                "R1/2033-07-09T04:00:00.000Z/PT24H",
+            ),
+            ("R1/2033-W01/", "", "R1/2033-01-03T00:00:00.000Z/PT24H"),
+            ("0 9 * * SAT-SUN", "", "0 9 * * SAT-SUN"),
             ("R//PT1M", "", "R/2026-12-18T12:00:00.000Z/PT1M"),
             ("30 4 * * *", "Europe/Berlin", "30 4 * * *"),
         ] {
@@ -259,6 +276,9 @@ mod tests {
         };
         assert!(is_empty("R//P1D") && !is_empty("R/2026-01-01T00:00:00.123456Z/P1D"));
         let why = parse("R//PT0S", "", Clocks::default(), now).unwrap_err();
-        assert!(why.contains("R[TIMES]/START/PERIOD"), "{why}");
+        assert_eq!(
+            why,
+            "Cannot parse schedule 'R//PT0S': the shortest period is PT1S"
+        );
     }
 }

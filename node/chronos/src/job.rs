@@ -119,6 +119,8 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
     let lateness = match (duration(given, "epsilon")?, dialect) {
         (None, Dialect::Three) => None,
         (None, Dialect::Two) => Some(Duration::from_secs(60)),
+        // No run can start in zero time.
+        (Some(Duration::ZERO), _) => Some(Duration::from_secs(1)),
         (epsilon, _) => epsilon,
     };
     let limit = number(given, "maxCompletionTime", 0.0);

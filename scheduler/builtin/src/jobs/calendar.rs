@@ -475,33 +475,11 @@ pub(super) fn tomorrow(day: Date) -> Option<Date> {
 /// Reads a start as Chronos takes it: a date, perhaps with a time, perhaps with an offset. A zone takes the place of
 /// the offset, and the fields stay as they are.
 pub fn start(text: &str, zone_name: &str) -> Option<Timestamp> {
-    let (wall, offset) = split_start(text)?;
-    if !zone_name.is_empty() {
-        return at_wall(wall, zone_name);
+    let (wall, offset) = super::start::parse(text)?;
+    match zone_name {
+        "" => on_wall(wall, offset),
+        name => at_wall(wall, name),
     }
-    let utc = at_wall(wall, "")?;
-    let digits: String = offset.chars().filter(char::is_ascii_digit).collect();
-    let seconds = match digits.len() {
-        0 => 0,
-        2 => digits.parse::<i64>().ok()? * 3600,
-        4 => digits[..2].parse::<i64>().ok()? * 3600 + digits[2..].parse::<i64>().ok()? * 60,
-        _ => return None,
-    };
-    let seconds = if offset.starts_with('-') {
-        -seconds
-    } else {
-        seconds
-    };
-    let nanos = utc.as_nanos().checked_sub(seconds * 1_000_000_000)?;
-    Some(Timestamp::from_nanos(nanos))
-}
-
-/// The local time and the offset of a start.
-fn split_start(text: &str) -> Option<(DateTime, &str)> {
-    let from = text.find('T').unwrap_or(text.len());
-    let offset = text[from..].find(['Z', '+', '-']).map(|at| at + from);
-    let (wall, offset) = text.split_at(offset.unwrap_or(text.len()));
-    Some((wall.parse().ok()?, offset))
 }
 
 /// Makes a period of days or months count from the day and hour that `start` names, where `first` alone loses them.
@@ -515,7 +493,7 @@ pub fn anchor(schedule: &mut Schedule, start: &str) {
         return;
     };
     let first = zone(&schedule.zone).and_then(|zone| zoned(schedule.first, &zone));
-    let Some(((written, offset), first)) = split_start(start).zip(first) else {
+    let Some(((written, offset), first)) = super::start::parse(start).zip(first) else {
         return;
     };
     let offset_at = first.time_zone().to_ambiguous_timestamp(written).offset();

@@ -46,9 +46,28 @@ pub struct Cron {
 const DAYS: u32 = 366 * 9;
 
 const MONTHS: [&str; 12] = [
-    "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
 ];
-const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+const WEEKDAYS: [&str; 7] = [
+    "sunday",
+    "monday",
+    "tuesday",
+    "wednesday",
+    "thursday",
+    "friday",
+    "saturday",
+];
 
 impl Cron {
     /// Reads an expression.
@@ -56,7 +75,8 @@ impl Cron {
     /// # Errors
     /// What is wrong with it, for people.
     pub fn parse(text: &str) -> Result<Cron, String> {
-        let text = match text.trim() {
+        let expanded = expand(text);
+        let text = match expanded.as_deref().unwrap_or(text).trim() {
             "@yearly" | "@annually" => "0 0 1 1 *",
             "@monthly" => "0 0 1 * *",
             "@weekly" => "0 0 * * 0",
@@ -148,11 +168,61 @@ impl Cron {
     }
 }
 
+/// Rewrites the spellings that [`field`] and release 0.1 do not read: full names of months and weekdays, ranges that wrap
+/// around such as `SAT-SUN`, and `@DAILY` in upper case. Returns `None` if `text` has none.
+pub(super) fn expand(text: &str) -> Option<String> {
+    if text.trim_start().starts_with('@') {
+        return Some(text.to_ascii_lowercase()).filter(|lower| lower != text);
+    }
+    let mut fields: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+    let [_, _, _, .., months, weekdays] = &mut fields[..] else {
+        return None;
+    };
+    let mut is_changed = false;
+    for (field, names, first) in [(months, &MONTHS[..], 1), (weekdays, &WEEKDAYS[..], 0)] {
+        let parts = field.split(',').map(|part| {
+            let expanded = expand_part(part, names, first);
+            is_changed |= expanded.is_some();
+            expanded.unwrap_or_else(|| part.to_owned())
+        });
+        *field = parts.collect::<Vec<String>>().join(",");
+    }
+    is_changed.then(|| fields.join(" "))
+}
+
+/// One part of a field as numbers, if it needs rewriting. `names[0]` has the number `first`.
+fn expand_part(part: &str, names: &[&str], first: usize) -> Option<String> {
+    let number = |word: &str| {
+        let lower = word.to_ascii_lowercase();
+        let is_named = |name: &&str| lower.len() >= 3 && name.starts_with(&lower);
+        let named = names.iter().position(is_named).map(|at| at + first);
+        let number = named.or_else(|| word.parse().ok());
+        number.filter(|number| (first..=names.len()).contains(number))
+    };
+    let (range, step) = part.split_at(part.find('/').unwrap_or(part.len()));
+    let words: Vec<&str> = range.split('-').collect();
+    let numbers: Vec<usize> = words.iter().copied().map(number).collect::<Option<_>>()?;
+    let join = |numbers: &[usize], separator: &str| {
+        let words: Vec<String> = numbers.iter().map(usize::to_string).collect();
+        words.join(separator)
+    };
+    match numbers[..] {
+        [from, to] if from > to => {
+            let step = step.strip_prefix('/').unwrap_or("1").parse().ok();
+            let all = (from..=to + names.len()).step_by(step.filter(|step| *step > 0)?);
+            let all: Vec<usize> = all.map(|at| (at - first) % names.len() + first).collect();
+            Some(join(&all, ","))
+        }
+        _ if words.iter().any(|word| word.len() > 3) => Some(join(&numbers, "-") + step),
+        _ => None,
+    }
+}
+
 fn field(text: &str, least: i8, most: i8, names: &[&str]) -> Result<Set, String> {
-    let wrong = || format!("'{text}' is no field of a cron expression from {least} to {most}");
+    let wrong = || format!("the cron field '{text}' is invalid: its values are {least} to {most}");
     let number = |text: &str| {
         let lower = text.to_ascii_lowercase();
-        let named = names.iter().position(|name| *name == lower);
+        let named = names.iter().position(|name| name[..3] == lower);
         let named = named.map(|at| at as i8 + if names.len() == 12 { 1 } else { 0 });
         let read = named.or_else(|| text.parse().ok());
         read.filter(|number| (least..=most).contains(number))
@@ -193,6 +263,32 @@ mod tests {
     fn next(text: &str, at: &str) -> String {
         let cron = Cron::parse(text).unwrap_or_else(|why| panic!("{why}"));
         cron.after(at.parse().unwrap()).unwrap().to_string()
+    }
+
+    #[test]
+    fn ranges_of_weekdays_and_months_wrap_around() {
+        for (text, expected) in [
+            ("0 9 * * SAT-SUN", "0 9 * * 6,0"),
+            (
+                "0 0 9 * Nov-Feb fri-tue/2,wed",
+                "0 0 9 * 11,12,1,2 5,0,2,wed",
+            ),
+            ("0 9 * * 7-2", "0 9 * * 0,1,2"),
+            ("0 9 * March Monday-Thurs/2", "0 9 * 3 1-4/2"),
+            ("@Weekly", "@weekly"),
+        ] {
+            assert_eq!(expand(text).as_deref(), Some(expected));
+            assert_eq!(Cron::parse(text).unwrap(), Cron::parse(expected).unwrap());
+        }
+        assert_eq!(expand("0 9 * jan-MAR */2,mon-7"), None);
+        for bad in [
+            "0 9 * * 8-1",
+            "0 9 * 0-1 *",
+            "0 9 * * sat-sun/0",
+            "0 9 * * sunny",
+        ] {
+            assert!(Cron::parse(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]

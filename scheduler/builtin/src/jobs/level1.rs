@@ -6,7 +6,7 @@
 use shoal_api::job::{Delivery, JobSpec, Step, Trigger};
 use shoal_api::{FormatLevel, TaskState, Timestamp};
 
-use super::{JobWrite, Jobs, JobsCommand, calendar};
+use super::{JobWrite, Jobs, JobsCommand, calendar, cron};
 
 /// Whether a run that the cluster kills ends like one that its owner kills.
 pub(super) fn ignores_who_kills(level: FormatLevel) -> bool {
@@ -54,20 +54,28 @@ pub(super) fn retakes_times(level: FormatLevel) -> bool {
 
 /// Replaces what a ledger or an agent of `level` cannot decode.
 pub(super) fn downgrade(spec: &mut JobSpec, level: FormatLevel) {
-    if level == FormatLevel::FIRST
-        && let Trigger::Schedule(schedule) = &mut spec.trigger
-        && let Step::PeriodFromGap {
+    let (FormatLevel::FIRST, Trigger::Schedule(schedule)) = (level, &mut spec.trigger) else {
+        return;
+    };
+    match &schedule.step {
+        &Step::PeriodFromGap {
             months,
             days,
             nanos,
             ..
-        } = schedule.step
-    {
-        schedule.step = Step::Period {
-            months,
-            days,
-            nanos,
-        };
+        } => {
+            schedule.step = Step::Period {
+                months,
+                days,
+                nanos,
+            };
+        }
+        Step::Cron(text) => {
+            if let Some(expanded) = cron::expand(text) {
+                schedule.step = Step::Cron(expanded.into());
+            }
+        }
+        Step::Period { .. } => {}
     }
 }
 

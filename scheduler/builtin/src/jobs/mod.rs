@@ -20,6 +20,7 @@ mod output;
 mod plan;
 mod restore;
 mod row;
+mod start;
 #[cfg(test)]
 mod tests;
 mod waves;
