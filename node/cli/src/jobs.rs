@@ -6,9 +6,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use shoal_api::Timestamp;
 use shoal_api::job::{JobName, Schedule, Trigger};
+use shoal_builtin::jobs::arguments::is_plain;
 use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
 use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
+use shoal_client::jobs::RunJob;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
@@ -54,7 +56,10 @@ pub enum JobCommand {
 pub struct RunJobFlags {
     /// Its name.
     pub job: String,
-    /// Appended to its command.
+    /// Append the arguments as shell text, without quoting, so that variables, patterns and pipes work.
+    #[arg(long)]
+    pub shell: bool,
+    /// Extra arguments for the job's command. They reach it as typed. Put `--` before one that starts with `-`.
     pub arguments: Vec<String>,
 }
 
@@ -202,8 +207,13 @@ fn run_now(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<(),
     let job = encode(&flags.job);
     let runs = format!("/shoal/v1/jobs/{job}/runs?count=1");
     let before = client.get(&runs)?;
-    let arguments = json!({ "arguments": flags.arguments.join(" ") });
-    client.post(&format!("/shoal/v1/jobs/{job}/run"), &arguments)?;
+    let mut request = RunJob::default();
+    // Masters of release 0.1 accept only text.
+    match flags.shell || flags.arguments.iter().all(|word| is_plain(word)) {
+        true => request.arguments = Some(flags.arguments.join(" ")),
+        false => request.argv.clone_from(&flags.arguments),
+    }
+    client.post(&format!("/shoal/v1/jobs/{job}/run"), &json!(request))?;
     // The answer says only that it was heard.
     let after = client.get(&runs).unwrap_or_default();
     if let Some(why) = left_out(&before, &after) {

@@ -6,6 +6,7 @@
 pub mod client;
 pub mod drain;
 pub mod exec;
+pub mod jobs;
 pub mod limits;
 pub mod rollouts;
 pub mod stream;

@@ -186,7 +186,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["job", "show"],
         &["shoal job show backup", "shoal job show backup -o json"],
     ),
-    (&["job", "run"], &["shoal job run backup"]),
+    (
+        &["job", "run"],
+        &[
+            "shoal job run backup",
+            "shoal job run backup -- --only 'My Documents'",
+            "shoal job run --shell backup '$HOME/*.db'",
+        ],
+    ),
     (&["job", "kill"], &["shoal job kill backup"]),
     (&["job", "remove"], &["shoal job remove backup"]),
     (

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use shoal_builtin::jobs::arguments::quote;
 use shoal_cli::{print_text, say};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
@@ -92,9 +93,9 @@ fn healthy_urls(client: &Client) -> Result<Vec<String>, Failure> {
 }
 
 fn instructions(program: &str, api: &str, urls: &[String]) -> String {
-    let mut shoal = quoted(program);
+    let mut shoal = quote(program).into_owned();
     if api != DEFAULT_API {
-        shoal += &format!(" --addr {}", quoted(api));
+        shoal += &format!(" --addr {}", quote(api));
     }
     format!(
         "\nThe demo is running. Ctrl-C stops it.\n\n  \
@@ -108,15 +109,6 @@ fn instructions(program: &str, api: &str, urls: &[String]) -> String {
         urls.join("  "),
         urls[0]
     )
-}
-
-/// Quotes a word for a POSIX shell if it needs quotes.
-fn quoted(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:".contains(c);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 /// `shoal demo-server`: answers every request on `$PORT0` with the ID of its task, until killed.

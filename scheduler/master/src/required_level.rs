@@ -6,6 +6,7 @@
 use shoal_api::FormatLevel;
 use shoal_api::job::{JobSpec, Step, Trigger};
 use shoal_api::service::Verdict;
+use shoal_builtin::jobs::arguments;
 use shoal_builtin::services::ServiceChange;
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
 use shoal_offers::{AgentOrder, OffersCommand};
@@ -124,6 +125,10 @@ fn of_jobs(command: &JobsCommand) -> FormatLevel {
     match command {
         JobsCommand::Write(..) => FormatLevel(2),
         JobsCommand::Set { spec, .. } if starts_in_gap(spec) => FormatLevel(2),
+        JobsCommand::Start {
+            arguments: Some(stored),
+            ..
+        } if arguments::is_list(stored) => FormatLevel(2),
         JobsCommand::Set { .. }
         | JobsCommand::Remove(..)
         | JobsCommand::Fire { .. }

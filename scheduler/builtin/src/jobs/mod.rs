@@ -4,6 +4,7 @@
 //! the next, so that a second leader with the same finding is refused. Everything that follows from the end of a run
 //! (another attempt, the jobs that waited for it) is worked out while that end is applied.
 
+pub mod arguments;
 pub mod calendar;
 mod change;
 pub mod cron;

@@ -7,9 +7,9 @@ use shoal_api::call::{AgentName, Launch};
 use shoal_api::job::{JobName, JobRunId, JobSpec};
 use shoal_api::offer::Offer;
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, AgentInfo, Command, FormatLevel, Resources, TaskSpec};
+use shoal_api::{AgentId, AgentInfo, FormatLevel, Resources, TaskSpec};
 
-use super::{Jobs, RunRow};
+use super::{Jobs, RunRow, arguments};
 use crate::limits::PLACEMENTS_PER_PLAN;
 use crate::plan::{Excess, Placement, Plan};
 use crate::spread::Spread;
@@ -133,7 +133,7 @@ pub(super) fn task_spec(
         id,
         name: Arc::from(format!("ChronosTask:{name}")),
         resources: task.resources.clone(),
-        command: Some(with_arguments(&task.command, run.arguments.as_deref())),
+        command: Some(arguments::append(&task.command, run.arguments.as_deref())),
         environment,
         user: task.user.clone(),
         kill_grace: task.kill_grace,
@@ -141,27 +141,4 @@ pub(super) fn task_spec(
         raw: bytes::Bytes::new(),
         demands,
     })
-}
-
-fn with_arguments(command: &Command, more: Option<&str>) -> Command {
-    let Some(more) = more else {
-        return command.clone();
-    };
-    match command {
-        Command::Shell(line) => Command::Shell(Arc::from(format!("{line} {more}"))),
-        Command::Exec { program, arguments } => {
-            let mut arguments = arguments.clone();
-            arguments.extend(more.split_whitespace().map(Arc::from));
-            Command::Exec {
-                program: Arc::clone(program),
-                arguments,
-            }
-        }
-        Command::Image { arguments } => {
-            let more = more.split_whitespace().map(Arc::from);
-            Command::Image {
-                arguments: arguments.iter().cloned().chain(more).collect(),
-            }
-        }
-    }
 }

@@ -11,9 +11,12 @@ use shoal_api::job::{JobName, JobRunId, Switch, Trigger};
 use shoal_api::task::Exit;
 use shoal_api::{TaskState, Timestamp};
 use shoal_auth::authorize::{List, Object};
-use shoal_builtin::jobs::{EndedRow, Fate, JobRow, OutputRow, RunRow, Stage, Tail, calendar};
+use shoal_builtin::jobs::{
+    EndedRow, Fate, JobRow, OutputRow, RunRow, Stage, Tail, arguments, calendar,
+};
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::show;
+use shoal_client::jobs::RunJob;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, View, jobs_framework};
 use shoal_serve_core::authorization;
@@ -35,14 +38,6 @@ struct Backfill {
     /// Those, too, that had a run which succeeded.
     #[serde(default)]
     all: bool,
-}
-
-/// The body of a request to run now.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Start {
-    #[serde(default)]
-    arguments: Option<String>,
 }
 
 /// The body of a request to run again.
@@ -123,8 +118,7 @@ impl Call<'_> {
         ))?;
         let command = match verb {
             JobVerb::Run => {
-                let Start { arguments } = self.json()?;
-                let arguments = arguments.filter(|text| !text.is_empty()).map(Arc::from);
+                let arguments = run_arguments(self.json()?, row)?;
                 JobsCommand::Start { job, arguments }
             }
             JobVerb::Enable => JobsCommand::Turn {
@@ -211,6 +205,20 @@ fn bad(why: String) -> Box<Reply> {
 /// Beyond its range a time is the end of it.
 fn time(seconds: f64) -> Timestamp {
     Timestamp::from_nanos((seconds * 1e9) as i64)
+}
+
+/// The extra arguments of a run, as the ledger stores them.
+fn run_arguments(request: RunJob, row: &JobRow) -> Result<Option<Arc<str>>, Box<Reply>> {
+    let mut all = request.arguments.iter().chain(&request.argv);
+    if all.any(|text| text.contains('\0')) {
+        return Err(bad("an argument must not contain a NUL".to_owned()));
+    }
+    let stored = match request.arguments {
+        None => arguments::encode(&row.spec.task.command, &request.argv),
+        Some(text) if request.argv.is_empty() => text,
+        Some(_) => return Err(bad("set either `arguments` or `argv`, not both".to_owned())),
+    };
+    Ok((!stored.is_empty()).then(|| stored.into()))
 }
 
 /// When the last run was due that did not succeed, and after which none did for the same time.
