@@ -7,7 +7,6 @@ use shoal_api::image::{DaemonOptions, Rules};
 use shoal_api::{Command, Image};
 
 use crate::job::{flag, list, text};
-use crate::secret::is_secret;
 
 /// The image that a job names; without one a container says nothing.
 ///
@@ -27,26 +26,8 @@ pub fn image(given: &Map<String, Value>) -> Result<Option<Image>, String> {
             ));
         }
     };
-    let is_here = matches!(
-        text(container, "network").to_uppercase().as_str(),
-        "" | "HOST"
-    );
-    let refused = [
-        (!is_here, "a network other than HOST"),
-        (!list(container, "networkInfos").is_empty(), "networkInfos"),
-        (
-            !list(container, "volumes").iter().all(is_secret),
-            "volumes other than secrets",
-        ),
-        (
-            rules == Rules::Mesos && !list(container, "parameters").is_empty(),
-            "parameters of Docker for the type MESOS",
-        ),
-    ];
-    if let Some((_, what)) = refused.iter().find(|(asked, _)| *asked) {
-        return Err(format!(
-            "container asks for {what}, which is not supported so far"
-        ));
+    if rules == Rules::Mesos && !list(container, "parameters").is_empty() {
+        return Err("container.parameters needs the container type DOCKER".to_owned());
     }
     Ok(Some(Image {
         fresh: flag(container, "forcePullImage", false),
@@ -115,8 +96,6 @@ mod tests {
         assert_eq!(found.parameters, [parameter]);
         for bad in [
             json!({ "image": "a", "type": "RKT" }),
-            json!({ "image": "a", "network": "BRIDGE" }),
-            json!({ "image": "a", "volumes": [{ "hostPath": "/" }] }),
             json!({ "image": "a", "type": "MESOS", "parameters": [{ "key": "a" }] }),
         ] {
             assert!(read(bad.clone()).is_err(), "{bad}");

@@ -13,12 +13,12 @@ use shoal_api::job::{
 use shoal_api::local;
 use shoal_api::matcher::Pattern;
 use shoal_api::service::{Backoff, Constraint, Field, Rule, TaskTemplate};
-use shoal_api::task::Uri;
+use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Command, Resources, Timestamp};
-use shoal_builtin::jobs::{JobRow, Past};
+use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
 
 use crate::limits::{ARGUMENT_BYTES, URIS};
-use crate::{image, interval, secret};
+use crate::{container, image, interval, secret};
 
 /// Which Chronos a client expects, by the path that it calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +40,18 @@ pub struct Job {
     pub next: Option<Timestamp>,
     /// What it did before, if whoever writes it knows.
     pub past: Past,
+    /// The networks and mounts of its container.
+    pub demands: Vec<Demand>,
 }
 
 impl Job {
+    /// The write of this definition, requested at `now`.
+    pub fn into_write(self, mode: WriteMode, now: Timestamp) -> JobWrite {
+        let mut write = JobWrite::new(self.name, self.spec, self.past, mode, now);
+        write.demands = self.demands;
+        write
+    }
+
     /// Keeps the stored schedule if `given` repeats it as the job's listing shows it.
     ///
     /// A listing shows the next time as the start. A client that reads a job and writes it back would otherwise move
@@ -124,8 +133,9 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         (epsilon, _) => epsilon,
     };
     let limit = number(given, "maxCompletionTime", 0.0);
+    let demands = container::demands(given)?;
     let spec = JobSpec {
-        task: task(given, &name, dialect)?,
+        task: task(given, &name, dialect, container::host_ports(&demands))?,
         trigger,
         retries: match given.get("retries") {
             None | Some(Value::Null) => 2,
@@ -171,12 +181,12 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
     if spec.delivery == Delivery::Local {
         local::check(&spec)?;
     }
-    let past = past(given);
     Ok(Job {
         name,
         spec,
         next,
-        past,
+        past: past(given),
+        demands,
     })
 }
 
@@ -382,6 +392,7 @@ fn task(
     given: &Map<String, Value>,
     name: &JobName,
     dialect: Dialect,
+    mut resources: Resources,
 ) -> Result<TaskTemplate, String> {
     let (line, shell) = (text(given, "command"), flag(given, "shell", true));
     let command = match shell {
@@ -397,7 +408,6 @@ fn task(
     };
     let image = image::image(given)?;
     let command = image::command(command, image.as_ref());
-    let mut resources = Resources::new();
     for (key, default) in [("cpus", 0.1), ("mem", 128.0), ("disk", 256.0)] {
         let amount = Amount::from_f64(number(given, key, default));
         let amount = amount.filter(|amount| amount.0 > 0);
@@ -656,7 +666,7 @@ mod tests {
             json!({ "name": "a", "fetch": ["http://a/b"] }),
             json!({ "name": "a", "notify": ["rain"] }),
             json!({ "name": "a", "epsilon": "P1M" }),
-            json!({ "name": "a", "container": { "image": "x", "network": "BRIDGE" } }),
+            json!({ "name": "a", "container": { "image": "x", "network": "MESH" } }),
             json!({ "name": "a", "uris": ["x"], "fetch": [{ "uri": "y" }] }),
             json!({ "name": "a", "constraints": [["a", "NEAR", "b"]] }),
         ] {

@@ -5,6 +5,7 @@
 //!
 //! Source: facts of Chronos; the numbers in this crate are of their sections.
 
+mod container;
 mod idle;
 mod image;
 mod interval;

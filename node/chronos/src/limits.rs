@@ -6,3 +6,5 @@ pub const ARGUMENT_BYTES: usize = 131_072;
 pub const FILES: usize = 20;
 /// Entries in the `uris` of one job.
 pub const URIS: usize = 10_000;
+/// Entries in the `container.volumes` of one job.
+pub const VOLUMES: usize = 100;

@@ -45,13 +45,7 @@ pub fn secrets(given: &Map<String, Value>) -> Result<Vec<Secret>, String> {
     if files > FILES {
         return Err(format!("a job has at most {FILES} secrets as files"));
     }
-    if files > 0 && files < volumes.len() {
-        return Err(
-            "container asks for volumes other than secrets, which is not supported so far"
-                .to_owned(),
-        );
-    }
-    for one in volumes.iter().take(files) {
+    for one in volumes.iter().filter(|one| is_secret(one)) {
         let place = SecretPlace::File(path(one)?);
         if secrets.iter().any(|secret| secret.place == place) {
             return Err("each volume must have another containerPath".to_owned());
@@ -186,7 +180,6 @@ mod tests {
     fn secrets_that_cannot_be_had_are_refused() {
         let file = |at: &str| json!({ "containerPath": at, "secret": "word" });
         let files = |all: &[Value]| json!({ "volumes": all });
-        let host = json!({ "containerPath": "b", "hostPath": "/" });
         for (key, value, why) in [
             ("secrets", json!({}), "must be defined"),
             (
@@ -206,7 +199,6 @@ mod tests {
             ),
             ("container", files(&[file("../a")]), "without"),
             ("container", files(&[file("a"), file("a/")]), "another"),
-            ("container", files(&[file("a"), host]), "other than secrets"),
         ] {
             let mut given = given();
             given[key] = value;

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec};
 use shoal_auth::authorize::{Action, Caller, List, Object, Sight};
-use shoal_builtin::jobs::{JobRow, JobWrite, RunOrder, WriteMode};
+use shoal_builtin::jobs::{JobRow, RunOrder, WriteMode};
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::{Dialect, show};
 use shoal_host::clock;
@@ -297,7 +297,7 @@ impl Call<'_> {
             self.may(&old.spec)?;
             job.keep_listed_schedule(given, old);
         }
-        let write = JobWrite::new(job.name, job.spec, job.past, mode, now);
+        let write = job.into_write(mode, now);
         match jobs.write_command(write, view.state.level(), now) {
             Some(command) => self.order(command).await,
             None => Ok(reply::empty(StatusCode::NO_CONTENT)),
@@ -305,7 +305,7 @@ impl Call<'_> {
     }
 
     async fn start(&self, job: &str) -> Outcome {
-        let arguments = query(self.query, "arguments").map(|text| text.replace(';', ""));
+        let arguments = query(self.query, "arguments").map(|text| text.replace([';', '\0'], ""));
         let arguments = arguments.filter(|text| !text.is_empty()).map(Arc::from);
         let ask = |job| JobsCommand::Runs(RunOrder::Ask { job, arguments });
         self.change(job, ask).await

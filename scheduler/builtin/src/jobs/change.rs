@@ -62,6 +62,7 @@ impl Jobs {
             beginning,
         };
         self.took.remove(&number);
+        self.demands.remove(&number);
         self.jobs.insert(name.clone(), row);
         self.names.insert(number, Named(name.clone()));
         self.set_time(&name, number, next.filter(|_| left != Some(0)));
@@ -217,6 +218,7 @@ impl Jobs {
             self.forget(id);
         }
         self.took.remove(&row.number);
+        self.demands.remove(&row.number);
         self.jobs.remove(name);
         self.names.remove(&row.number);
         Ok(())

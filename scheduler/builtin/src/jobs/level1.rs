@@ -89,7 +89,8 @@ impl Jobs {
         level: FormatLevel,
         now: Timestamp,
     ) -> Option<JobsCommand> {
-        if level > FormatLevel::FIRST {
+        // Level 1 cannot store demands, so it refuses this command.
+        if level > FormatLevel::FIRST || !write.demands.is_empty() {
             return Some(JobsCommand::Write(Box::new(write)));
         }
         downgrade(&mut write.spec, level);

@@ -48,7 +48,7 @@ pub use plan::place;
 pub use row::{
     Cause, EndedRow, Fate, JobRow, OutputRow, Past, Place, RunRow, Stage, Tail, TookRow,
 };
-use row::{Count, Mark, Named, Waves};
+use row::{Count, Demands, Mark, Named, Waves};
 pub use write::{JobWrite, WriteMode};
 
 /// A command to this module.
@@ -195,6 +195,8 @@ pub struct Jobs {
     pins: Table<(u64, AgentId), PinRow>,
     /// Runs that a user or the overlap policy is killing. From level 2.
     killed: Table<JobRunId, Mark>,
+    /// Networks and mounts, by job number. From level 2.
+    demands: Table<u64, Demands>,
 }
 
 impl Default for Jobs {
@@ -218,6 +220,7 @@ impl Default for Jobs {
             locals: Table::new(section(20)),
             pins: Table::new(section(21)),
             killed: Table::new(section(22)),
+            demands: Table::new(section(23)),
         }
     }
 }
@@ -459,6 +462,7 @@ impl Module for Jobs {
             .with(self.locals.hash())
             .with(self.pins.hash())
             .with(self.killed.hash())
+            .with(self.demands.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -480,6 +484,7 @@ impl Module for Jobs {
         self.locals.write(VERSION, writer);
         self.pins.write(VERSION, writer);
         self.killed.write_unless_empty(VERSION, writer);
+        self.demands.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Jobs, SnapshotError> {
@@ -507,6 +512,7 @@ impl Module for Jobs {
             locals: Table::read(section(20), VERSION, snapshot)?,
             pins: Table::read(section(21), VERSION, snapshot)?,
             killed: Table::read_or_empty(section(22), VERSION, snapshot)?,
+            demands: Table::read_or_empty(section(23), VERSION, snapshot)?,
         })
     }
 
@@ -533,6 +539,13 @@ impl Module for Jobs {
         }
         if self.names.len() != self.jobs.len() || self.times.len() != timed {
             return violation("jobs are listed by their next time", format!("{timed}"));
+        }
+        if let Some((job, _)) = self
+            .demands
+            .iter()
+            .find(|(job, _)| !self.names.contains(job))
+        {
+            return violation("demands belong to jobs that exist", format!("{job}"));
         }
         self.check_outputs()
             .or_else(|detail| violation("outputs are of runs that are remembered", detail))?;

@@ -68,6 +68,9 @@ pub fn place<'a>(
         let Some(mut spec) = task_spec(name, &job.spec, *id, run, &agent.http.host) else {
             continue;
         };
+        if let Some(demands) = jobs.demands.get(&id.job) {
+            spec.demands.extend_from_slice(&demands.0);
+        }
         let local = jobs.local_job(*id, level_of(agent));
         spec.demands.extend(local.map(Demand::Pin));
         if free.subtract(wanted).is_err() {

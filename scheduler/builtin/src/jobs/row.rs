@@ -298,6 +298,11 @@ impl Waves {
     }
 }
 
+/// What the runs of a job ask of their agents beyond the job's spec. Never empty.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Demands(pub Vec<shoal_api::task::Demand>);
+
+impl Row for Demands {}
 impl Row for JobRow {}
 impl Row for RunRow {}
 impl Row for EndedRow {}

@@ -10,10 +10,12 @@
 
 use serde::{Deserialize, Serialize};
 use shoal_api::job::{Delivery, JobName, JobRefusal, JobSpec, Schedule, Step, Switch, Trigger};
+use shoal_api::task::Demand;
 use shoal_api::{Plant, Timestamp};
 use shoal_ledger::Proto;
 
 use super::cursor::Cursor;
+use super::row::Demands;
 use super::{JobRow, Jobs, Moment, Past, calendar};
 
 /// What a write means for a job that exists.
@@ -34,6 +36,8 @@ pub struct JobWrite {
     pub spec: JobSpec,
     /// The counters that the definition carries.
     pub past: Past,
+    /// What each run asks of its agent beyond `spec`, such as networks and mounts.
+    pub demands: Vec<Demand>,
     terms: Proto<WriteTerms>,
 }
 
@@ -71,6 +75,7 @@ impl JobWrite {
             job,
             spec,
             past,
+            demands: Vec::new(),
             terms: Proto(terms),
         }
     }
@@ -165,6 +170,17 @@ impl JobRow {
 
 impl Jobs {
     pub(super) fn write_job(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
+        let (job, demands) = (write.job.clone(), std::mem::take(&mut write.demands));
+        self.write_spec(write, now)?;
+        let number = self.number_of(job)?;
+        self.demands.remove(&number);
+        if !demands.is_empty() {
+            self.demands.insert(number, Demands(demands));
+        }
+        Ok(())
+    }
+
+    fn write_spec(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
         let Some(old) = self.jobs.get(&write.job) else {
             let start = match write.schedule() {
                 Some(all) if now.plants.has(Plant::NewJobsCatchUp) => (Some(all.first), all.times),

@@ -194,3 +194,44 @@ fn times_with_one_fate_cost_one_entry() {
         assert_eq!(after_a_month(all), (JOB_RUNS + 1, vec![too_many]));
     }
 }
+
+#[test]
+fn demands_follow_the_definition_and_need_level_2() {
+    use shoal_api::task::Demand;
+
+    let mut world = World::new();
+    let now = world.now.wall;
+    let spec = spec(every(10, None));
+    let mut write = JobWrite::new(
+        name("job"),
+        spec.clone(),
+        Past::default(),
+        WriteMode::Apply,
+        now,
+    );
+    write.demands = vec![Demand::NoNetwork];
+    let command = world.jobs.write_command(write, FormatLevel::FIRST, now);
+    let command = command.filter(|command| matches!(command, JobsCommand::Write(_)));
+    let command = command.unwrap();
+    let stored = |world: &World| world.jobs.demands.get(&1).map(|row| row.0.clone());
+
+    world.apply(command.clone()).unwrap();
+    assert_eq!(stored(&world), Some(vec![Demand::NoNetwork]));
+    world.set("job", spec).unwrap();
+    assert_eq!(stored(&world), None);
+    world.apply(command).unwrap();
+    world.apply(JobsCommand::Remove(name("job"))).unwrap();
+    assert_eq!(stored(&world), None);
+}
+
+#[test]
+fn level_1_stores_a_cron_expression_that_the_first_release_reads() {
+    let cron = |text: &str| {
+        let step = Step::Cron(Arc::from(text));
+        changed(every(10, None), |schedule| schedule.step = step)
+    };
+    let mut world = World::new();
+    world.now.level = FormatLevel::FIRST;
+    world.set("job", spec(cron("0 9 * * sat-sun"))).unwrap();
+    assert_eq!(world.row("job").spec.trigger, cron("0 9 * * 6,0"));
+}
