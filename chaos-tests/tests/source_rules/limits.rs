@@ -22,7 +22,7 @@ lists security gaps and unsupported features.
 | Masters and ledger writes | [scheduler/master](#schedulermaster), [scheduler/quorum](#schedulerquorum) |
 | Gossip members, tags and events | [membership](#membership) |
 | HTTP connections and request bodies | [node/http](#nodehttp), [node/mesos](#nodemesos), [node/serve/marathon](#nodeservemarathon) |
-| Sandboxes, logs and images | [node/agent-shell](#nodeagent-shell), [node/images](#nodeimages) |
+| Sandboxes, logs and images | [node/agent-shell](#nodeagent-shell), [node/fetch](#nodefetch), [node/images](#nodeimages) |
 ";
 
 /// Constructors of `Duration` with their nanoseconds and their unit, largest first.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub(crate) use shoal_client::limits::{EXEC_AHEAD, EXEC_ALIVE, EXEC_PIECE_BYTES, EXEC_PIECES};
-pub(crate) use shoal_host::limits::RESERVE_FILE_BYTES;
+pub(crate) use shoal_fetch::limits::FETCH_TIME;
 pub(crate) use shoal_http::limits::UNREAD;
 
 /// Events that wait for the agent machine. Full: whoever tells waits.
@@ -65,20 +65,6 @@ pub const FETCH_TURN: Duration = Duration::from_secs(10);
 /// Tasks beside those whose files take long. Full: the next one keeps its place among the others. Ours: each has a
 /// thread that waits.
 pub const SLOW_FETCHES: usize = 64;
-/// Bytes that one task may fetch; what is unpacked counts as well. Ours.
-pub const FETCHED_BYTES: u64 = 64 * 1024 * 1024 * 1024;
-/// Files that one task may fetch, likewise. Ours.
-pub const FETCHED_FILES: u64 = 1_000_000;
-/// For how long one task may fetch. Ours.
-pub const FETCH_TIME: Duration = Duration::from_secs(3600);
-/// A server that says nothing for this long is given up. Source: Mesos, fetcher_stall_timeout.
-pub const FETCH_STALL: Duration = Duration::from_secs(60);
-/// How often a file is fetched at most whose transfer breaks. Ours.
-pub const FETCH_TRIES: u32 = 3;
-/// The pause before that is done again; it doubles. Ours.
-pub const FETCH_AGAIN: Duration = Duration::from_millis(500);
-/// How soon a task looks again whether another one has fetched what it wants, too. Ours.
-pub const FETCH_LOOK: Duration = Duration::from_millis(20);
 /// Bytes of files that are kept for later tasks, unless the agent is told otherwise. Source: Mesos,
 /// fetcher_cache_size.
 pub const KEPT_BYTES: u64 = 2 * 1024 * 1024 * 1024;

@@ -15,7 +15,6 @@ mod drive;
 mod entry;
 #[cfg(test)]
 mod faults;
-mod fetch;
 pub mod files;
 mod forward;
 mod gauge;

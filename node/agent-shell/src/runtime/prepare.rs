@@ -12,6 +12,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, HostPort, LaunchIndex, NodeId, Resources, TaskKey};
 use shoal_client::exec::Wanted;
 use shoal_failpoint::{Point, pass};
+use shoal_fetch::{self as fetch, Cache};
 use shoal_host::cancel::Cancel;
 use shoal_images::{Images, Root};
 use shoal_keeper::protocol::{Confinement, Group, Identity, Request, Seclusion};
@@ -20,7 +21,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::docker::{self, Docker};
-use super::fetch::{self, Cache};
 use super::gpus::Gpus;
 use super::isolation::Isolation;
 use super::isolators::Means;

@@ -13,7 +13,6 @@ use tar::EntryType;
 use super::interruptible::Interruptible;
 use super::tree::Tree;
 use super::{Budget, Counted};
-use crate::runtime::network::search_path;
 
 /// The longest path that Linux takes.
 const PATH_BYTES: u64 = 4096;
@@ -136,7 +135,8 @@ fn untar_by(
     let mut command = Command::new(program);
     command.args(["--decompress", "--stdout"]);
     command.args(unpacker.words);
-    command.env_clear().env("PATH", search_path());
+    let path = std::env::var("PATH").unwrap_or_default() + ":/usr/local/bin:/usr/bin:/bin";
+    command.env_clear().env("PATH", path);
     command.current_dir("/").stdin(packed);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     if rustix::process::getuid().is_root() {

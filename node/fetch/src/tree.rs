@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use shoal_keeper::protocol::Identity;
 
-use crate::runtime::private;
+use crate::PRIVATE_DIRECTORY;
 
 /// A folder to fill. Only this process writes to it, so that what was looked at stays as it is.
 #[derive(Debug)]
@@ -144,8 +144,8 @@ fn parts(name: &Path) -> io::Result<Vec<&OsStr>> {
     let mut parts = Vec::new();
     for part in name.components() {
         match part {
-            Component::Normal(part) if parts.is_empty() && part == private::FOLDER => {
-                let why = format!("'{}' is the agent's own", private::FOLDER);
+            Component::Normal(part) if parts.is_empty() && part == PRIVATE_DIRECTORY => {
+                let why = format!("'{PRIVATE_DIRECTORY}' is the agent's own");
                 return Err(io::Error::other(why));
             }
             Component::Normal(part) => parts.push(part),

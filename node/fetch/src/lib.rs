@@ -3,9 +3,13 @@
 //! The sandbox belongs to the agent until all is there, so that nobody can move a path under the
 //! fetcher's hands. What deliberately does not live here: which task may start.
 
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
 mod archive;
 mod cache;
 mod interruptible;
+pub mod limits;
 mod source;
 mod tree;
 
@@ -20,11 +24,14 @@ use shoal_host::cancel::Cancel;
 use shoal_host::reserve::Reserve;
 use shoal_keeper::protocol::Identity;
 
+use self::limits::RESERVE_FILE_BYTES;
 use self::source::Fetched;
 use self::tree::Tree;
-use crate::limits::{self, RESERVE_FILE_BYTES};
 
 pub use self::cache::Cache;
+
+/// The directory in a sandbox that the agent reserves for its own files. Nothing is fetched into it.
+pub const PRIVATE_DIRECTORY: &str = ".private";
 
 /// How much one task may still fetch, archives and what is in them counted alike.
 #[derive(Debug)]
