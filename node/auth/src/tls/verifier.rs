@@ -98,3 +98,30 @@ impl ServerCertVerifier for Verifier {
         self.algorithms.supported_schemes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rustls::pki_types::pem::PemObject as _;
+
+    use super::*;
+
+    /// The certificate is marked as a CA, and is valid from December 2026 for ten years.
+    #[test]
+    fn a_self_signed_certificate_must_be_trusted_current_and_for_the_name() {
+        let own = CertificateDer::from_pem_slice(include_bytes!("self_signed.pem")).unwrap();
+        let accepts = |trusted: &[CertificateDer<'static>], name: &str, year: u64| {
+            let algorithms = crate::tls::provider().signature_verification_algorithms;
+            let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_556_952));
+            let name = name.try_into().unwrap();
+            let verifier = Verifier::new(trusted.to_vec(), algorithms);
+            (verifier.verify_server_cert(&own, &[], &name, &[], now)).is_ok()
+        };
+        let trusted = std::slice::from_ref(&own);
+        assert!(accepts(trusted, "registry.test", 2030));
+        assert!(!accepts(&[], "registry.test", 2030));
+        assert!(!accepts(trusted, "other.test", 2030));
+        assert!(!accepts(trusted, "registry.test", 2040));
+    }
+}
