@@ -1,68 +1,94 @@
-//! Archives: known by their names, as Mesos knows them, and unpacked beside themselves.
+//! Extracts archives into the sandbox.
+//!
+//! As in Mesos, a file's name decides whether it is extracted, so a `.jar` or a `.whl` stays a file. Its content
+//! decides how. Source: `extract` in Mesos' `launcher/fetcher.cpp`, which leaves the detection to libarchive.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read};
-use std::os::unix::process::CommandExt as _;
+use std::io::{self, BufReader, Read, Seek as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use flate2::read::MultiGzDecoder;
 use shoal_images::Gate;
 use tar::EntryType;
+use zip::{CompressionMethod, ZipArchive};
 
-use super::interruptible::Interruptible;
+use super::format::{Compression, Format};
+use super::times::{self, Times};
 use super::tree::Tree;
-use super::{Budget, Counted};
+use super::{Budget, Counted, limits};
 
 /// The longest path that Linux takes.
 const PATH_BYTES: u64 = 4096;
-/// Who unpacks what strangers packed, where that takes a program: `nobody`, on every Linux.
-const NOBODY: u32 = 65_534;
-
-/// A program of the machine that unpacks archives with names that end so.
-struct Unpacker {
-    ends: [&'static str; 2],
-    program: &'static str,
-    /// What it is told beside. An archive says itself how much memory it takes.
-    words: &'static [&'static str],
-}
-
-const UNPACKERS: [Unpacker; 3] = [
-    Unpacker {
-        ends: [".tar.xz", ".txz"],
-        program: "xz",
-        words: &["--memlimit-decompress=512MiB"],
-    },
-    Unpacker {
-        ends: [".tar.bz2", ".tbz2"],
-        program: "bzip2",
-        words: &[],
-    },
-    Unpacker {
-        ends: [".tar.zst", ".tzst"],
-        program: "zstd",
-        words: &[],
-    },
+/// The names of archives. Mesos has all but those of zstd.
+const SUFFIXES: [&str; 10] = [
+    ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".tzst", ".tar.zst", ".zip",
 ];
 
-/// Unpacks a file that is an archive by its name; leaves any other as it is.
+/// Extracts a file with the name of an archive, and decompresses a `.gz` file. Leaves any other file as it is.
 pub fn extract(path: &Path, name: &Path, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()> {
     let text = name.to_string_lossy();
-    let open = || File::open(path).map(BufReader::new);
-    let is_for = |unpacker: &&Unpacker| unpacker.ends.iter().any(|end| text.ends_with(end));
-    if let Some(unpacker) = UNPACKERS.iter().find(is_for) {
-        untar_by(unpacker, File::open(path)?, tree, budget)
-    } else if text.ends_with(".tar") {
-        untar(open()?, tree, budget)
-    } else if text.ends_with(".tar.gz") || text.ends_with(".tgz") {
-        untar(MultiGzDecoder::new(open()?), tree, budget)
-    } else if text.ends_with(".zip") {
-        unzip(open()?, tree, budget)
+    if SUFFIXES.iter().any(|suffix| text.ends_with(suffix)) {
+        unpack(File::open(path)?, tree, budget)
     } else if let Some(plain) = text.strip_suffix(".gz").filter(|plain| !plain.is_empty()) {
-        let unpacked = MultiGzDecoder::new(open()?);
+        let unpacked = MultiGzDecoder::new(File::open(path)?);
         write(unpacked, Path::new(plain), 0o644, tree, budget)
     } else {
         Ok(())
+    }
+}
+
+fn unpack(mut file: File, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()> {
+    for _ in 0..limits::COMPRESSION_LAYERS {
+        let (format, _) = Format::detect(&file)?;
+        file.rewind()?;
+        let compression = match format {
+            Format::Tar => return untar(BufReader::new(file), tree, budget),
+            Format::Zip => return unzip(ZipArchive::new(BufReader::new(file))?, tree, budget),
+            // A self-extracting zip archive starts with a program.
+            Format::Unknown => match ZipArchive::new(BufReader::new(file)) {
+                Ok(archive) => return unzip(archive, tree, budget),
+                Err(_) => return Err(no_archive()),
+            },
+            Format::Compressed(compression) => compression,
+        };
+        let mut decoder = compression.decoder(file, &budget.cancel)?;
+        let (format, head) = Format::detect(&mut decoder)?;
+        let mut inner = head.as_slice().chain(decoder);
+        match format {
+            Format::Tar => {
+                untar(&mut inner, tree, budget)?;
+                return verify(compression, Counted { inner, budget });
+            }
+            Format::Zip | Format::Compressed(_) => {
+                file = tree.temporary()?;
+                io::copy(&mut Counted { inner, budget }, &mut file)?;
+                file.rewind()?;
+            }
+            Format::Unknown => return Err(no_archive()),
+        }
+    }
+    let most = limits::COMPRESSION_LAYERS;
+    Err(io::Error::other(format!(
+        "it has too many layers of compression (limit: {most})"
+    )))
+}
+
+fn no_archive() -> io::Error {
+    io::Error::other("it is not a tar or zip archive; set `extract` to false to keep it as a file")
+}
+
+/// Reads past the end of a tar archive, so that the decoder checks its checksum. Some writers pad the compressed file,
+/// which is no error; the gzip decoder cannot tell that from damage.
+fn verify(compression: Compression, mut rest: impl Read) -> io::Result<()> {
+    if compression == Compression::Gzip {
+        return Ok(());
+    }
+    let Err(error) = io::copy(&mut rest, &mut io::sink()) else {
+        return Ok(());
+    };
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(bzip2::Error::DataMagic) => Ok(()),
+        Some(_) | None => Err(error),
     }
 }
 
@@ -86,10 +112,11 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
     let (gate, keeper) = Gate::new(from);
     let mut archive = tar::Archive::new(gate);
     let mut entries = archive.entries()?;
+    let mut times = Times::default();
     loop {
         keeper.shut();
         let Some(entry) = entries.next() else {
-            return Ok(());
+            return times.flush();
         };
         let mut entry = entry?;
         keeper.open();
@@ -101,7 +128,8 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
             let target = target.ok_or_else(|| io::Error::other("a link points nowhere"))?;
             Ok(target.into_owned())
         };
-        match entry.header().entry_type() {
+        let kind = entry.header().entry_type();
+        match kind {
             EntryType::Directory => tree.folder(&name, mode)?,
             EntryType::Symlink => tree.link(&name, &target()?)?,
             EntryType::Link => tree.hard_link(&name, &target()?)?,
@@ -115,6 +143,9 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
                 return Err(io::Error::other(format!("{name} is of type {other:?}")));
             }
         }
+        if !matches!(kind, EntryType::Link | EntryType::XGlobalHeader) {
+            times.set(tree, &name, times::of_tar(&mut entry))?;
+        }
         // What stands there of something that is no file counts, too.
         let mut rest = Counted {
             inner: entry,
@@ -124,65 +155,33 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
     }
 }
 
-/// Unpacks what a program of the machine makes of an archive. That has no rights, and sees no more than the archive.
-fn untar_by(
-    unpacker: &Unpacker,
-    packed: File,
-    tree: &Tree<'_>,
-    budget: &mut Budget,
-) -> io::Result<()> {
-    let program = unpacker.program;
-    let mut command = Command::new(program);
-    command.args(["--decompress", "--stdout"]);
-    command.args(unpacker.words);
-    let path = std::env::var("PATH").unwrap_or_default() + ":/usr/local/bin:/usr/bin:/bin";
-    command.env_clear().env("PATH", path);
-    command.current_dir("/").stdin(packed);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    if rustix::process::getuid().is_root() {
-        command.uid(NOBODY).gid(NOBODY);
+/// Checks the dictionary size of an LZMA entry, which the zip crate would allocate without a limit.
+fn check_dictionary(archive: &mut ZipArchive<BufReader<File>>, at: usize) -> io::Result<()> {
+    let mut entry = archive.by_index_raw(at)?;
+    if entry.compression() != CompressionMethod::LZMA || entry.encrypted() {
+        return Ok(());
     }
-    let mut process = command.spawn().map_err(|error| {
-        let why = format!("it takes the program '{program}', which cannot be run: {error}");
-        io::Error::new(error.kind(), why)
-    })?;
-    let plain = process.stdout.take().expect("it is piped");
-    let mut plain = Interruptible(plain, budget.cancel.clone());
-    let mut unpacked = untar(&mut plain, tree, budget);
-    if unpacked.is_ok() {
-        // Archives are filled up to a round length, and the program ends well only if somebody reads that.
-        let mut rest = Counted {
-            inner: plain,
-            budget,
-        };
-        unpacked = io::copy(&mut rest, &mut io::sink()).map(drop);
-    }
-    if unpacked.is_err() {
-        // It may have ended by itself.
-        let _ended = process.kill();
-    }
-    let mut why = String::new();
-    if let Some(errors) = process.stderr.take() {
-        // What it says of an error is only for people.
-        let _cut = errors.take(1024).read_to_string(&mut why);
-    }
-    let status = process.wait()?;
-    match unpacked {
-        Ok(()) if status.success() => Ok(()),
-        // Half an archive is an error of its own, but why it is only half says more.
-        Ok(()) | Err(_) if !why.trim().is_empty() => Err(io::Error::other(why.trim().to_owned())),
-        Ok(()) => Err(io::Error::other(format!("'{program}' ended with {status}"))),
-        Err(error) => Err(error),
+    let mut header = [0; 9];
+    entry.read_exact(&mut header)?;
+    let [.., a, b, c, d] = header;
+    match u32::from_le_bytes([a, b, c, d]) > limits::DECOMPRESSION_BYTES {
+        true => Err(io::Error::other("an LZMA entry needs too much memory")),
+        false => Ok(()),
     }
 }
 
-fn unzip(from: BufReader<File>, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()> {
-    let mut archive = zip::ZipArchive::new(from)?;
+fn unzip(
+    mut archive: ZipArchive<BufReader<File>>,
+    tree: &Tree<'_>,
+    budget: &mut Budget,
+) -> io::Result<()> {
+    let (mut times, zone) = (Times::default(), times::local_zone());
     for at in 0..archive.len() {
+        check_dictionary(&mut archive, at)?;
         let mut entry = archive.by_index(at)?;
         budget.take_file(tree)?;
         let name = PathBuf::from(entry.name()?.into_owned());
-        let mode = entry.unix_mode();
+        let (mode, time) = (entry.unix_mode(), times::of_zip(&entry, &zone));
         if entry.is_dir() {
             tree.folder(&name, mode.unwrap_or(0o755))?;
         } else if entry.is_symlink() {
@@ -195,6 +194,7 @@ fn unzip(from: BufReader<File>, tree: &Tree<'_>, budget: &mut Budget) -> io::Res
         } else {
             write(entry, &name, mode.unwrap_or(0o644), tree, budget)?;
         }
+        times.set(tree, &name, time)?;
     }
-    Ok(())
+    times.flush()
 }

@@ -8,9 +8,11 @@
 
 mod archive;
 mod cache;
+mod format;
 mod interruptible;
 pub mod limits;
 mod source;
+mod times;
 mod tree;
 
 use std::fs::{self, File};

@@ -10,15 +10,18 @@ pub const FETCHED_BYTES: u64 = 64 * 1024 * 1024 * 1024;
 pub const FETCHED_FILES: u64 = 1_000_000;
 /// For how long one task may fetch. Ours.
 pub const FETCH_TIME: Duration = Duration::from_secs(3600);
-/// A server that says nothing for this long is given up. Source: Mesos, fetcher_stall_timeout.
-pub const FETCH_STALL: Duration = Duration::from_secs(60);
 /// How often a file is fetched at most whose transfer breaks. Ours.
 pub const FETCH_TRIES: u32 = 3;
 /// The pause before that is done again; it doubles. Ours.
 pub const FETCH_AGAIN: Duration = Duration::from_millis(500);
 /// How soon a task looks again whether another one has fetched what it wants, too. Ours.
 pub const FETCH_LOOK: Duration = Duration::from_millis(20);
-/// Redirects that a download follows. More: it fails.
-pub const REDIRECTS: usize = 10;
+/// Layers of compression around an archive. More: it is refused. A server's `Content-Encoding` can add a second one.
+pub const COMPRESSION_LAYERS: usize = 4;
+/// Memory that the decompression of xz or LZMA data may take. More: the archive is refused.
+pub const DECOMPRESSION_BYTES: u32 = 512 * 1024 * 1024;
+/// Memory for directories whose times are set at the end of an archive. More: they are set early, and a directory that
+/// is filled afterwards has the time of its extraction.
+pub const DIRECTORY_TIMES_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes that are copied from the cache at a time.
 pub const PIECE_BYTES: usize = 64 * 1024;

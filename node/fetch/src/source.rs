@@ -6,18 +6,16 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use http::header::{ETAG, HeaderName, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED, LOCATION};
-use http::{Request, StatusCode, Uri};
-use http_body_util::BodyExt as _;
-use shoal_http::web;
+use http::header::{ETAG, HeaderName, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED};
+use http::{Method, StatusCode};
+use shoal_http::client::{self, Client, Options};
 use shoal_keeper::protocol::Identity;
 use tokio::runtime::Handle;
 
 use super::cache::Version;
 use super::interruptible::Interruptible;
-use super::{Budget, Counted, shown};
+use super::{Budget, Counted};
 use crate::limits;
 
 /// What came of a URI.
@@ -118,6 +116,15 @@ impl From<io::Error> for Fault {
     }
 }
 
+impl From<client::Error> for Fault {
+    fn from(error: client::Error) -> Fault {
+        match error.is_transient() {
+            true => Fault::Broken(io::Error::other(error)),
+            false => Fault::Final(io::Error::other(error)),
+        }
+    }
+}
+
 /// Downloads a file; one whose transfer breaks is fetched again from its beginning, a few times.
 async fn download(
     uri: &str,
@@ -125,10 +132,9 @@ async fn download(
     to: &mut File,
     budget: &mut Budget,
 ) -> io::Result<Fetched> {
-    let uri: Uri = uri.parse().map_err(io::Error::other)?;
     let (mut tries, mut pause) = (1, limits::FETCH_AGAIN);
     loop {
-        let error = match follow(&uri, known, to, budget).await {
+        let error = match download_once(uri, known, to, budget).await {
             Ok(fetched) => return Ok(fetched),
             Err(Fault::Broken(error)) if tries < limits::FETCH_TRIES => error,
             Err(Fault::Final(error) | Fault::Broken(error)) => return Err(error),
@@ -143,64 +149,15 @@ async fn download(
     }
 }
 
-/// Goes where the answers point to. Each step must make some progress in time, and nobody is led away from TLS.
-async fn follow(
-    uri: &Uri,
+/// Writes the body as the server sends it. Like Mesos, it neither requests nor removes a `Content-Encoding`.
+async fn download_once(
+    uri: &str,
     known: Option<&Version>,
     to: &mut File,
     budget: &mut Budget,
 ) -> Result<Fetched, Fault> {
-    let mut uri = uri.clone();
-    for _ in 0..limits::REDIRECTS {
-        let next = match download_once(&uri, known, to, budget).await? {
-            Answer::Here(fetched) => return Ok(fetched),
-            Answer::There(next) => next,
-        };
-        if uri.scheme_str() == Some("https") && next.scheme_str() == Some("http") {
-            let why = format!(
-                "it points to {}, which is without TLS",
-                shown(&next.to_string())
-            );
-            return Err(io::Error::other(why).into());
-        }
-        uri = next;
-    }
-    Err(io::Error::other("it points on and on").into())
-}
-
-async fn in_time<T>(
-    step: impl Future<Output = Result<T, impl Into<Box<dyn std::error::Error + Send + Sync>>>>,
-) -> Result<T, Fault> {
-    let stall: Duration = limits::FETCH_STALL;
-    match tokio::time::timeout(stall, step).await {
-        Ok(done) => done.map_err(|error| Fault::Broken(io::Error::other(error))),
-        Err(_) => {
-            let why = format!("nothing came for {stall:?}");
-            Err(Fault::Broken(io::Error::other(why)))
-        }
-    }
-}
-
-/// What one server says.
-enum Answer {
-    Here(Fetched),
-    /// It points to another place.
-    There(Uri),
-}
-
-/// Writes the answer down, or gives the place that it points to.
-async fn download_once(
-    uri: &Uri,
-    known: Option<&Version>,
-    to: &mut File,
-    budget: &mut Budget,
-) -> Result<Answer, Fault> {
-    if !matches!(uri.scheme_str(), Some("http" | "https")) {
-        let why = format!("it points to {uri}, and files of other machines come by HTTP only");
-        return Err(io::Error::other(why).into());
-    }
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let mut request = Request::get(path);
+    let client = Client::new(Options::default())?;
+    let mut request = client.request(Method::GET, client::url(uri)?);
     let versions = [
         (IF_NONE_MATCH, known.and_then(|known| known.etag.as_ref())),
         (
@@ -213,16 +170,10 @@ async fn download_once(
             request = request.header(name, version);
         }
     }
-    let mut answer = in_time(web::ask(uri, request, Vec::new())).await?;
+    let mut answer = client.follow(request).await?;
     let status = answer.status();
-    if status.is_redirection()
-        && let Some(next) = answer.headers().get(LOCATION)
-    {
-        let next = next.to_str().map_err(io::Error::other)?;
-        return Ok(Answer::There(resolve(uri, next)?));
-    }
     if status == StatusCode::NOT_MODIFIED && known.is_some() {
-        return Ok(Answer::Here(Fetched::Unchanged));
+        return Ok(Fetched::Unchanged);
     }
     if status != StatusCode::OK {
         let error = io::Error::other(format!("the server answers {status}"));
@@ -240,31 +191,9 @@ async fn download_once(
         etag: header(ETAG),
         modified: header(LAST_MODIFIED),
     };
-    while let Some(frame) = in_time(async { answer.frame().await.transpose() }).await? {
-        if let Ok(bytes) = frame.into_data() {
-            budget.take(bytes.len() as u64)?;
-            to.write_all(&bytes)?;
-        }
+    while let Some(bytes) = client::chunk(&mut answer).await? {
+        budget.take(bytes.len() as u64)?;
+        to.write_all(&bytes)?;
     }
-    Ok(Answer::Here(Fetched::Whole(version)))
-}
-
-/// Where an answer points to, seen from where it came.
-fn resolve(from: &Uri, next: &str) -> io::Result<Uri> {
-    let text = match next {
-        whole if whole.contains("://") => whole.to_owned(),
-        path if path.starts_with('/') => {
-            let scheme = from.scheme_str().unwrap_or("http");
-            let authority = from.authority().map_or("", |authority| authority.as_str());
-            format!("{scheme}://{authority}{path}")
-        }
-        other => return Err(io::Error::other(format!("it points to '{other}'"))),
-    };
-    let foreign = |_| {
-        io::Error::other(format!(
-            "it points to '{}', which is no address of HTTP",
-            shown(&text)
-        ))
-    };
-    text.parse().map_err(foreign)
+    Ok(Fetched::Whole(version))
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::time::Duration;
 
 use flate2::Compression;
@@ -106,31 +106,108 @@ fn archives_are_unpacked_beside_themselves() {
     assert_eq!((result, &*read(&sandbox, "link")), (Ok(()), "text"));
 }
 
+fn zip_of(options: SimpleFileOptions) -> Vec<u8> {
+    let mut zip = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
+    zip.start_file("a/b", options).unwrap();
+    zip.write_all(b"text").unwrap();
+    zip.finish().unwrap().into_inner()
+}
+
 #[test]
-fn programs_of_the_machine_unpack_what_else_there_is() {
-    let tar = tar_of(&[(EntryType::Regular, "a/b", "text")]);
-    let plain = tempfile::NamedTempFile::new().unwrap();
-    fs::write(plain.path(), tar).unwrap();
-    for (program, name) in [
-        ("xz", "x.tar.xz"),
-        ("bzip2", "x.tbz2"),
-        ("zstd", "x.tar.zst"),
-    ] {
-        let mut pack = std::process::Command::new(program);
-        pack.arg("--stdout");
-        let Ok(packed) = pack.stdin(File::open(plain.path()).unwrap()).output() else {
-            // Not every machine has it, and then it is refused with its name.
-            let why = fetched(name, b"").1.unwrap_err();
-            assert!(why.contains(&format!("'{program}'")), "{why}");
-            continue;
-        };
-        let (sandbox, result) = fetched(name, &packed.stdout);
-        assert_eq!(result, Ok(()), "{name}");
-        assert_eq!(read(&sandbox, "a/b"), "text");
-        let (_, result) = fetched(name, &packed.stdout[..packed.stdout.len() / 2]);
-        let why = result.expect_err("half of it is missing");
-        assert!(why.contains("it cannot be extracted: "), "{why}");
+fn the_name_decides_whether_to_extract_and_the_content_how() {
+    let tar = tar_of(&[
+        (EntryType::Regular, "BZh", ""),
+        (EntryType::Regular, "a/b", "text"),
+    ]);
+    let options = SimpleFileOptions::default();
+    let mut bzip2 = Vec::new();
+    let mut encoder = bzip2::read::BzEncoder::new(&tar[..], bzip2::Compression::fast());
+    encoder.read_to_end(&mut bzip2).unwrap();
+    let contents = [
+        tar.clone(),
+        gzip(&gzip(&tar)),
+        [bzip2, vec![0; 100]].concat(),
+        zstd::encode_all(&tar[..], 1).unwrap(),
+        gzip(&zip_of(options)),
+        [b"#!/bin/sh\n".to_vec(), zip_of(options)].concat(),
+        zip_of(options.compression_method(zip::CompressionMethod::BZIP2)),
+    ];
+    for (number, content) in contents.iter().enumerate() {
+        for name in ["x.tar.gz", "x.zip"] {
+            let (sandbox, result) = fetched(name, content);
+            assert_eq!(result, Ok(()), "{number} {name}");
+            assert_eq!(read(&sandbox, "a/b"), "text");
+        }
+        for name in ["x.jar", "x.whl", "x"] {
+            let (sandbox, result) = fetched(name, content);
+            assert_eq!(result, Ok(()));
+            assert_eq!(fs::read_dir(sandbox.path()).unwrap().count(), 1);
+        }
     }
+    for content in [b"<html>".to_vec(), gzip(b"<html>")] {
+        let why = fetched("x.tgz", &content).1.unwrap_err();
+        assert!(why.contains("not a tar or zip archive"), "{why}");
+    }
+    let nested = (0..=limits::COMPRESSION_LAYERS).fold(tar, |inner, _| gzip(&inner));
+    assert!(fetched("x.tgz", &nested).1.unwrap_err().contains("layers"));
+}
+
+#[test]
+fn xz_is_decompressed_by_its_program() {
+    let plain = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&plain, tar_of(&[(EntryType::Regular, "a/b", "text")])).unwrap();
+    let mut pack = std::process::Command::new("xz");
+    let Ok(packed) = pack.stdin(File::open(&plain).unwrap()).output() else {
+        return shoal_testkit::skip("needs xz");
+    };
+    let (sandbox, result) = fetched("x.tgz", &packed.stdout);
+    assert_eq!((result, &*read(&sandbox, "a/b")), (Ok(()), "text"));
+    let (_, result) = fetched("x.txz", &packed.stdout[..packed.stdout.len() - 4]);
+    let why = result.unwrap_err();
+    assert!(why.contains("it cannot be extracted: xz: "), "{why}");
+}
+
+#[test]
+fn entries_keep_their_modification_times() {
+    let mut tar = tar::Builder::new(Vec::new());
+    for (kind, name, time) in [
+        (EntryType::Directory, "./", 1),
+        (EntryType::Directory, "a", 1000),
+        (EntryType::Regular, "a/b", 2000),
+        (EntryType::Symlink, "a/link", 3000),
+        (EntryType::Regular, "a/pax", 1),
+    ] {
+        if name == "a/pax" {
+            tar.append_pax_extensions([("mtime", &b"4000.25"[..])])
+                .unwrap();
+        }
+        let mut header = Header::new_ustar();
+        header.set_entry_type(kind);
+        header.set_mode(0o755);
+        header.set_size(0);
+        header.set_mtime(time);
+        header.set_link_name("b").unwrap();
+        tar.append_data(&mut header, name, io::empty()).unwrap();
+    }
+    let time = |sandbox: &tempfile::TempDir, name| {
+        let found = fs::symlink_metadata(sandbox.path().join(name)).unwrap();
+        (found.mtime(), found.mtime_nsec())
+    };
+    let (sandbox, result) = fetched("x.tar", &tar.into_inner().unwrap());
+    assert_eq!(result, Ok(()));
+    let times = ["a", "a/b", "a/link", "a/pax"].map(|name| time(&sandbox, name));
+    assert_eq!(
+        times,
+        [(1000, 0), (2000, 0), (3000, 0), (4000, 250_000_000)]
+    );
+    assert_ne!(time(&sandbox, "."), (1, 0));
+
+    let written = zip::DateTime::from_date_and_time(2001, 2, 3, 4, 5, 6).unwrap();
+    let zip = zip_of(SimpleFileOptions::default().last_modified_time(written));
+    let (sandbox, _) = fetched("x.zip", &zip);
+    let written = jiff::civil::datetime(2001, 2, 3, 4, 5, 6, 0);
+    let expected = times::local_zone().to_timestamp(written).unwrap();
+    assert_eq!(time(&sandbox, "a/b"), (expected.as_second(), 0));
 }
 
 /// It would be read into memory whole.
@@ -269,9 +346,9 @@ async fn http_is_followed_and_its_errors_are_named() {
     let busy = none.replace("404", "503");
     for (answers, expected) in [
         (vec![ok.clone()], Ok(())),
-        (vec![found("/there"), ok.clone()], Ok(())),
+        (vec![found("../there"), ok.clone()], Ok(())),
         (vec![none], Err("the server answers 404 Not Found")),
-        (vec![found("ftp://example.org/")], Err("by HTTP only")),
+        (vec![found("ftp://127.0.0.1/")], Err("only HTTP and HTTPS")),
         // What breaks is fetched again, and what was there of it is gone.
         (vec![cut.clone(), busy, ok], Ok(())),
         (vec![cut], Err("failed to fetch")),
@@ -293,7 +370,7 @@ async fn http_is_followed_and_its_errors_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_trusted_is_not_believed() {
+async fn https_never_falls_back_to_plain_http() {
     let plain = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntext".to_owned();
     let uri = uri(&format!("https://{}/f", serve(vec![plain; 3])));
     let blocking = tokio::task::spawn_blocking(move || {
@@ -301,7 +378,7 @@ async fn who_is_not_trusted_is_not_believed() {
         fetch(&[uri], sandbox.path(), PLAIN, Cancel::default())
     });
     let why = blocking.await.unwrap().unwrap_err();
-    assert!(why.contains("is not trusted"), "{why}");
+    assert!(why.contains("does not speak TLS"), "{why}");
 }
 
 /// A task gets nothing that its user could not read itself.
@@ -588,7 +665,7 @@ async fn a_kill_interrupts_a_download_and_another_task_takes_it_over() {
     let _silent = server.accept().await.unwrap();
     let (_, waiting) = start(&cache, &url);
     kill.cancel();
-    let error = tokio::time::timeout(limits::FETCH_STALL / 2, killed).await;
+    let error = tokio::time::timeout(shoal_http::limits::OUTGOING_STALL / 2, killed).await;
     let error = error.unwrap().unwrap().unwrap_err();
     assert!(error.contains("cancelled"), "{error}");
     let (mut second, _) = server.accept().await.unwrap();

@@ -69,6 +69,14 @@ impl<'a> Tree<'a> {
         Ok(file)
     }
 
+    /// Creates a file without a name on the tree's file system.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn temporary(&self) -> io::Result<File> {
+        tempfile::tempfile_in(self.root)
+    }
+
     /// Makes a folder, or finds it made.
     ///
     /// # Errors
