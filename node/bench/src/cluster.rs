@@ -12,8 +12,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use shoal_api::ClusterId;
 use shoal_api::agent::HostPort;
 use shoal_host::failure::{Exit, Failure};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
+use shoal_http::client::{self, Client, Options, Proxies, Response};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -351,22 +351,24 @@ fn node_of(line: &str) -> Option<Node> {
     })
 }
 
+/// Sends a GET request to a master.
+///
+/// # Errors
+/// It does not respond.
+pub async fn get(master: &HostPort, path: &str) -> Result<Response, client::Error> {
+    let client = Client::new(Options {
+        proxies: Proxies::never(),
+        ..Options::default()
+    })?;
+    let url = client::url(&format!("http://{master}{path}"))?;
+    client.send(client.request(http::Method::GET, url)).await
+}
+
 async fn ask_leader(master: &HostPort) -> Option<Leader> {
     let ask = async {
-        let mut stream = TcpStream::connect((&*master.host, master.port))
-            .await
-            .ok()?;
-        let request =
-            format!("GET /shoal/v1/leader HTTP/1.1\r\nHost: {master}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.ok()?;
-        let mut answer = Vec::new();
-        stream.take(64 * 1024).read_to_end(&mut answer).await.ok()?;
-        let text = String::from_utf8(answer).ok()?;
-        let (head, body) = text.split_once("\r\n\r\n")?;
-        if !head.starts_with("HTTP/1.1 200") {
-            return None;
-        }
-        let document: serde_json::Value = serde_json::from_str(body.trim()).ok()?;
+        let response = get(master, "/shoal/v1/leader").await.ok()?;
+        let body = client::body(response.error_for_status().ok()?, 64 * 1024);
+        let document: serde_json::Value = serde_json::from_slice(&body.await.ok()?).ok()?;
         let (host, port) = document["peer"].as_str()?.rsplit_once(':')?;
         Some(Leader {
             peer: HostPort::new(host, port.parse().ok()?),

@@ -6,8 +6,6 @@ use std::time::Instant;
 use shoal_api::HostPort;
 use shoal_host::failure::Failure;
 use shoal_peer::Connection;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::Measured;
@@ -147,27 +145,19 @@ async fn poll(master: HostPort, until: Instant) -> Result<Vec<Look>, Failure> {
 }
 
 async fn look(master: &HostPort) -> Result<Look, Failure> {
-    let mut stream = TcpStream::connect((&*master.host, master.port))
+    let started = Instant::now();
+    let mut response = crate::cluster::get(master, "/state")
         .await
         .map_err(failed)?;
-    let request = format!("GET /state HTTP/1.1\r\nHost: {master}\r\nConnection: close\r\n\r\n");
-    let started = Instant::now();
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    let mut buffer = vec![0; 1 << 20];
-    let (mut first, mut bytes) = (None, 0);
-    loop {
-        let read = stream.read(&mut buffer).await.map_err(failed)?;
-        if first.is_none() && !buffer[..read].starts_with(b"HTTP/1.1 200") {
-            return Err(failed("/state is not answered with 200"));
-        }
-        first.get_or_insert(milliseconds(started.elapsed()));
-        if read == 0 {
-            break;
-        }
-        bytes += read;
+    if response.status() != 200 {
+        return Err(failed("/state is not answered with 200"));
+    }
+    let (first, mut bytes) = (milliseconds(started.elapsed()), 0);
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        bytes += chunk.len();
     }
     Ok(Look {
-        first: first.unwrap_or_default(),
+        first,
         whole: milliseconds(started.elapsed()),
         bytes,
     })

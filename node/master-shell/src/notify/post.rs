@@ -1,20 +1,23 @@
-//! News as one HTTP request to a stranger.
+//! Sends a notification as an HTTP request.
 
 use http::header::CONTENT_TYPE;
-use http::{Request, Uri};
-use shoal_http::web;
+use http::{Method, Uri};
+use shoal_http::client::{self, Client, Options};
 
 /// Posts JSON; any status of success will do. A URL may hold a secret, so that no error repeats it.
 ///
 /// # Errors
 /// What went wrong, for people.
 pub async fn post(url: &Uri, headers: &[(&str, String)], body: Vec<u8>) -> Result<(), String> {
-    let path = url.path_and_query().map_or("/", |path| path.as_str());
-    let mut request = Request::post(path).header(CONTENT_TYPE, "application/json");
+    let text = |error: client::Error| error.to_string();
+    let client = Client::new(Options::default()).map_err(text)?;
+    let url = client::url(&url.to_string()).map_err(text)?;
+    let request = client.request(Method::POST, url).body(body);
+    let mut request = request.header(CONTENT_TYPE, "application/json");
     for (name, value) in headers {
         request = request.header(*name, value);
     }
-    let answer = web::ask(url, request, body).await?;
+    let answer = client.follow(request).await.map_err(text)?;
     match answer.status().is_success() {
         true => Ok(()),
         false => Err(format!("it answered {}", answer.status())),

@@ -1,11 +1,10 @@
 //! What an expression of Prometheus gives at the moment.
 
 use http::header::CONTENT_TYPE;
-use http::{Request, Uri};
-use http_body_util::{BodyExt as _, Limited};
+use http::{Method, StatusCode, Uri};
 use serde_json::Value;
+use shoal_http::client::{self, Client, Options};
 use shoal_http::query::encode;
-use shoal_http::web;
 
 use crate::limits;
 
@@ -14,17 +13,32 @@ use crate::limits;
 /// # Errors
 /// Why there is none, for people.
 pub async fn ask(server: &Uri, text: &str) -> Result<f64, String> {
-    let path = format!("{}/api/v1/query", server.path().trim_end_matches('/'));
-    let request = Request::post(path).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let form = format!("query={}", encode(text));
-    let answer = web::ask(server, request, form.into_bytes()).await?;
-    let status = answer.status();
-    let body = Limited::new(answer.into_body(), limits::PROMETHEUS_BYTES);
-    let body = body.collect().await.map_err(|error| error.to_string())?;
-    match serde_json::from_slice(&body.to_bytes()) {
+    let (status, body) = query(server, text)
+        .await
+        .map_err(|error| error.to_string())?;
+    match serde_json::from_slice(&body) {
         Ok(document) => number(&document),
         Err(_) => Err(format!("Prometheus answers {status}, and no JSON")),
     }
+}
+
+async fn query(server: &Uri, text: &str) -> Result<(StatusCode, Vec<u8>), client::Error> {
+    let mut url = client::url(&server.to_string())?;
+    url.set_path(&format!(
+        "{}/api/v1/query",
+        server.path().trim_end_matches('/')
+    ));
+    let client = Client::new(Options::default())?;
+    let request = client
+        .request(Method::POST, url)
+        .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+        .body(format!("query={}", encode(text)));
+    let response = client.follow(request).await?;
+    let status = response.status();
+    Ok((
+        status,
+        client::body(response, limits::PROMETHEUS_BYTES).await?,
+    ))
 }
 
 fn number(document: &Value) -> Result<f64, String> {
