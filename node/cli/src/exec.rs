@@ -1,12 +1,11 @@
 //! `shoal exec`: a command in a running task, with its input and output here.
 
 use std::io::{self, IsTerminal as _};
-use std::net::TcpStream;
 
 use bytes::Bytes;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::json;
-use shoal_client::client::Client;
+use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::{self, Frame, Frames, Outcome, PROTOCOL, Size};
 use shoal_host::failure::{Exit, Failure};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -69,12 +68,12 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
     });
     let wanted = json!({ "command": flags.command, "terminal": terminal });
     let path = task_path(&flags.task).replacen('?', "/exec?", 1);
-    let (stream, read) = client.upgrade(&path, &wanted, PROTOCOL).map_err(as_run)?;
+    let stream = client.upgrade(&path, &wanted, PROTOCOL).map_err(as_run)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| lost(&error))?;
-    let outcome = runtime.block_on(attend(stream, &read, flags));
+    let outcome = runtime.block_on(attend(stream, flags));
     // A key that is waited for must not hold up the end.
     runtime.shutdown_background();
     match outcome.map_err(|error| lost(&error))? {
@@ -115,10 +114,8 @@ impl Signals {
     }
 }
 
-async fn attend(stream: TcpStream, read: &[u8], flags: &ExecFlags) -> io::Result<Outcome> {
-    stream.set_read_timeout(None)?;
-    stream.set_nonblocking(true)?;
-    let (reader, writer) = tokio::net::TcpStream::from_std(stream)?.into_split();
+async fn attend(stream: Upgraded, flags: &ExecFlags) -> io::Result<Outcome> {
+    let (reader, writer) = tokio::io::split(stream);
     let signals = Signals::listen()?;
     let keys = match flags.interactive {
         true => keys(io::stdin()),
@@ -131,7 +128,7 @@ async fn attend(stream: TcpStream, read: &[u8], flags: &ExecFlags) -> io::Result
     // Pieces of input that may be sent before the command has taken any.
     let room = Semaphore::new(limits::EXEC_AHEAD);
     let (orders, ordered) = mpsc::channel(limits::EXEC_PIECES);
-    let heard = hear(Frames::new(reader, read), signals, orders, &room);
+    let heard = hear(Frames::new(reader, &[]), signals, orders, &room);
     tokio::pin!(heard);
     tokio::select! {
         outcome = &mut heard => outcome,

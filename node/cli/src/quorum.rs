@@ -98,7 +98,8 @@ fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Fai
 /// asked does if the leader does not answer.
 fn quorum(client: &Client) -> Result<Value, Failure> {
     let document = client.get("/shoal/v1/quorum")?;
-    let Some(leader) = leader_to_ask(&document) else {
+    // The leader's own address has no TLS, and would get the credentials in the clear.
+    let Some(leader) = leader_to_ask(&document).filter(|_| !client.uses_tls()) else {
         return Ok(document);
     };
     let asked = Client::new(&leader).and_then(|leader| leader.get("/shoal/v1/quorum"));

@@ -266,8 +266,7 @@ fn given_up(tasks: &[String]) -> Failure {
 fn end(client: &Client, path: &str) -> Result<(), Failure> {
     let mut patience = Patience::default();
     loop {
-        for address in client.addresses() {
-            let client = Client::impatient(address.clone(), limits::CLIENT_KILL);
+        for client in client.each(limits::CLIENT_KILL) {
             let killed = client.post(&format!("{path}/kill"), &json!({}));
             if patience.judge(killed.map(|_| true))? {
                 return Ok(());

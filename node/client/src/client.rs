@@ -1,11 +1,9 @@
-//! The command line's HTTP client: one blocking request per connection, the first address that
-//! answers wins.
+//! The blocking API client. It tries a list of addresses in turn, and the first one that answers wins.
 //!
-//! What deliberately does not live here: retries (a command that failed says so), redirects (every
-//! master answers every call), keep-alive.
+//! It does not retry a failed command, follow redirects (every master answers every call) or use a proxy.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::convert::Infallible;
+use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,12 +12,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_api::agent::HostPort;
 use shoal_auth::credentials::Credential;
-use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Sign;
+use shoal_http::client::Response;
+pub use shoal_http::client::Upgraded;
 
 use crate::limits;
-use crate::stream::{Chunks, Stream, TcpEvents, chunk_size, malformed, read_line};
+use crate::stream::Stream;
+use crate::transport::{self, Body, Endpoint, Request, Unanswered};
 
 /// As whom this process calls.
 static SPEAKER: OnceLock<Credential> = OnceLock::new();
@@ -75,7 +75,7 @@ struct Unavailable {
 /// Speaks to the API at a list of addresses.
 #[derive(Clone, Debug)]
 pub struct Client {
-    addresses: Vec<HostPort>,
+    addresses: Vec<Endpoint>,
     /// Which of them answered last: it is asked first the next time, so that one that stands still holds up a
     /// command once.
     answered: Arc<AtomicUsize>,
@@ -93,8 +93,7 @@ impl Client {
     pub fn new(list: &str) -> Result<Client, Failure> {
         let mut addresses = Vec::new();
         for part in list.split(',').map(str::trim).filter(|p| !p.is_empty()) {
-            let bare = part.strip_prefix("http://").unwrap_or(part);
-            let address = parse_host_port(bare.trim_end_matches('/'))
+            let address = Endpoint::parse(part)
                 .map_err(|why| Failure::new(Exit::Usage, format!("--addr: {why}"), ""))?;
             addresses.push(address);
         }
@@ -127,20 +126,39 @@ impl Client {
     /// Of one address, for somebody who must not wait long.
     pub fn impatient(address: HostPort, patience: Duration) -> Client {
         Client {
-            addresses: vec![address],
+            addresses: vec![Endpoint {
+                address,
+                uses_tls: false,
+            }],
             answered: Arc::default(),
             patience,
             speaker: SPEAKER.get(),
         }
     }
 
-    /// Whom it asks.
-    pub fn addresses(&self) -> &[HostPort] {
-        &self.addresses
+    /// One client for each of its addresses, with this timeout.
+    pub fn each(&self, patience: Duration) -> Vec<Client> {
+        let one = |endpoint: &Endpoint| Client {
+            addresses: vec![endpoint.clone()],
+            answered: Arc::default(),
+            patience,
+            speaker: self.speaker,
+        };
+        self.addresses.iter().map(one).collect()
+    }
+
+    /// Its first address, as `--addr` takes it.
+    pub fn first_address(&self) -> String {
+        self.addresses[0].to_string()
+    }
+
+    /// Whether one of its addresses is reached over TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.addresses.iter().any(|endpoint| endpoint.uses_tls)
     }
 
     /// Whom it asks, in turn, with their places in the list.
-    fn turns(&self) -> impl Iterator<Item = (usize, &HostPort)> {
+    fn turns(&self) -> impl Iterator<Item = (usize, &Endpoint)> {
         let first = self.answered.load(Ordering::Relaxed);
         let all = self.addresses.iter().enumerate();
         all.clone().skip(first).chain(all.take(first))
@@ -198,33 +216,16 @@ impl Client {
         expect_success(self.request("GET", path, None)?)
     }
 
-    /// Sends a body as it is to the first address, with these headers; any status is an answer.
-    ///
-    /// # Errors
-    /// No answer, as a [`Failure`].
-    pub fn pass_on(
-        &self,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Result<Answer, Failure> {
-        let address = self.addresses.first().expect("a client has an address");
-        let mut head = format!("POST {path} HTTP/1.1\r\n");
-        for (name, value) in headers {
-            head += &format!("{name}: {value}\r\n");
-        }
-        self.call(address, &head, body, self.patience)
-            .map_err(|sent| Failure::new(Exit::NoMaster, format!("{address}: {}", sent.error), ""))
-    }
-
     /// Opens a stream of events at the first address that gives one.
     ///
     /// # Errors
     /// What the API says, as a [`Failure`].
-    pub fn follow(&self, path: &str, seen: Option<&str>) -> Result<TcpEvents, Failure> {
-        let seen = seen.map(|id| format!("Last-Event-ID: {id}\r\n"));
-        let head = format!("GET {path} HTTP/1.1\r\n{}", seen.unwrap_or_default());
-        self.open(&head).map(Stream::new)
+    pub fn follow(&self, path: &str, seen: Option<&str>) -> Result<Stream<Body>, Failure> {
+        let mut request = Request::new("GET", path, "");
+        request
+            .headers
+            .extend(seen.map(|id| ("last-event-id", id.to_owned())));
+        Ok(Stream::new(Body::new(self.begin(request, 200)?)))
     }
 
     /// Asks for a stream of bytes, and writes it as it comes. `progress` is told how many bytes are
@@ -238,13 +239,7 @@ impl Client {
         out: &mut impl Write,
         mut progress: impl FnMut(u64),
     ) -> Result<(), Failure> {
-        let (reader, answer) = self.begin(&format!("GET {path} HTTP/1.1\r\n"), &[], 200)?;
-        let length = answer.header("content-length");
-        let length: Option<u64> = length.and_then(|length| length.parse().ok());
-        let mut body: Box<dyn Read> = match length {
-            Some(length) => Box::new(reader.take(length)),
-            None => Box::new(Chunks::new(reader)),
-        };
+        let mut body = self.stream(path)?;
         let broke = |error: io::Error| {
             Failure::new(
                 Exit::Failed,
@@ -256,10 +251,7 @@ impl Client {
         loop {
             let count = body.read(&mut piece).map_err(broke)?;
             if count == 0 {
-                return match length.is_some_and(|length| written < length) {
-                    true => Err(broke(io::ErrorKind::UnexpectedEof.into())),
-                    false => Ok(()),
-                };
+                return Ok(());
             }
             out.write_all(&piece[..count]).map_err(|error| {
                 Failure::new(Exit::Failed, format!("cannot write: {error}"), "")
@@ -269,194 +261,131 @@ impl Client {
         }
     }
 
-    /// Opens a chunked response body for reading.
+    /// Opens a response body for reading.
     ///
     /// # Errors
     /// What the API says, as a [`Failure`].
     pub fn stream(&self, path: &str) -> Result<impl Read + use<>, Failure> {
-        self.open(&format!("GET {path} HTTP/1.1\r\n"))
-            .map(Chunks::new)
+        self.begin(Request::new("GET", path, ""), 200)
+            .map(Body::new)
     }
 
-    /// Whether anybody is at an address, looked at only where another one could answer instead: a machine that
-    /// stands still takes connections and requests, and a change that was sent must not be sent elsewhere.
-    fn look_for(&self, address: &HostPort) -> io::Result<()> {
+    /// Switches a connection to another protocol.
+    ///
+    /// # Errors
+    /// What the API says, as a [`Failure`].
+    pub fn upgrade(&self, path: &str, body: &Value, protocol: &str) -> Result<Upgraded, Failure> {
+        let mut request = Request::new("POST", path, body.to_string());
+        request.headers = vec![
+            ("connection", "upgrade".to_owned()),
+            ("upgrade", protocol.to_owned()),
+        ];
+        transport::upgrade(self.begin(request, 101)?)
+            .map_err(|error| Failure::new(Exit::Failed, error.to_string(), ""))
+    }
+
+    /// A response of the wanted status, with its body unread.
+    fn begin(&self, request: Request<'_>, wanted: u16) -> Result<Response, Failure> {
+        let outcome = self.exchange(request, |response| match response.status() == wanted {
+            true => Ok(Ok(response)),
+            false => self.read(response).map(Err),
+        })?;
+        outcome.map_err(|answer| failure_of(&answer))
+    }
+
+    /// A whole response of any status.
+    fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer, Failure> {
+        let request = Request::new(method, path, body.map(Value::to_string).unwrap_or_default());
+        let Err::<Infallible, _>(answer) =
+            self.exchange(request, |response| self.read(response).map(Err))?;
+        Ok(answer)
+    }
+
+    /// Sends a request to one address after the other. `receive` takes a response or reads it into an [`Answer`].
+    /// An address that cannot answer is skipped, unless the request may have changed something there.
+    fn exchange<T>(
+        &self,
+        mut request: Request<'_>,
+        receive: impl Fn(Response) -> Result<Result<T, Answer>, Unanswered>,
+    ) -> Result<Result<T, Answer>, Failure> {
+        if request.is_ambiguous() {
+            let why = format!("cannot request {:?}", request.path);
+            let hint =
+                "write the name without `.` or `..` segments, backslashes and control characters";
+            return Err(Failure::new(Exit::Usage, why, hint));
+        }
+        let login = self.speaker.map(|it| ("authorization", it.header()));
+        request.headers.extend(login);
+        let reads = request.method == "GET";
+        let (mut silent, mut leaderless) = (Vec::new(), None);
+        for (place, address) in self.turns() {
+            if let Err(failed) = self.probe(address) {
+                silent.push(format!("{address}: {}", failed.why));
+                continue;
+            }
+            let _sign = Sign::of(format!("waits for {address}"));
+            let response = address.send(&request, self.patience);
+            match response.and_then(past_gateway).and_then(&receive) {
+                Ok(Err(answer)) if answer.status == 503 && (reads || unchanged(&answer)) => {
+                    leaderless = Some(Err(answer));
+                }
+                Ok(outcome) => {
+                    self.answered.store(place, Ordering::Relaxed);
+                    return Ok(outcome);
+                }
+                Err(failed) if failed.maybe_done && !reads => {
+                    return Err(unsure(address, &failed.why));
+                }
+                Err(failed) => silent.push(format!("{address}: {}", failed.why)),
+            }
+        }
+        leaderless.ok_or_else(|| unreachable_masters(&silent))
+    }
+
+    /// Checks that an address responds, if another one could be used instead. A frozen machine still accepts
+    /// connections and requests, and a change that was sent must not be sent elsewhere.
+    fn probe(&self, address: &Endpoint) -> Result<(), Unanswered> {
         if self.addresses.len() < 2 {
             return Ok(());
         }
         let patience = limits::CLIENT_LOOK.min(self.patience);
-        let looked = self.call(address, "GET /health HTTP/1.1\r\n", &[], patience);
-        looked.map(drop).map_err(|unanswered| unanswered.error)
+        let response = address.send(&Request::new("GET", "/health", ""), patience);
+        response.and_then(past_gateway).map(drop)
     }
 
-    /// Makes a connection to the first address that answers one of another protocol; with what was read of it.
-    ///
-    /// # Errors
-    /// What the API says, as a [`Failure`].
-    pub fn upgrade(
-        &self,
-        path: &str,
-        body: &Value,
-        protocol: &str,
-    ) -> Result<(TcpStream, Vec<u8>), Failure> {
-        let head = format!("POST {path} HTTP/1.1\r\nUpgrade: {protocol}\r\n");
-        let body = body.to_string();
-        let (reader, _) = self.begin(&head, body.as_bytes(), 101)?;
-        let read = reader.buffer().to_vec();
-        Ok((reader.into_inner(), read))
-    }
-
-    /// The body of the first address that gives one, a stream in chunks.
-    fn open(&self, head: &str) -> Result<BufReader<TcpStream>, Failure> {
-        self.begin(head, &[], 200).map(|(reader, _)| reader)
-    }
-
-    /// The first address that answers with that status. What was sent and may have begun something is sent to no other.
-    fn begin(
-        &self,
-        head: &str,
-        body: &[u8],
-        wanted: u16,
-    ) -> Result<(BufReader<TcpStream>, Answer), Failure> {
-        let mut silent = Vec::new();
-        let mut unavailable = None;
-        let reads = head.starts_with("GET ");
-        for (place, address) in self.turns() {
-            if let Err(error) = self.look_for(address) {
-                silent.push(format!("{address}: {error}"));
-                continue;
-            }
-            let _sign = Sign::of(format!("waits for {address}"));
-            let open = self.ask(address, head, body, self.patience);
-            let open = open.and_then(|mut reader| match read_head(&mut reader) {
-                Ok(answer) => Ok((answer, reader)),
-                Err(error) => Err(Unanswered {
-                    error: impatience(error, self.patience),
-                    maybe_done: true,
-                }),
-            });
-            match open {
-                Ok((answer, reader)) if answer.status == wanted => {
-                    self.answered.store(place, Ordering::Relaxed);
-                    return Ok((reader, answer));
-                }
-                Ok((mut answer, mut reader)) => {
-                    answer.body = read_body(&mut reader, &answer).unwrap_or_default();
-                    if answer.status != 503 || !(reads || unchanged(&answer)) {
-                        return Err(failure_of(&answer));
-                    }
-                    unavailable = Some(failure_of(&answer));
-                }
-                Err(sent) if sent.maybe_done && !reads => {
-                    return Err(unsure(address, &sent.error));
-                }
-                Err(sent) => silent.push(format!("{address}: {}", sent.error)),
-            }
-        }
-        Err(unavailable.unwrap_or_else(|| unreachable_masters(&silent)))
-    }
-
-    /// One request to the first address that answers. One that cannot answer now is passed over,
-    /// unless the request may have changed something there.
-    fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer, Failure> {
-        let head = format!("{method} {path} HTTP/1.1\r\n");
-        let body = body.map(Value::to_string).unwrap_or_default();
-        let mut silent = Vec::new();
-        let mut leaderless = None;
-        for (place, address) in self.turns() {
-            if let Err(error) = self.look_for(address) {
-                silent.push(format!("{address}: {error}"));
-                continue;
-            }
-            let _sign = Sign::of(format!("waits for {address}"));
-            match self.call(address, &head, body.as_bytes(), self.patience) {
-                Ok(answer) if answer.status == 503 && (method == "GET" || unchanged(&answer)) => {
-                    leaderless = Some(answer);
-                }
-                Ok(answer) => {
-                    self.answered.store(place, Ordering::Relaxed);
-                    return Ok(answer);
-                }
-                Err(sent) if sent.maybe_done && method != "GET" => {
-                    return Err(unsure(address, &sent.error));
-                }
-                Err(sent) => silent.push(format!("{address}: {}", sent.error)),
-            }
-        }
-        match leaderless {
-            Some(answer) => Ok(answer),
-            None => Err(unreachable_masters(&silent)),
-        }
-    }
-
-    /// Sends a request; what is read from the result is the answer.
-    fn ask(
-        &self,
-        address: &HostPort,
-        head: &str,
-        body: &[u8],
-        patience: Duration,
-    ) -> Result<BufReader<TcpStream>, Unanswered> {
-        let unsent = |error| Unanswered {
-            error,
-            maybe_done: false,
-        };
-        let mut stream = connect(address, patience).map_err(unsent)?;
-        let speaker = self.speaker;
-        let speaker = speaker.map(|it| format!("Authorization: {}\r\n", it.header()));
-        let speaker = speaker.unwrap_or_default();
-        let connection = match head.contains("\r\nUpgrade: ") {
-            true => "upgrade",
-            false => "close",
-        };
-        let head = format!(
-            "{head}{speaker}Host: {address}\r\nConnection: {connection}\r\nAccept: */*\r\n\
-             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-            body.len()
-        );
-        let request = [head.as_bytes(), body].concat();
-        let sent = |error| Unanswered {
-            error,
-            maybe_done: true,
-        };
-        stream.write_all(&request).map_err(sent)?;
-        Ok(BufReader::new(stream))
-    }
-
-    /// Sends a request, and reads all of the answer.
-    fn call(
-        &self,
-        address: &HostPort,
-        head: &str,
-        body: &[u8],
-        patience: Duration,
-    ) -> Result<Answer, Unanswered> {
-        let mut reader = self.ask(address, head, body, patience)?;
-        read_answer(&mut reader).map_err(|error| Unanswered {
-            error: impatience(error, patience),
-            maybe_done: true,
+    fn read(&self, response: Response) -> Result<Answer, Unanswered> {
+        let headers = response.headers().iter().map(|(name, value)| {
+            let value = String::from_utf8_lossy(value.as_bytes());
+            (name.to_string(), value.into_owned())
+        });
+        Ok(Answer {
+            status: response.status().as_u16(),
+            headers: headers.collect(),
+            body: transport::read(response, self.patience)?,
         })
     }
 }
 
-/// A request that may have been carried out, and was not answered.
-fn unsure(address: &HostPort, error: &io::Error) -> Failure {
-    Failure::new(
-        Exit::Failed,
-        format!("{address} took the request and did not answer: {error}"),
-        "it may have been carried out: look before you try again",
-    )
+/// Treats a reverse proxy's own error page as no response from the master behind it.
+fn past_gateway(response: Response) -> Result<Response, Unanswered> {
+    let kind = response.headers().get("content-type");
+    let is_page = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+    match response.status().as_u16() {
+        502..=504 if is_page => Err(Unanswered {
+            why: format!("a reverse proxy answered {}", response.status()),
+            maybe_done: true,
+        }),
+        _ => Ok(response),
+    }
 }
 
-/// The kernel's words for the end of its patience mean something else to people.
-fn impatience(error: io::Error, patience: Duration) -> io::Error {
-    match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-            let why = format!("no answer within {} s", patience.as_secs());
-            io::Error::new(io::ErrorKind::TimedOut, why)
-        }
-        _ => error,
-    }
+/// A request that may have been carried out, and was not answered.
+fn unsure(address: &Endpoint, why: &str) -> Failure {
+    Failure::new(
+        Exit::Failed,
+        format!("{address} took the request and did not answer: {why}"),
+        "it may have been carried out: look before you try again",
+    )
 }
 
 /// How an error begins if nobody answers.
@@ -548,168 +477,71 @@ fn parse_json(answer: &Answer) -> Result<Value, Failure> {
     })
 }
 
-/// A request that got no answer.
-struct Unanswered {
-    error: io::Error,
-    /// Whether the other side may have acted on it.
-    maybe_done: bool,
-}
-
-fn connect(address: &HostPort, patience: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-    for candidate in (&*address.host, address.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&candidate, limits::CLIENT_CONNECT) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(patience))?;
-                stream.set_write_timeout(Some(patience))?;
-                return Ok(stream);
-            }
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-fn read_answer(reader: &mut impl BufRead) -> io::Result<Answer> {
-    let mut answer = read_head(reader)?;
-    answer.body = read_body(reader, &answer)?;
-    Ok(answer)
-}
-
-/// An answer whose body has not been read.
-fn read_head(reader: &mut impl BufRead) -> io::Result<Answer> {
-    let first = read_line(reader)?;
-    let status = first
-        .strip_prefix("HTTP/1.")
-        .and_then(|rest| rest.get(2..5))
-        .and_then(|code| code.parse().ok())
-        .ok_or_else(|| malformed("the answer is not HTTP"))?;
-    let mut headers = Vec::new();
-    loop {
-        let line = read_line(reader)?;
-        if line.is_empty() {
-            break;
-        }
-        if headers.len() >= limits::HTTP_HEADERS {
-            return Err(malformed("the answer has too many headers"));
-        }
-        let (name, value) = line
-            .split_once(':')
-            .ok_or_else(|| malformed("a header of the answer has no colon"))?;
-        headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
-    }
-    Ok(Answer {
-        status,
-        headers,
-        body: Vec::new(),
-    })
-}
-
-fn read_body(reader: &mut impl BufRead, answer: &Answer) -> io::Result<Vec<u8>> {
-    let chunked = answer
-        .header("transfer-encoding")
-        .is_some_and(|value| value.eq_ignore_ascii_case("chunked"));
-    if chunked {
-        return read_chunks(reader);
-    }
-    let mut body = Vec::new();
-    match answer.header("content-length") {
-        Some(length) => {
-            let length: u64 = length
-                .parse()
-                .map_err(|_| malformed("the answer's Content-Length is no number"))?;
-            check_size(length)?;
-            reader.take(length).read_to_end(&mut body)?;
-            if body.len() as u64 != length {
-                return Err(malformed("the answer is cut off"));
-            }
-        }
-        None => {
-            reader
-                .take(limits::CLIENT_BODY_BYTES + 1)
-                .read_to_end(&mut body)?;
-            check_size(body.len() as u64)?;
-        }
-    }
-    Ok(body)
-}
-
-fn check_size(bytes: u64) -> io::Result<()> {
-    if bytes > limits::CLIENT_BODY_BYTES {
-        return Err(malformed("the answer is too large"));
-    }
-    Ok(())
-}
-
-fn read_chunks(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
-    let mut body = Vec::new();
-    loop {
-        let size = chunk_size(&read_line(reader)?)?;
-        if size == 0 {
-            while !read_line(reader)?.is_empty() {}
-            return Ok(body);
-        }
-        check_size(size.saturating_add(body.len() as u64))?;
-        let before = body.len();
-        reader.take(size).read_to_end(&mut body)?;
-        if (body.len() - before) as u64 != size {
-            return Err(malformed("the answer is cut off"));
-        }
-        if !read_line(reader)?.is_empty() {
-            return Err(malformed("a chunk of the answer is longer than it says"));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::net::TcpListener;
+    use std::thread::JoinHandle;
+
     use super::*;
 
-    fn read(text: &str) -> io::Result<Answer> {
-        read_answer(&mut BufReader::new(text.as_bytes()))
-    }
-
-    #[test]
-    fn bodies_of_all_three_kinds_are_read() {
-        for text in [
-            "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",
-            "HTTP/1.1 200 OK\r\n\r\nhello",
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3;x\r\nllo\r\n0\r\n\r\n",
-        ] {
-            let answer = read(text).unwrap();
-            assert_eq!((answer.status, answer.body), (200, b"hello".to_vec()));
-        }
-    }
-
-    #[test]
-    fn a_bad_answer_is_an_error() {
-        for text in [
-            "",
-            "SSH-2.0\r\n\r\n",
-            "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello",
-            "HTTP/1.1 200 OK\r\nContent-Length: 99999999999999\r\n\r\n",
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n",
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhello\r\n0\r\n\r\n",
-        ] {
-            assert!(read(text).is_err(), "{text}");
-        }
-    }
-
-    /// Hears one request, and closes the connection without an answer.
-    fn deaf() -> (String, std::thread::JoinHandle<String>) {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    /// Gives each response to one connection. Returns its address and, at the end, the head of the last request.
+    fn serve(responses: &'static [&str]) -> (String, JoinHandle<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let heard = std::thread::spawn(move || {
-            let (stream, _) = listener.accept().unwrap();
-            let mut reader = BufReader::new(stream);
             let mut head = String::new();
-            while !head.ends_with("\r\n\r\n") {
-                reader.read_line(&mut head).unwrap();
+            for response in responses {
+                let mut reader = BufReader::new(listener.accept().unwrap().0);
+                head.clear();
+                while !head.ends_with("\r\n\r\n") {
+                    assert!(reader.read_line(&mut head).unwrap() > 0);
+                }
+                reader.get_mut().write_all(response.as_bytes()).unwrap();
             }
             head
         });
         (address, heard)
+    }
+
+    /// Reads one request, and closes the connection without a response.
+    fn deaf() -> (String, JoinHandle<String>) {
+        serve(&[""])
+    }
+
+    #[test]
+    fn a_truncated_download_is_an_error() {
+        let (address, _) = serve(&[
+            "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhello",
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nhello\r\n",
+        ]);
+        let client = Client::new(&address).unwrap();
+        for _ in 0..2 {
+            let failure = client.download("/", &mut Vec::new(), drop).unwrap_err();
+            assert_eq!(
+                failure.error,
+                "the stream broke off: the node closed the connection"
+            );
+        }
+    }
+
+    #[test]
+    fn a_reverse_proxy_without_a_master_is_skipped() {
+        let (down, _) = serve(&["HTTP/1.1 502 Bad Gateway\r\ncontent-type: text/html\r\n\r\n"]);
+        let (up, heard) = serve(&["HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n7"]);
+        let client = Client::new(&format!("{down},{up}")).unwrap();
+        assert_eq!(client.send("DELETE", "/a%2Fb?c=..", None).unwrap(), 7);
+        assert!(heard.join().unwrap().starts_with("DELETE /a%2Fb?c=.. "));
+    }
+
+    #[test]
+    fn a_name_never_selects_another_route() {
+        let (address, _) = deaf();
+        let client = Client::new(&address).unwrap();
+        for path in ["/v2/groups/a/..", "/v2/groups/%2E?force=true", "/v2/a\\b"] {
+            let failure = client.send("DELETE", path, None).unwrap_err();
+            assert_eq!(failure.exit, Exit::Usage, "{path}");
+        }
     }
 
     #[test]
@@ -722,10 +554,10 @@ mod tests {
             ..Client::new(&address).unwrap()
         };
         assert!(own.get("/").is_err());
-        assert!(heard.join().unwrap().contains("Authorization: Basic "));
+        assert!(heard.join().unwrap().contains("authorization: Basic "));
         let (address, heard) = deaf();
         assert!(Client::of_stranger(&address).unwrap().get("/").is_err());
-        assert!(!heard.join().unwrap().contains("Authorization"));
+        assert!(!heard.join().unwrap().contains("authorization"));
     }
 
     #[test]

@@ -10,5 +10,6 @@ pub mod jobs;
 pub mod limits;
 pub mod rollouts;
 pub mod stream;
+mod transport;
 pub mod trash;
 pub mod upgrade;

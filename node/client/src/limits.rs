@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(crate) use shoal_http::limits::{HTTP_HEADERS, HTTP_REQUEST};
+pub(crate) use shoal_http::limits::HTTP_REQUEST;
 
 /// Bytes in one message about a command. More: the connection ends. Ours.
 pub const EXEC_FRAME_BYTES: usize = 64 * 1024;
@@ -28,11 +28,9 @@ pub const CLIENT_LOOK: Duration = Duration::from_secs(2);
 /// How long the command line waits for more of an answer. Ours: longer than `HTTP_REQUEST`.
 pub const CLIENT_READ: Duration = Duration::from_secs(40);
 
-/// Bytes in one line of an answer's head. Longer is an error.
-pub const CLIENT_LINE_BYTES: u64 = 16 * 1024;
 /// Bytes in one event of a stream. Longer is an error.
 pub const CLIENT_EVENT_BYTES: u64 = 1024 * 1024;
 /// Bytes in the body of an answer. Longer is an error.
-pub const CLIENT_BODY_BYTES: u64 = 256 * 1024 * 1024;
+pub const CLIENT_BODY_BYTES: usize = 256 * 1024 * 1024;
 
 const _: () = assert!(CLIENT_READ.as_secs() > HTTP_REQUEST.as_secs());

@@ -6,6 +6,7 @@
 mod error;
 mod proxy;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,11 +58,26 @@ impl Client {
     /// # Errors
     /// The client certificate cannot be used.
     pub fn new(options: Options) -> Result<Client, Error> {
+        Client::build(reqwest::Client::builder(), options)
+    }
+
+    /// Like [`Client::new`], for a caller that has resolved a name already.
+    ///
+    /// # Errors
+    /// As [`Client::new`].
+    pub fn resolving(options: Options, name: &str, to: &[SocketAddr]) -> Result<Client, Error> {
+        Client::build(
+            reqwest::Client::builder().resolve_to_addrs(name, to),
+            options,
+        )
+    }
+
+    fn build(builder: reqwest::ClientBuilder, options: Options) -> Result<Client, Error> {
         let tls = options.trust.config().map_err(Error::invalid)?;
         let proxies = Arc::new(options.proxies);
         let chooser = Arc::clone(&proxies);
         let proxy = reqwest::Proxy::custom(move |url| chooser.choose(url).ok().flatten().cloned());
-        let inner = reqwest::Client::builder()
+        let inner = builder
             .tls_backend_preconfigured(tls)
             .proxy(proxy)
             .redirect(reqwest::redirect::Policy::none())

@@ -16,9 +16,7 @@ use crate::doctor::{self, Finding, Status};
 /// # Errors
 /// Standard output is gone.
 pub fn run(client: &Client, form: OutputForm, flags: &NodeFlags) -> Result<ExitCode, Failure> {
-    let findings = during("doctor: looks", || {
-        doctor::examine(flags, client.addresses())
-    });
+    let findings = during("doctor: looks", || doctor::examine(flags, client));
     let count = |status| findings.iter().filter(|f| f.status == status).count();
     let wrong = count(Status::Wrong);
     let rows: Vec<Value> = findings.iter().map(row).collect();

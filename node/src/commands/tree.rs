@@ -35,7 +35,7 @@ use crate::dev::flags::DevFlags;
     arg_required_else_help = true
 )]
 pub struct Flags {
-    /// The API of a master: HOST:PORT, several by comma, tried in order.
+    /// The API of a master: HOST:PORT, or https://HOST:PORT behind a TLS proxy. Separate several with commas.
     #[arg(
         long,
         global = true,

@@ -36,7 +36,7 @@ pub async fn run(client: &Client) -> Result<(), Failure> {
             let program = std::env::args()
                 .next()
                 .unwrap_or_else(|| "shoal".to_owned());
-            let api = client.addresses()[0].to_string();
+            let api = client.first_address();
             return print_text(&instructions(&program, &api, &urls));
         }
         if Instant::now() >= next_report {

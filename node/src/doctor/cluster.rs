@@ -21,14 +21,19 @@ use crate::limits::{DOCTOR_ANSWER, DOCTOR_CLOCK_SECONDS, DOCTOR_CLOCKS};
 pub fn look(
     config: &NodeConfig,
     running: Option<Running>,
-    others: &[HostPort],
+    others: &Client,
     findings: &mut Vec<Finding>,
 ) {
-    let own = std::slice::from_ref(&config.http.advertise);
-    let asked = if running.is_some() { own } else { others };
+    let asked = match running {
+        Some(_) => vec![Client::impatient(
+            config.http.advertise.clone(),
+            DOCTOR_ANSWER,
+        )],
+        None => others.each(DOCTOR_ANSWER),
+    };
     let mut why = Vec::new();
-    let answer = asked.iter().find_map(|address| {
-        let answer = Client::impatient(address.clone(), DOCTOR_ANSWER).get("/shoal/v1/members");
+    let answer = asked.iter().find_map(|client| {
+        let answer = client.get("/shoal/v1/members");
         answer.map_err(|failure| why.push(failure.error)).ok()
     });
     let members = match (answer, running) {

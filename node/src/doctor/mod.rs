@@ -14,7 +14,7 @@ mod ports;
 mod process;
 mod upgrade;
 
-use shoal_api::agent::HostPort;
+use shoal_client::client::Client;
 use shoal_config::check;
 use shoal_config::node::NodeConfig;
 use shoal_config::problem::Problems;
@@ -84,7 +84,7 @@ fn wrong(check: impl Into<String>, found: impl Into<String>, remedy: impl Into<S
 }
 
 /// Looks at everything. `others` are addresses of masters, for a node that does not run.
-pub fn examine(flags: &NodeFlags, others: &[HostPort]) -> Vec<Finding> {
+pub fn examine(flags: &NodeFlags, others: &Client) -> Vec<Finding> {
     let mut findings = Vec::new();
     let node = configuration(flags, &mut findings);
     let running = match &node {

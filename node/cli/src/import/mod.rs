@@ -38,20 +38,14 @@ pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result
 /// # Errors
 /// There is nothing to read.
 pub fn source(source: &str, paths: &[&str]) -> Result<Value, Failure> {
-    if source.starts_with("https://") {
-        let hint = format!(
-            "store what it answers at {} in a file, and import that",
-            paths[0]
-        );
-        return Err(Failure::new(Exit::Usage, "only http:// can be asked", hint));
-    }
-    let Some(address) = source.strip_prefix("http://") else {
+    let url = source.split_once("://");
+    let Some((scheme @ ("http" | "https"), address)) = url else {
         let wrong = |why: String| Failure::new(Exit::Usage, format!("{source}: {why}"), "");
         let text = std::fs::read_to_string(source).map_err(|error| wrong(error.to_string()))?;
         return serde_json::from_str(&text).map_err(|error| wrong(error.to_string()));
     };
     let (address, path) = address.split_once('/').unwrap_or((address, ""));
-    let stranger = Client::of_stranger(address)?;
+    let stranger = Client::of_stranger(&format!("{scheme}://{address}"))?;
     if !path.trim_matches('/').is_empty() {
         let found = stranger.get(&format!("/{path}"));
         return found.map_err(|failure| unanswered(source, failure));

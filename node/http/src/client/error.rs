@@ -14,6 +14,8 @@ pub struct Error {
     /// The class of the failure.
     pub kind: ErrorKind,
     message: String,
+    /// Where the cause starts in the message.
+    cause: usize,
 }
 
 /// The classes of [`Error`].
@@ -50,8 +52,17 @@ impl Error {
         matches!(self.kind, Timeout | Broken | Redirect | TooLarge)
     }
 
+    /// The message without a leading host and port where it has one, for a caller that names the server itself.
+    pub fn cause(&self) -> &str {
+        &self.message[self.cause..]
+    }
+
     pub(super) fn new(kind: ErrorKind, message: String) -> Error {
-        Error { kind, message }
+        Error {
+            kind,
+            message,
+            cause: 0,
+        }
     }
 
     pub(super) fn invalid(message: impl Into<String>) -> Error {
@@ -114,7 +125,16 @@ impl Error {
                 format!("the connection to {server} broke: {cause}"),
             ),
         };
-        Error::new(kind, message)
+        let is_transport = matches!(kind, ErrorKind::Connect | ErrorKind::Broken);
+        Error {
+            kind,
+            cause: if is_transport {
+                message.len() - cause.len()
+            } else {
+                0
+            },
+            message,
+        }
     }
 }
 
