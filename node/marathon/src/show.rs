@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use shoal_api::check::Found;
 use shoal_api::network::Joined;
 use shoal_api::service::{DeploymentId, uuid};
-use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, TaskState, Timestamp};
+use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, Timestamp};
 use shoal_builtin::Services;
 use shoal_builtin::services::{
     Action, ActionKind, DeploymentRow, Failure, HealthRow, InstanceRow, Placed, ServiceRow,
@@ -16,6 +16,8 @@ use shoal_builtin::services::{
 };
 
 use crate::app::stored;
+use crate::defaults::{show_ports, with_defaults};
+use crate::task_stats::{Counts, task_stats};
 
 /// What is shown of an app beside its definition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,17 +28,20 @@ pub struct Embed {
     pub failure: bool,
     /// What its readiness checks found, while it is deployed.
     pub readiness: bool,
+    /// Its `taskStats`, with lifetimes up to this time.
+    pub stats: Option<Timestamp>,
 }
 
 impl Embed {
     /// By the names of the query, whatever stands before them.
-    pub fn parse<'a>(names: impl IntoIterator<Item = &'a str>) -> Embed {
+    pub fn parse<'a>(names: impl IntoIterator<Item = &'a str>, now: Timestamp) -> Embed {
         let mut embed = Embed::default();
         for name in names {
             match name.rsplit('.').next().unwrap_or_default() {
                 "tasks" => embed.tasks = true,
                 "lastTaskFailure" => embed.failure = true,
                 "readiness" => embed.readiness = true,
+                "taskStats" => embed.stats = Some(now),
                 "failures" => (embed.tasks, embed.failure) = (true, true),
                 _ => {}
             }
@@ -44,11 +49,12 @@ impl Embed {
         embed
     }
 
-    /// Everything.
+    /// Everything but the statistics.
     pub const ALL: Embed = Embed {
         tasks: true,
         failure: true,
         readiness: true,
+        stats: None,
     };
 }
 
@@ -58,17 +64,8 @@ pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map
     app.insert("id".to_owned(), json!(id.as_str()));
     app.insert("instances".to_owned(), json!(spec.instances));
     app.insert("version".to_owned(), json!(version.to_string()));
-    let ports = app.get_mut("portDefinitions").and_then(Value::as_array_mut);
-    for (shown, port) in ports.into_iter().flatten().zip(&spec.ports) {
-        shown["port"] = json!(port.port);
-    }
-    let container = app.get_mut("container");
-    let mappings = container.and_then(|container| container.get_mut("portMappings"));
-    let mappings = mappings.and_then(Value::as_array_mut);
-    for (shown, port) in mappings.into_iter().flatten().zip(&spec.ports) {
-        shown["servicePort"] = json!(port.port);
-    }
-    app
+    show_ports(&mut app, spec);
+    with_defaults(app)
 }
 
 /// A version of an app, without what became of it.
@@ -118,25 +115,15 @@ pub fn app(
     let mut app = definition(id, &row.spec, row.version);
     let mut put = |key: &str, value: Value| drop(app.insert(key.to_owned(), value));
     put("versionInfo", version_info(row.scaled, row.configured));
-    let (mut staged, mut running, mut healthy, mut unhealthy) = (0, 0, 0, 0);
-    let placed = services.instances_of(row.number);
-    let placed = placed.filter_map(|(_, row)| row.placed());
-    for placed in placed {
-        match placed.state {
-            TaskState::Staging | TaskState::Starting => staged += 1,
-            // Nobody knows whether it does.
-            TaskState::Unreachable => {}
-            _ => running += 1,
-        }
-        if placed.checked {
-            healthy += u32::from(placed.healthy == Some(true));
-            unhealthy += u32::from(placed.healthy == Some(false));
-        }
+    let instances = services.instances_of(row.number);
+    let counts = Counts::of(instances.filter_map(|(_, row)| row.placed()));
+    put("tasksStaged", json!(counts.staged));
+    put("tasksRunning", json!(counts.running));
+    put("tasksHealthy", json!(counts.healthy));
+    put("tasksUnhealthy", json!(counts.unhealthy));
+    if let Some(now) = embed.stats {
+        put("taskStats", task_stats(services, row, now));
     }
-    put("tasksStaged", json!(staged));
-    put("tasksRunning", json!(running));
-    put("tasksHealthy", json!(healthy));
-    put("tasksUnhealthy", json!(unhealthy));
     let deployment = deploying.0.get(id);
     let shown = deployment.map(|id| json!({ "id": id.to_string() }));
     put("deployments", Value::from_iter(shown));
@@ -218,6 +205,7 @@ pub fn task(
         "stagedAt": placed.staged.to_string(),
         "version": instance.version.to_string(),
         "ipAddresses": addresses(&placed.host, &placed.networks),
+        "healthCheckResults": [],
         "localVolumes": local_volumes(services, (id, row), own),
         "role": row.spec.holding.role.as_str(),
     });

@@ -10,6 +10,7 @@ use shoal_builtin::services::{
 };
 
 use crate::app::{TASK, stored};
+use crate::defaults::with_defaults;
 use crate::fields::number;
 use crate::show::local_volumes;
 
@@ -20,7 +21,7 @@ pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map
     pod.insert("version".to_owned(), json!(version.to_string()));
     let scaling = json!({ "kind": "fixed", "instances": spec.instances });
     pod.insert("scaling".to_owned(), scaling);
-    pod
+    with_defaults(pod)
 }
 
 /// A pod with its instances that are somewhere.
@@ -49,6 +50,20 @@ pub fn status(services: &Services, (id, row): (&ServiceId, &ServiceRow), now: Ti
         "lastChanged": since,
         "instances": instances,
         "terminationHistory": Value::from_iter(history),
+    })
+}
+
+/// A past definition of a pod, in the form of a status without instances.
+pub fn past_status(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Value {
+    json!({
+        "id": id.as_str(),
+        "spec": definition(id, spec, version),
+        "status": "TERMINAL",
+        "statusSince": version.to_string(),
+        "lastUpdated": version.to_string(),
+        "lastChanged": version.to_string(),
+        "instances": [],
+        "terminationHistory": [],
     })
 }
 
@@ -95,6 +110,7 @@ pub fn instance(
         "id": own.name(id),
         "status": status,
         "statusSince": since,
+        "conditions": [],
         "agentHostname": &*placed.host,
         "agentId": placed.agent.to_string(),
         "resources": amounts(&spec.task.resources),

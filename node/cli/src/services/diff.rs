@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_marathon::stored;
+use shoal_marathon::{stored, with_defaults};
 
 use super::history::timestamp;
 use super::pods;
@@ -57,7 +57,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
         }
         let document = read(file)?;
         for (app, now) in apps_of(client, file, &document)? {
-            let mut wanted = stored(&app.spec);
+            let mut wanted = with_defaults(stored(&app.spec));
             wanted.insert("instances".to_owned(), json!(app.spec.instances));
             let old = now.as_ref().map(definition).unwrap_or_default();
             let old = Value::Object(old);
@@ -107,7 +107,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
 fn definition(app: &Value) -> Map<String, Value> {
     let mut definition = app.as_object().cloned().unwrap_or_default();
     definition.retain(|key, _| !RUNTIME.contains(&key.as_str()));
-    definition
+    with_defaults(definition)
 }
 
 /// Whoever asks for any port keeps the one it has.

@@ -22,7 +22,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{
     AUTO_ROLLBACK, App, Problem, Unparsed, default_to_auto_rollback, read_group,
-    replaces_instances, stored,
+    replaces_instances, stored, with_defaults,
 };
 
 use crate::flags::seconds;
@@ -696,7 +696,9 @@ fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
         let instances = format!("{count} started");
         return json!({ "service": id, "changes": "new", "instances": instances });
     };
-    let mut wanted = stored(&app.spec);
+    // The API renders Marathon's defaults; a master of release 0.1 omits some.
+    let now = &Value::Object(with_defaults(now.as_object().cloned().unwrap_or_default()));
+    let mut wanted = with_defaults(stored(&app.spec));
     diff::keep_ports(&mut wanted, now);
     let given = wanted
         .keys()

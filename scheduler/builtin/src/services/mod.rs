@@ -184,7 +184,8 @@ impl Wanted {
         }
     }
 
-    fn spec_mut(&mut self) -> Option<&mut ServiceSpec> {
+    /// The definition, for changing it before it is proposed.
+    pub fn spec_mut(&mut self) -> Option<&mut ServiceSpec> {
         match self {
             Wanted::Spec(spec) | Wanted::Kept(spec) => Some(spec),
             Wanted::Restart | Wanted::Nothing => None,

@@ -8,6 +8,7 @@ use shoal_api::service::Deployed;
 use shoal_api::{ServiceId, ServiceRefusal, Timestamp};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, ServiceChange, ServiceRow, VersionRow, Wanted};
+use shoal_host::clock;
 use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::show::{self, Deploying, Embed};
@@ -25,7 +26,7 @@ use super::{
 impl Call<'_> {
     pub(super) fn embed(&self) -> Embed {
         let names = queries(self.query, "embed");
-        Embed::parse(names.iter().map(String::as_str))
+        Embed::parse(names.iter().map(String::as_str), clock::calendar())
     }
 
     pub(super) async fn apps(&self) -> Outcome {
@@ -93,7 +94,11 @@ impl Call<'_> {
         let view = self.view().await?;
         let services = &view.state.services;
         let row = self.seen_app(&view, &id)?;
-        let app = show::app(services, &Deploying::of(services), (&id, row), Embed::ALL);
+        let embed = Embed {
+            stats: self.embed().stats,
+            ..Embed::ALL
+        };
+        let app = show::app(services, &Deploying::of(services), (&id, row), embed);
         Ok(reply::json(StatusCode::OK, &json!({ "app": app })))
     }
 
@@ -145,7 +150,11 @@ impl Call<'_> {
             .service(&app.id)
             .ok_or_else(|| no_app(app.id.as_str()))?;
         let deploying = Deploying::of(services);
-        let shown = show::app(services, &deploying, (&app.id, row), Embed::default());
+        let embed = Embed {
+            tasks: true,
+            ..Embed::default()
+        };
+        let shown = show::app(services, &deploying, (&app.id, row), embed);
         let reply = with_deployment(reply::json(StatusCode::CREATED, &shown), made);
         Ok(with_location(reply, app.id.as_str()))
     }

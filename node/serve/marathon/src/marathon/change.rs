@@ -5,6 +5,7 @@ use shoal_api::service::Deployed;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
+use shoal_marathon::keep_equivalent;
 use shoal_master::{Answer, Request, View};
 
 use super::{Call, Unchanged};
@@ -19,6 +20,19 @@ pub(super) struct Change {
     pub(super) groups: Vec<GroupChange>,
 }
 
+impl Change {
+    /// Keeps the instances of each service whose new definition only spells out what the current one means.
+    pub(super) fn keeping_equivalent(mut self, view: &View) -> Change {
+        for change in &mut self.services {
+            let row = view.state.services.service(&change.service);
+            if let (Some(row), Some(spec)) = (row, change.wanted.spec_mut()) {
+                keep_equivalent(&row.spec, spec);
+            }
+        }
+        self
+    }
+}
+
 impl Call<'_> {
     /// The same as `change` of a plan that looks at nothing but the services that it changes. What this master knows of them
     /// is mostly so, and else the ledger refuses it: so no quorum is asked before.
@@ -29,7 +43,7 @@ impl Call<'_> {
     ) -> Result<(Deployed, View), Box<Reply>> {
         if !self.needs_current_view()
             && let Answer::State(view) = self.master.ask(Request::ReadStale).await
-            && let Ok(change) = plan(&view)
+            && let Ok(change) = plan(&view).map(|change| change.keeping_equivalent(&view))
             && self.may_change(&view, &change).is_ok()
         {
             match self.make(change, others, None).await {
@@ -73,7 +87,7 @@ impl Call<'_> {
         let mut last = None;
         for _ in 0..ATTEMPTS {
             let view = self.view().await?;
-            let mut change = plan(&view)?;
+            let mut change = plan(&view)?.keeping_equivalent(&view);
             self.may_change(&view, &change)?;
             let indexes = self.indexes(&view, &change)?;
             self.add_defaults(&view, &mut change);

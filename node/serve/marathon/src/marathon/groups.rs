@@ -62,8 +62,15 @@ impl Call<'_> {
                 continue;
             }
             if row.spec.is_pod() {
-                let spec = show_pods::definition(id, &row.spec, *version);
-                tree.add_pod(id, json!({ "id": id.as_str(), "spec": spec }));
+                let mut shown = show_pods::past_status(id, &row.spec, *version);
+                // As in Marathon, the instances are those of today.
+                let services = &view.state.services;
+                if let Some(now) = services.service(id).filter(|now| now.spec.is_pod()) {
+                    let spec = shown["spec"].take();
+                    shown = show_pods::status(services, (id, now), clock::calendar());
+                    shown["spec"] = spec;
+                }
+                tree.add_pod(id, shown);
             } else {
                 let shown = show::version(id, &row.spec, *version, row.scaled, row.configured);
                 tree.add_app(id, shown);
@@ -115,7 +122,7 @@ impl Call<'_> {
         };
         if self.flag("dryRun", Flag::No) == Flag::Yes {
             let view = self.view().await?;
-            let change = plan(&view)?;
+            let change = plan(&view)?.keeping_equivalent(&view);
             self.may_change(&view, &change)?;
             return steps_of(&view, change);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use shoal_api::{ServiceId, ServiceSpec, TaskState, Timestamp};
 use shoal_builtin::services::{ActionKind, Heard, News, Part, Story, Turn};
-use shoal_marathon::{show, stored};
+use shoal_marathon::{show, stored, with_defaults};
 use shoal_master::{Event, OfServices};
 
 /// Whether a client wants plans without what was before and will be.
@@ -139,9 +139,9 @@ fn health(news: &News, at: Timestamp) -> Vec<Value> {
     }
 }
 
-/// The health checks of an app, as they were written.
+/// The health checks of an app, with their defaults.
 fn health_checks(spec: &ServiceSpec) -> Vec<Value> {
-    match stored(spec).remove("healthChecks") {
+    match with_defaults(stored(spec)).remove("healthChecks") {
         Some(Value::Array(checks)) => checks,
         Some(_) | None => Vec::new(),
     }
@@ -230,10 +230,11 @@ fn deployment(story: &Story, at: Timestamp, plans: Plans) -> Vec<Value> {
     all
 }
 
-/// The requests that wrote, or removed, what a deployment changes.
+/// The requests that wrote, or removed, what a deployment changes. The ledger does not record a client's address.
 fn posted(story: &Story, at: Timestamp) -> Vec<Value> {
     let of_pod = |kind: &str, id: &ServiceId| {
         let mut posted = event(kind, at);
+        posted["clientIp"] = json!("");
         posted["uri"] = json!(format!("/v2/pods{id}"));
         posted
     };
@@ -248,6 +249,7 @@ fn posted(story: &Story, at: Timestamp) -> Vec<Value> {
             };
         }
         let mut posted = event("api_post_event", at);
+        posted["clientIp"] = json!("");
         posted["uri"] = json!(format!("/v2/apps{id}"));
         posted["appDefinition"] = show::definition(id, spec, story.version).into();
         posted

@@ -6,6 +6,7 @@ use shoal_api::service::DeploymentId;
 use shoal_api::{InstanceId, ServiceId, TaskState};
 use shoal_auth::authorize::{Action, List, Object};
 use shoal_builtin::ServicesCommand;
+use shoal_builtin::limits::SERVICE_VERSIONS;
 use shoal_builtin::services::{Cancel, Obstacle, PORTS, Scale, ServiceRow, obstacles};
 use shoal_host::clock;
 use shoal_http::query::{queries, query};
@@ -290,9 +291,22 @@ impl Call<'_> {
                 "master": format!("http://{http}"),
                 "mesos_role": "*",
                 "features": [],
+                "access_control_allow_origin": [],
+                "executor": "//cmd",
+                "mesos_bridge_name": "mesos-bridge",
+                "mesos_leader_ui_url": leader.as_ref().map(|leader| format!("http://{leader}/")),
+                // Marathon always writes these and the ZooKeeper timeouts. Shoal has no such settings.
+                "task_lost_expunge_initial_delay": 0,
+                "task_lost_expunge_interval": 0,
             },
-            "zookeeper_config": { "zk": "" },
-            "http_config": { "http_port": http.port, "https_port": null },
+            "zookeeper_config": {
+                "zk": "",
+                "zk_max_versions": SERVICE_VERSIONS,
+                "zk_connection_timeout": 0,
+                "zk_session_timeout": 0,
+                "zk_timeout": 0,
+            },
+            "http_config": { "http_port": http.port, "https_port": 0 },
         });
         Ok(reply::json(StatusCode::OK, &document))
     }
