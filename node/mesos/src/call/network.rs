@@ -20,8 +20,7 @@ const NONE: &str = "none";
 /// # Errors
 /// Something that contradicts itself, or more than a task can have.
 pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
-    let named = info.network_infos.iter().filter(|info| !is_machine(info));
-    let mut networks: Vec<Network> = named.map(network).collect::<Result<_, _>>()?;
+    let mut networks: Vec<Network> = named(info).map(network).collect::<Result<_, _>>()?;
     if let Some(docker) = of_docker(info) {
         let mappings = docker.port_mappings.iter().map(|mapping| {
             let (host, container) = (mapping.host_port(), mapping.container_port());
@@ -58,18 +57,14 @@ pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
 
 /// What it asks for of them that cannot be given.
 pub fn unsupported(info: &v1::ContainerInfo) -> Option<&'static str> {
-    let mut all = info.network_infos.iter();
     let chooses = |info: &v1::NetworkInfo| {
         let mut addresses = info.ip_addresses.iter();
         addresses.any(|one| one.ip_address.is_some() || one.protocol() == Protocol::IPv6)
     };
-    let mut nameless = info.network_infos.iter().filter(|info| is_nameless(info));
-    if all.clone().any(|info| !info.groups.is_empty()) {
+    if named(info).any(|info| !info.groups.is_empty()) {
         Some("groups of a network")
-    } else if all.any(chooses) {
+    } else if named(info).any(chooses) {
         Some("addresses of its own choice, or by IPv6")
-    } else if nameless.any(|info| !is_machine(info)) {
-        Some("ports of a network without a name")
     } else if info.hostname.is_some()
         && matches!(demands(info).as_deref(), Ok([] | [Demand::NoNetwork]))
     {
@@ -86,13 +81,10 @@ fn of_docker(info: &v1::ContainerInfo) -> Option<&v1::container_info::DockerInfo
         .filter(|_| info.r#type() == Type::Docker)
 }
 
-fn is_nameless(info: &v1::NetworkInfo) -> bool {
-    info.name().is_empty()
-}
-
-/// One that says nothing is that of the machine.
-fn is_machine(info: &v1::NetworkInfo) -> bool {
-    is_nameless(info) && info.port_mappings.is_empty()
+/// The networks to join. Mesos ignores a network without a name, including its port mappings.
+fn named(info: &v1::ContainerInfo) -> impl Iterator<Item = &v1::NetworkInfo> {
+    let all = info.network_infos.iter();
+    all.filter(|network| !network.name().is_empty())
 }
 
 fn network(info: &v1::NetworkInfo) -> Result<Network, String> {

@@ -2,8 +2,8 @@
 
 use std::marker::PhantomData;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine, alphabet};
 use serde::de::{Error, MapAccess};
 
 use super::read::{self, Element, Number, Place};
@@ -23,7 +23,7 @@ impl Element for Boolean {
     }
 
     fn text<E: Error>(place: Place, value: &str) -> Result<Option<bool>, E> {
-        match value {
+        match value.trim() {
             "true" => Ok(Some(true)),
             "false" => Ok(Some(false)),
             _ => Err(unreadable(place, value, "boolean")),
@@ -94,7 +94,7 @@ impl Element for Text {
     }
 }
 
-/// Bytes, as a text in standard base64.
+/// Bytes, as a text in standard base64. As in Mesos, whitespace is skipped and the data ends at the first `=`.
 #[derive(Debug)]
 pub struct Base64;
 
@@ -104,7 +104,16 @@ impl Element for Base64 {
     fn text<E: Error>(place: Place, value: &str) -> Result<Option<Vec<u8>>, E> {
         use base64::DecodeError;
 
-        let why = match STANDARD.decode(value) {
+        const LENIENT: GeneralPurpose = GeneralPurpose::new(
+            &alphabet::STANDARD,
+            GeneralPurposeConfig::new()
+                .with_decode_allow_trailing_bits(true)
+                .with_decode_padding_mode(DecodePaddingMode::Indifferent),
+        );
+
+        let data = value.split('=').next().unwrap_or_default();
+        let value: String = data.split_ascii_whitespace().collect();
+        let why = match LENIENT.decode(&value) {
             Ok(bytes) => return Ok(Some(bytes)),
             Err(DecodeError::InvalidByte(at, byte)) => {
                 let found = value.get(at..).and_then(|rest| rest.chars().next());
@@ -174,6 +183,7 @@ fn known<E: Error>(place: Place, value: Option<i32>) -> Result<Option<i32>, E> {
 }
 
 fn number<E: Error>(place: Place, text: &str) -> Result<Number, E> {
+    let text = text.trim();
     let parsed = if let Ok(value) = text.parse::<u64>() {
         Some(Number::Unsigned(value))
     } else if let Ok(value) = text.parse::<i64>() {

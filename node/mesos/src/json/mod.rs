@@ -4,7 +4,8 @@
 //! share. Source: `jsonify` and `json::parse` of Mesos, as a client sees them: proto names in
 //! declaration order, enums by name, 64-bit numbers as numbers, bytes as base64, an unset field with
 //! a default written unless it is deprecated; on reading, unknown fields are skipped, null is unset,
-//! numbers and booleans may be texts. Ours: two equal keys are refused.
+//! numbers and booleans may be texts, and a single value is a list of one.
+//! Ours: two equal keys are refused.
 
 pub mod element;
 pub mod missing;

@@ -160,15 +160,18 @@ pub fn required<'de, T: Element, A: MapAccess<'de>>(
     map.next_value_seed(One::<T>::new(field, true))
 }
 
-/// Takes an array; items that are null are left out.
+/// Takes a repeated field. As in Mesos, a single value is a list of one, nested arrays are flattened, and nulls are
+/// left out.
 ///
 /// # Errors
-/// It is no array, or an item does not fit.
+/// An item does not fit.
 pub fn list<'de, T: Element, A: MapAccess<'de>>(
     map: &mut A,
     field: &'static str,
 ) -> Result<Vec<T::Out>, A::Error> {
-    map.next_value_seed(List::<T>(One::new(field, false)))
+    let mut items = Vec::new();
+    map.next_value_seed(List::<T>(One::new(field, false), &mut items))?;
+    Ok(items)
 }
 
 /// Takes an object as a map; entries that are null are left out.
@@ -259,38 +262,62 @@ impl<'de, T: Element> Visitor<'de> for One<T> {
     }
 }
 
-/// An array of values, or null.
-struct List<T>(One<T>);
+/// Appends a value, or the values of an array, to a list.
+struct List<'a, T: Element>(One<T>, &'a mut Vec<T::Out>);
 
-impl<'de, T: Element> DeserializeSeed<'de> for List<T> {
-    type Value = Vec<T::Out>;
+impl<'de, T: Element> DeserializeSeed<'de> for List<'_, T> {
+    type Value = ();
 
-    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Vec<T::Out>, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
         from.deserialize_any(self)
     }
 }
 
-impl<'de, T: Element> Visitor<'de> for List<T> {
-    type Value = Vec<T::Out>;
+impl<'de, T: Element> Visitor<'de> for List<'_, T> {
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a JSON array for field '{}'", self.0.place.field)
+        write!(f, "values for field '{}'", self.0.place.field)
     }
 
-    fn visit_unit<E: Error>(self) -> Result<Vec<T::Out>, E> {
-        Ok(Vec::new())
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        Ok(())
     }
 
-    fn visit_str<E: Error>(self, _: &str) -> Result<Self::Value, E> {
-        Err(not_a_string(&self))
+    fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
+        self.1.extend(self.0.visit_bool::<E>(value)?);
+        Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<T::Out>, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = seq.next_element_seed(self.0.clone())? {
-            items.extend(item);
-        }
-        Ok(items)
+    fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
+        self.1.extend(self.0.visit_u64::<E>(value)?);
+        Ok(())
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
+        self.1.extend(self.0.visit_i64::<E>(value)?);
+        Ok(())
+    }
+
+    fn visit_f64<E: Error>(self, value: f64) -> Result<(), E> {
+        self.1.extend(self.0.visit_f64::<E>(value)?);
+        Ok(())
+    }
+
+    fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
+        self.1.extend(self.0.visit_str::<E>(value)?);
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<(), A::Error> {
+        self.1.extend(self.0.visit_map(map)?);
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
+        let List(one, items) = self;
+        while seq.next_element_seed(List(one.clone(), items))?.is_some() {}
+        Ok(())
     }
 }
 
@@ -318,6 +345,20 @@ impl<'de, T: Element> Visitor<'de> for Entries<T> {
 
     fn visit_str<E: Error>(self, _: &str) -> Result<Self::Value, E> {
         Err(not_a_string(&self))
+    }
+
+    /// A map is a repeated field, so Mesos also takes an array of such objects. An empty table of Lua or PHP is `[]`.
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
+        let mut entries = BTreeMap::new();
+        while let Some(more) = seq.next_element_seed(Entries(self.0.clone()))? {
+            for (key, value) in more {
+                if entries.contains_key(&key) {
+                    return Err(twice(&key));
+                }
+                entries.insert(key, value);
+            }
+        }
+        Ok(entries)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {

@@ -38,6 +38,20 @@ fn no_network_is_one_that_can_be_had() {
 }
 
 #[test]
+fn a_network_without_a_name_is_ignored() {
+    let nameless = json!({
+        "port_mappings": [{"host_port": 9, "container_port": 8888}],
+        "groups": ["g"],
+        "ip_addresses": [{"protocol": "IPv6"}],
+    });
+    let alone = spec(&json!({"container": {"type": "MESOS", "network_infos": nameless}}));
+    assert!(alone.networks().is_empty() && !alone.has_no_network());
+    assert_eq!(alone.unsupported, None);
+    let beside = spec(&asking(&json!([nameless, {"name": "a"}])));
+    assert_eq!((beside.networks().len(), &beside.unsupported), (1, &None));
+}
+
+#[test]
 fn networks_are_had_with_ports_that_lead_there() {
     let labels = json!({"labels": [{"key": "a", "value": "b"}]});
     let ports = json!([

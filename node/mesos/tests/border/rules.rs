@@ -170,15 +170,38 @@ fn only_an_object_is_a_message() {
         let inside = format!(r#"{{"framework_id":{bad}}}"#);
         assert_eq!(read::<Call>(&inside).is_ok(), bad == "null", "{bad}");
     }
-    let error = read::<Call>(r#"{"revive":{"roles":"a"}}"#).unwrap_err();
+    let error = read::<Call>(r#"{"revive":{"roles":5}}"#).unwrap_err();
     assert!(error.to_string().contains("'roles'"), "{error}");
 }
 
 #[test]
-fn bytes_are_base64_with_padding() {
+fn a_single_value_is_a_list_of_one_and_nested_lists_are_flattened() {
+    let roles = |given: &str| again::<Call>(&format!(r#"{{"revive":{{"roles":{given}}}}}"#));
+    assert_eq!(roles(r#""a""#), r#"{"revive":{"roles":["a"]}}"#);
+    assert_eq!(
+        roles(r#"[["a"],null,[["b"]],"c"]"#),
+        r#"{"revive":{"roles":["a","b","c"]}}"#
+    );
+    assert_eq!(
+        again::<v1::value::Ranges>(r#"{"range":{"begin":" 1 ","end":2}}"#),
+        r#"{"range":[{"begin":1,"end":2}]}"#
+    );
+    let capabilities = read::<v1::CapabilityInfo>(r#"{"capabilities":"CHOWN"}"#).unwrap();
+    assert_eq!(write(&capabilities), r#"{"capabilities":["CHOWN"]}"#);
+    let check = read::<v1::health_check::HttpCheckInfo>(r#"{"port":80,"statuses":204}"#);
+    assert_eq!(check.unwrap().statuses, [204]);
+    assert!(read::<v1::value::Ranges>(r#"{"range":{"begin":1}}"#).is_err());
+}
+
+#[test]
+fn bytes_are_base64_with_any_padding_and_whitespace() {
     let uuid = r#"{"value":"MDEyMzQ1Njc4OWFiY2RlZg=="}"#;
     assert_eq!(again::<v1::Uuid>(uuid), uuid);
-    for bad in ["!!notbase64", "AAA", "AA-_", "AAAA=", " AAAA"] {
+    for good in ["aGk", "aGk=", "aGk==", "aGl=", r"aG\nk=\n", " aGk=rest"] {
+        let given = format!(r#"{{"value":"{good}"}}"#);
+        assert_eq!(again::<v1::Uuid>(&given), r#"{"value":"aGk="}"#, "{good}");
+    }
+    for bad in ["!!notbase64", "AA-_"] {
         assert!(
             read::<v1::Uuid>(&format!(r#"{{"value":"{bad}"}}"#)).is_err(),
             "{bad}"
@@ -193,6 +216,9 @@ fn maps_are_objects() {
     let bad = text.replace(r#"{"value":5.0}"#, "{}");
     assert!(read::<v1::TaskInfo>(&bad).is_err());
     assert!(read::<v1::TaskInfo>(&text.replace(r#"{"value":5.0}"#, "[]")).is_err());
+    let listed = text.replace(r#""limits":{"#, r#""limits":[[],{"#);
+    let listed = listed.replace(r#"5.0}}"#, "5.0}}]");
+    assert_eq!(again::<v1::TaskInfo>(&listed), text);
 }
 
 #[test]
