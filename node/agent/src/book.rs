@@ -101,7 +101,8 @@ impl Standing {
             | Source::Checked(_)
             | Source::Told(_)
             | Source::Attached(_)
-            | Source::Measured(_) => None,
+            | Source::Measured(_)
+            | Source::Process(_) => None,
         });
         Some(told.unwrap_or(job.progress))
     }

@@ -33,7 +33,8 @@ impl Agent {
             | Source::Told(_)
             | Source::Attached(_)
             | Source::Ran(_)
-            | Source::Measured(_) => return source,
+            | Source::Measured(_)
+            | Source::Process(_) => return source,
         };
         let networks = match &self.runtime[task].networks[..] {
             // An earlier life of the agent may have said it.

@@ -27,7 +27,11 @@ impl Agent {
                 findings: source.findings(),
                 networks: source.networks().to_vec(),
             }),
-            Source::Master | Source::Told(_) | Source::Ran(_) | Source::Measured(_) => {
+            Source::Master
+            | Source::Told(_)
+            | Source::Ran(_)
+            | Source::Measured(_)
+            | Source::Process(_) => {
                 return source;
             }
         };

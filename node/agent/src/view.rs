@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use shoal_api::task::Assignment;
-use shoal_api::{AgentId, ContainerId, Resources, StatusUpdate, TaskState};
+use shoal_api::{AgentId, ContainerId, Resources, StatusUpdate, TaskKey, TaskState};
 
 use crate::book::Standing;
 use crate::limits;
@@ -61,6 +61,11 @@ impl Agent {
             tasks: held.chain(self.forgotten.iter().cloned()).collect(),
             lent: self.lending.lent().clone(),
         }
+    }
+
+    /// The task or executor whose process does the work of a task; `None` if the task is forgotten.
+    pub fn process_of(&self, task: &TaskKey) -> Option<TaskKey> {
+        Some(self.book.tasks.get(task)?.assignment.process())
     }
 
     /// Keeps a task that is about to be forgotten; the oldest makes room.

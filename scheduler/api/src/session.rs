@@ -92,6 +92,7 @@ impl AgentMessage {
     /// The oldest protocol that has this message. An agent sends nothing newer than its session's protocol.
     pub fn protocol(&self) -> Protocol {
         match self {
+            AgentMessage::Update(update) if update.source.pid().is_some() => Protocol(2),
             AgentMessage::Hello(_)
             | AgentMessage::Update(_)
             | AgentMessage::Pong

@@ -12,6 +12,7 @@ use shoal_api::{AgentId, Epoch, Fence, Plant, Room, Source, StatusUpdate, TaskKe
 use shoal_offers::{Desired, Lent, OffersCommand, Presence, Refusal};
 
 use crate::input::{Conn, Output};
+use crate::level1;
 use crate::limits::{SESSIONS, UPDATE_BYTES_PER_COMMAND, UPDATES_PER_COMMAND};
 use crate::master::Master;
 use crate::proposals::Waiter;
@@ -26,7 +27,7 @@ const RESTART_MOST: Duration = Duration::from_secs(60);
 fn few(updates: &[StatusUpdate]) -> usize {
     let mut room = UPDATE_BYTES_PER_COMMAND;
     let fits = |update: &&StatusUpdate| {
-        let Source::Told(told) = &update.source else {
+        let Source::Told(told) = update.source.without_pid() else {
             return true;
         };
         let fits = room > 0;
@@ -65,7 +66,10 @@ impl Master {
         };
         match message {
             AgentMessage::Hello(_) => unreachable!("hellos were taken above"),
-            AgentMessage::Update(update) => {
+            AgentMessage::Update(mut update) => {
+                if level1::stores_no_pids(self.state.level()) {
+                    update.source = update.source.without_pid();
+                }
                 self.updates.entry((agent, epoch)).or_default().push(update);
             }
             AgentMessage::Pong => {}

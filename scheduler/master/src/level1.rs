@@ -15,6 +15,11 @@ pub(crate) fn skips_undecodable_commands(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
+/// Whether the pid of an executor is removed from a status update before it is proposed.
+pub(crate) fn stores_no_pids(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
 /// Whether an instance keeps the address that its agent had at launch.
 pub(crate) fn keeps_stale_addresses(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST

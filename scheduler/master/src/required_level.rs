@@ -59,6 +59,11 @@ fn of_offers(command: &OffersCommand) -> FormatLevel {
         OffersCommand::AgentOrdered(
             AgentOrder::FinishDrain { .. } | AgentOrder::CancelDrain { .. },
         ) => FormatLevel(2),
+        OffersCommand::TaskStatus { updates, .. }
+            if updates.iter().any(|update| update.source.pid().is_some()) =>
+        {
+            FormatLevel(2)
+        }
         OffersCommand::SessionOpened { .. }
         | OffersCommand::SessionClosed { .. }
         | OffersCommand::LeaseEnded { .. }

@@ -21,6 +21,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::callers::{Caller, Callers, Visit};
 use super::checks::Checks;
+use super::executor_pids::ExecutorPids;
 use super::keeper::{self, KeeperNews, Life, Order};
 use super::prepare::Preparer;
 use super::storage::{Caretaker, Running};
@@ -43,6 +44,8 @@ pub struct Driver {
     pub unwritten: Unwritten,
     /// The first process of each task that runs, for whoever looks; bounded by what the keeper has.
     pub pids: BTreeMap<TaskKey, u32>,
+    /// The pids that status updates report.
+    pub executor_pids: ExecutorPids,
     /// The checks of running tasks.
     pub checks: Checks,
     /// Executors of frameworks that wait for an answer, or listen.
@@ -144,7 +147,7 @@ impl Driver {
                 Some(ask) = ears.asks.recv() => {
                     // Whoever asked and is gone misses nothing.
                     drop(ask.send(Seen {
-                        view: self.agent.view(),
+                        view: self.view(),
                         pids: self.pids.clone(),
                     }));
                 }
@@ -174,7 +177,7 @@ impl Driver {
         Ok(())
     }
 
-    fn take(&mut self, input: Input) {
+    pub(super) fn take(&mut self, input: Input) {
         self.agent.step(clock::now(), input);
     }
 
@@ -254,6 +257,7 @@ impl Driver {
             }
         }
         for (task, pid) in &news.running {
+            self.executor_pids.insert(&self.agent, task.clone(), *pid);
             if self.agent.borrows_cpus(task) {
                 oversubscription::stand_back(*pid);
             }
@@ -371,11 +375,7 @@ impl Driver {
                 Output::Send {
                     connection,
                     message,
-                } => {
-                    if let Some(broken) = self.wires.send(connection, &message) {
-                        self.take(broken);
-                    }
-                }
+                } => self.send(connection, message),
                 Output::Checkpoint { ticket, record } => self.unwritten.take(ticket, &record),
                 Output::Expect(spawn) => self.preparer.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),

@@ -13,6 +13,7 @@ pub mod controllers;
 mod docker;
 mod drive;
 mod entry;
+mod executor_pids;
 #[cfg(test)]
 mod faults;
 pub mod files;
@@ -222,6 +223,7 @@ impl Executor {
             unwritten: drive::Unwritten::default(),
             checks: checks::Checks::new(),
             pids: BTreeMap::new(),
+            executor_pids: executor_pids::ExecutorPids::default(),
             inquests: tokio::task::JoinSet::new(),
             callers: callers::Callers::default(),
             measures: config.lends.is_some(),

@@ -1,7 +1,7 @@
 //! Connections to masters: dialled, written in batches, read message by message.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use shoal_agent::{ConnectionId, Input};
@@ -29,6 +29,8 @@ pub struct Wires {
 #[derive(Debug)]
 struct Writer {
     queue: mpsc::Sender<(Protocol, Bytes)>,
+    /// Set by the handshake.
+    protocol: Arc<OnceLock<Protocol>>,
     words: Backlog,
 }
 
@@ -58,15 +60,20 @@ impl Wires {
     pub fn dial(&mut self, connection: ConnectionId, to: HostPort) {
         while self.tasks.try_join_next().is_some() {}
         let (queue, messages) = mpsc::channel(limits::MESSAGES);
+        let protocol = Arc::new(OnceLock::new());
         let writer = Writer {
             queue,
+            protocol: Arc::clone(&protocol),
             words: Backlog::default(),
         };
         self.writers.insert(connection, writer);
         let (me, events) = (self.me.clone(), self.events.clone());
         let refusals = Arc::clone(&self.refusals);
         self.tasks.spawn(async move {
-            let why = live(&me, connection, &to, messages, &events, &refusals).await;
+            let why = live(
+                &me, connection, &to, messages, &protocol, &events, &refusals,
+            )
+            .await;
             if let Some(why) = why {
                 tell(&events, Input::Disconnected { connection, why }).await;
             }
@@ -119,6 +126,11 @@ impl Wires {
         })
     }
 
+    /// The protocol that a connection has negotiated.
+    pub fn protocol(&self, connection: ConnectionId) -> Option<Protocol> {
+        self.writers.get(&connection)?.protocol.get().copied()
+    }
+
     /// Closes a connection once what was sent has left.
     pub fn close(&mut self, connection: ConnectionId) {
         self.writers.remove(&connection);
@@ -168,6 +180,7 @@ async fn live(
     connection: ConnectionId,
     to: &HostPort,
     mut messages: mpsc::Receiver<(Protocol, Bytes)>,
+    protocol: &OnceLock<Protocol>,
     events: &mpsc::Sender<Input>,
     refusals: &Refusals,
 ) -> Option<Arc<str>> {
@@ -188,6 +201,7 @@ async fn live(
         }
     };
     refusals.lock().expect("nobody panics with it").clear();
+    protocol.get_or_init(|| peer.protocol);
     tell(events, Input::Connected { connection }).await;
     tokio::select! {
         why = read(connection, reader, events) => Some(why),

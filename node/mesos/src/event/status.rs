@@ -34,7 +34,7 @@ pub fn status(status: &TaskStatus, around: &dyn Surroundings) -> v1::TaskStatus 
 
 /// The message of a status of a task on an agent with that address.
 pub fn status_at(status: &TaskStatus, address: Option<IpAddr>) -> v1::TaskStatus {
-    let told = match &status.source {
+    let told = match &status.source.without_pid() {
         Source::Told(told) => v1::TaskStatus::decode(&*told.raw).unwrap_or_default(),
         Source::Master
         | Source::Agent
@@ -42,7 +42,8 @@ pub fn status_at(status: &TaskStatus, address: Option<IpAddr>) -> v1::TaskStatus
         | Source::Checked(_)
         | Source::Attached(_)
         | Source::Ran(_)
-        | Source::Measured(_) => v1::TaskStatus::default(),
+        | Source::Measured(_)
+        | Source::Process(_) => v1::TaskStatus::default(),
     };
     let message = message(status);
     let container = container(status, address);
@@ -78,14 +79,15 @@ pub fn status_at(status: &TaskStatus, address: Option<IpAddr>) -> v1::TaskStatus
 
 /// The executor of what an agent reports. Of its own tasks an executor says it, or does not.
 fn executor_id(status: &TaskStatus) -> Option<v1::ExecutorId> {
-    let name = match &status.source {
+    let name = match status.source.without_pid() {
         Source::Master | Source::Told(_) => return None,
         Source::Agent
         | Source::Executor
         | Source::Checked(_)
         | Source::Attached(_)
         | Source::Ran(_)
-        | Source::Measured(_) => {
+        | Source::Measured(_)
+        | Source::Process(_) => {
             let within = status.within.as_ref();
             within.map_or_else(
                 || status.task.to_string(),
@@ -105,6 +107,7 @@ fn merged(
         return told.or(known);
     };
     told.container_id = told.container_id.or(known.container_id);
+    told.executor_pid = told.executor_pid.or(known.executor_pid);
     if told.network_infos.is_empty() {
         told.network_infos = known.network_infos;
     }
@@ -210,6 +213,7 @@ fn container(status: &TaskStatus, address: Option<IpAddr>) -> Option<v1::Contain
     let networks = &status.networks;
     Some(v1::ContainerStatus {
         usage: status.source.used().map(usage),
+        executor_pid: status.source.pid(),
         ..container_status(container, executor, networks, address)
     })
 }
@@ -242,6 +246,7 @@ pub fn has_container(state: TaskState, source: &Source) -> bool {
                     | Source::Told(_)
                     | Source::Attached(_)
                     | Source::Measured(_)
+                    | Source::Process(_)
             )
         }
         TaskState::Staging
@@ -311,7 +316,8 @@ fn source(source: &Source) -> WireSource {
         | Source::Checked(_)
         | Source::Told(_)
         | Source::Attached(_)
-        | Source::Measured(_) => WireSource::Executor,
+        | Source::Measured(_)
+        | Source::Process(_) => WireSource::Executor,
     }
 }
 

@@ -313,6 +313,7 @@ fn status(out: &mut Vec<u8>, entry: &StatusEntry<'_>, task: &TaskEntry<'_>) {
         let executor = executor.map(|host| ContainerId::of(task.agent, host.launch));
         let networks = entry.source.networks();
         let mut container = container_status(task.container, executor, networks, task.address);
+        container.executor_pid = entry.source.pid();
         container.usage = entry.source.used().map(usage);
         container.put(object.field(",\"container_status\":"));
     }

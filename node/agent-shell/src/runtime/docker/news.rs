@@ -108,6 +108,7 @@ impl Driver {
             oversubscription::stand_back(first);
         }
         self.pids.insert(task.clone(), first);
+        self.executor_pids.insert(&self.agent, task.clone(), first);
         true
     }
 

@@ -179,6 +179,7 @@ fn source(of: &Source) -> String {
             format!("{} in {}", source(&own), places.join(", "))
         }
         Source::Measured(measured) => format!("{} after {:?}", of.as_str(), measured.used.user),
+        Source::Process(_) => source(&of.without_pid()),
         Source::Ran(report) => format!("Agent ({:?})", report.result),
         Source::Master | Source::Agent | Source::Executor => format!("{of:?}"),
     }
