@@ -3,13 +3,15 @@
 //! Counted from events, as the rest of the tally, and so of the whole cluster. What leaves no event is counted where it
 //! passes: by the master that hears the call, or that holds the stream. Updates that are told again are not counted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use shoal_api::notice::Notice;
 use shoal_api::operation::{OperationKind, OperationState};
 use shoal_api::{FrameworkId, Reason};
 use shoal_master::{Event, KilledBy, What};
 use shoal_mesos::proto::v1::scheduler::call::Type;
+use shoal_offers::RemovalCause;
+use shoal_offers::limits::COMPLETED_FRAMEWORKS;
 
 /// What is counted; each has a name in `NAMES`, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,7 @@ pub enum Deed {
     ReconcileOperations,
     Request,
     Shutdown,
+    Teardown,
     /// SUBSCRIBED; the other events follow.
     Subscribed,
     Offers,
@@ -54,7 +57,7 @@ pub enum Deed {
     LaunchGroup,
 }
 
-const NAMES: [&str; 33] = [
+const NAMES: [&str; 34] = [
     "calls/subscribe",
     "calls/accept",
     "calls/decline",
@@ -71,6 +74,7 @@ const NAMES: [&str; 33] = [
     "calls/reconcile_operations",
     "calls/request",
     "calls/shutdown",
+    "calls/teardown",
     "events/subscribed",
     "events/offers",
     "events/rescind",
@@ -149,6 +153,8 @@ pub struct Frameworks {
     /// How many agents were lost, which all that have a stream are told.
     lost: u64,
     by_id: BTreeMap<FrameworkId, Conduct>,
+    /// The final counts of as many removed frameworks as the ledger remembers, oldest first.
+    completed: VecDeque<(FrameworkId, Conduct)>,
     /// What this master noted itself, of all that ever were there.
     noted: Conduct,
 }
@@ -204,7 +210,10 @@ impl Frameworks {
                 .iter()
                 .any(|event| matches!(event.what, What::FrameworkRemoved { .. }))
             {
-                self.by_id.remove(id);
+                if self.completed.len() == COMPLETED_FRAMEWORKS {
+                    self.completed.pop_front();
+                }
+                self.completed.extend(self.by_id.remove_entry(id));
             }
         }
     }
@@ -229,12 +238,12 @@ impl Frameworks {
 
     /// Each count of a framework by Mesos' name, with the sums of calls, events and operations.
     pub fn named(&self, id: &FrameworkId) -> Vec<(String, u64)> {
-        let mut own = self.by_id.get(id).copied().unwrap_or_default();
+        let completed = || self.completed.iter().find(|(own, _)| own == id);
+        let own = self.by_id.get(id).or_else(|| Some(&completed()?.1));
+        let mut own = own.copied().unwrap_or_default();
         let failures = own.failures + own.since.map_or(0, |since| self.lost - since);
         own.count(Deed::Failure, failures);
-        // Who is removed by its own call has no metrics any more.
-        let teardowns = [("calls/teardown", 0)];
-        let all = NAMES.into_iter().zip(own.deeds).chain(teardowns);
+        let all = NAMES.into_iter().zip(own.deeds);
         let mut found: Vec<(String, u64)> = all.map(|(name, n)| (name.to_owned(), n)).collect();
         for (kind, count) in OperationKind::ALL.into_iter().zip(own.operations) {
             let name = format!("operations/{}", kind.as_str().to_lowercase());
@@ -289,6 +298,11 @@ impl Conduct {
             What::FrameworkDisconnected { .. } => {
                 self.failures += self.since.take().map_or(0, |since| lost - since);
             }
+            What::FrameworkRemoved { cause, .. } => {
+                self.failures += self.since.take().map_or(0, |since| lost - since);
+                let is_own_call = matches!(cause, RemovalCause::Teardown { .. });
+                self.count(Deed::Teardown, u64::from(is_own_call));
+            }
             What::OfferMade(_) => self.count(Deed::OffersSent, 1),
             What::OffersAccepted {
                 offers,
@@ -339,7 +353,6 @@ impl Conduct {
             | What::AgentRemoved { .. }
             | What::AgentGone { .. }
             | What::AgentOrdered { .. }
-            | What::FrameworkRemoved { .. }
             | What::TaskLaunched { .. }
             | What::RunCreated { .. }
             | What::RunKillOrdered { .. }
@@ -355,7 +368,7 @@ mod tests {
     use std::time::Duration;
 
     use shoal_api::{AgentId, NodeId};
-    use shoal_offers::{DisconnectCause, Operated, RemovalCause};
+    use shoal_offers::{DisconnectCause, Operated};
 
     use super::*;
 
@@ -489,5 +502,7 @@ mod tests {
         take(&mut frameworks, [removed]);
         take(&mut frameworks, [operated(None)]);
         assert!(frameworks.by_id.is_empty(), "{frameworks:?}");
+        let last = [("calls", 2), ("calls/teardown", 0), ("operations", 1)];
+        expect(&frameworks, &last);
     }
 }

@@ -8,7 +8,7 @@ use std::fs;
 use std::sync::Arc;
 
 use http::StatusCode;
-use shoal_api::{Amount, FrameworkId, Resource, Resources, Role, TaskState, Value};
+use shoal_api::{Amount, FrameworkId, FrameworkInfo, Resource, Resources, Role, TaskState, Value};
 use shoal_host::clock;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
@@ -358,12 +358,15 @@ fn by_framework(state: &State, found: &mut BTreeMap<String, f64>) {
         *counts.entry(key).or_default() += 1;
     }
     let yes = |yes: bool| f64::from(u8::from(yes));
-    for (id, row) in state.offers.frameworks() {
-        let prefix = prefix(id, row);
+    for (id, info, row) in with_completed(state) {
+        let prefix = prefix(id, info);
         let mut put = |name: &str, value: f64| found.insert(format!("{prefix}/{name}"), value);
-        put("subscribed", yes(row.stream().is_some()));
-        for role in &row.info.roles {
-            let is_suppressed = row.suppressed.contains(role);
+        put(
+            "subscribed",
+            yes(row.is_some_and(|row| row.stream().is_some())),
+        );
+        for role in &info.roles {
+            let is_suppressed = row.is_some_and(|row| row.suppressed.contains(role));
             put(&format!("roles/{role}/suppressed"), yes(is_suppressed));
         }
         for (state, name) in STATES {
@@ -385,12 +388,13 @@ fn conduct(
     counts: impl Fn(&FrameworkId) -> Vec<(String, u64)>,
     found: &mut BTreeMap<String, f64>,
 ) {
-    for (id, row) in state.offers.frameworks() {
-        let prefix = prefix(id, row);
+    for (id, info, row) in with_completed(state) {
+        let prefix = prefix(id, info);
         for (name, count) in counts(id) {
             let count = count as f64;
             if name == "calls"
-                && let Some(principal) = &row.info.principal
+                && row.is_some()
+                && let Some(principal) = &info.principal
             {
                 for kind in ["received", "processed"] {
                     let name = format!("frameworks/{principal}/messages_{kind}");
@@ -402,9 +406,19 @@ fn conduct(
     }
 }
 
+/// The frameworks that have metrics. As in Mesos, these include the completed ones, which have no row.
+fn with_completed(
+    state: &State,
+) -> impl Iterator<Item = (&FrameworkId, &FrameworkInfo, Option<&FrameworkRow>)> {
+    let current = state.offers.frameworks();
+    let completed = state.offers.completed_frameworks();
+    let current = current.map(|(id, row)| (id, &*row.info, Some(row)));
+    current.chain(completed.map(|(id, row)| (id, &*row.info, None)))
+}
+
 /// What the metrics of a framework begin with.
-fn prefix(id: &FrameworkId, row: &FrameworkRow) -> String {
-    format!("master/frameworks/{}/{id}", encoded(&row.info.name))
+fn prefix(id: &FrameworkId, info: &FrameworkInfo) -> String {
+    format!("master/frameworks/{}/{id}", encoded(&info.name))
 }
 
 /// A name as a part of a metric's name. Source: libprocess.
