@@ -2,7 +2,7 @@
 //!
 //! Only what is true of this node is told; a flag of Mesos that has no counterpart here is left out.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use shoal_agent_shell::runtime::Isolation;
 use shoal_agent_shell::settings::isolation::Isolator;
@@ -54,6 +54,7 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         flags.extend([
             ("authenticate_http_readonly", asks(Realm::ReadOnly)),
             ("authenticate_http_readwrite", asks(Realm::ReadWrite)),
+            ("log_dir", log_dir(config).display().to_string()),
         ]);
     }
     agent_flags.extend(isolators(isolation));
@@ -71,6 +72,12 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         master_flags,
         agent_flags,
     }
+}
+
+/// The directory with the copy of the node's log.
+pub fn log_dir(config: &NodeConfig) -> PathBuf {
+    let directory = config.data.join("logs");
+    std::path::absolute(&directory).unwrap_or(directory)
 }
 
 /// How tasks are isolated, in the words of Mesos.

@@ -64,6 +64,7 @@ pub async fn run(
         () = stop.wanted() => return Ok(()),
     }
     let (mut node, handlers) = Node::open(config, isolation, found).await?;
+    shoal_telemetry::log::file::start(&facts::log_dir(&node.config));
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
     let outcome = node.live(lifeline, stop).await;
     node.close().await;

@@ -328,6 +328,9 @@ fn listings(master: &Node, task: &str) {
     let ended = &state["frameworks"][0]["completed_tasks"][0];
     let address = &ended["statuses"][0]["container_status"]["network_infos"][0]["ip_addresses"][0];
     assert!(address["ip_address"].is_string(), "{ended}");
+    let last = ended["statuses"].as_array().and_then(|all| all.last());
+    let pid = last.and_then(|last| last["container_status"]["executor_pid"].as_u64());
+    assert!(pid > Some(1), "{ended}");
 
     metrics_of_mesos(at);
 
@@ -408,7 +411,12 @@ fn files_through(master: &str, task: &str) {
     let read: Value = serde_json::from_slice(&read.body).expect("JSON");
     assert_eq!(read, json!({"data": "ut", "offset": 1}));
     assert_eq!(get(&format!("/files/download?path={stdout}")).body, b"out");
-    assert_eq!(get("/files/read?path=/master/log&offset=0").status, 404);
+    let log = get("/files/download.json?path=/master/log").text();
+    assert!(log.contains("`log_level` selects"), "{log}");
+    let state = http::json(master, "/state").expect("a master lists its state");
+    let paths = http::json(master, "/files/debug.json").expect("a master lists its files");
+    let directory = state["log_dir"].as_str().expect("a master has a log");
+    assert_eq!(paths["/master/log"], format!("{directory}/shoal.log"));
     let read = json!({"type": "READ_FILE", "read_file": {"path": stdout, "offset": 0}});
     let read: Value = serde_json::from_slice(&post(master, &read).body).expect("JSON");
     assert_eq!(read["read_file"], json!({"size": 3, "data": "b3V0"}));
@@ -461,6 +469,15 @@ fn files(agent: &str, task: &str) {
     let executor = executors.flatten().find(|executor| executor["id"] == task);
     let executor = executor.expect("the agent remembers the task");
     let directory = executor["directory"].as_str().expect("it has a sandbox");
+
+    let paths = http::json(agent, "/files/debug").expect("an agent lists its files");
+    let latest = format!("/frameworks/shoal-runs/executors/{task}/runs/latest");
+    assert_eq!(paths[&latest], directory);
+    assert!(paths["/slave/log"].is_string(), "{paths}");
+    for path in paths.as_object().expect("an object").keys() {
+        let listed = http::json(agent, &format!("/files/browse.json?path={path}"));
+        assert!(listed.is_ok(), "{path}: {listed:?}");
+    }
 
     let listed = http::json(agent, &format!("/files/browse?path={directory}"));
     let listed = listed.expect("a sandbox can be listed");

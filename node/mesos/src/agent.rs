@@ -11,7 +11,7 @@ use crate::codec::Codec;
 use crate::json::{Message as _, write};
 use crate::listing::stream::Stream;
 use crate::listing::values::{self, Sum};
-use crate::listing::{Build, TaskEntry, push_build, push_empty, push_flags};
+use crate::listing::{Build, TaskEntry, push_build, push_empty, push_flags, push_log_dir};
 use crate::master::{self, AGENT_CAPABILITIES};
 use crate::operator::document::{Document, Field};
 use crate::operator::show;
@@ -145,6 +145,7 @@ pub fn state(state: &AgentState<'_>, sink: &mut dyn FnMut(Bytes)) {
         write::text(out.key("master_hostname"), master);
     }
     if !state.flags.is_empty() {
+        push_log_dir(&mut out, state.flags);
         push_flags(&mut out, state.flags);
     }
     let (gone, here): (Vec<_>, Vec<_>) = state

@@ -159,19 +159,7 @@ impl Files {
         offset: Option<u64>,
         length: Option<u64>,
     ) -> Result<Piece, FileFault> {
-        let file = self.open(path)?;
-        let size = file.metadata()?.size();
-        let Some(offset) = offset else {
-            let bytes = Vec::new();
-            return Ok(Piece { bytes, size });
-        };
-        let most = limits::PIECE_BYTES as u64;
-        let wanted = length.unwrap_or(most).min(most);
-        let wanted = wanted.min(size.saturating_sub(offset));
-        let mut bytes = vec![0; usize::try_from(wanted).expect("a piece is small")];
-        let read = read_at(&file, &mut bytes, offset)?;
-        bytes.truncate(read);
-        Ok(Piece { bytes, size })
+        read_piece(&self.open(path)?, offset, length)
     }
 
     /// The real path of the sandbox that a path leads into, if it leads into one.
@@ -279,6 +267,29 @@ impl Files {
         }
         Ok(at)
     }
+}
+
+/// Reads a piece of an open file, as [`Files::read`] does.
+///
+/// # Errors
+/// [`FileFault::Unreadable`].
+pub fn read_piece(
+    file: &File,
+    offset: Option<u64>,
+    length: Option<u64>,
+) -> Result<Piece, FileFault> {
+    let size = file.metadata()?.size();
+    let Some(offset) = offset else {
+        let bytes = Vec::new();
+        return Ok(Piece { bytes, size });
+    };
+    let most = limits::PIECE_BYTES as u64;
+    let wanted = length.unwrap_or(most).min(most);
+    let wanted = wanted.min(size.saturating_sub(offset));
+    let mut bytes = vec![0; usize::try_from(wanted).expect("a piece is small")];
+    let read = read_at(file, &mut bytes, offset)?;
+    bytes.truncate(read);
+    Ok(Piece { bytes, size })
 }
 
 /// The names in a path; `None` if it goes up, or cannot be one of a file.

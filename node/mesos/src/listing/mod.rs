@@ -318,6 +318,7 @@ pub fn state(identity: &Identity<'_>, source: &dyn Source, sink: &mut dyn FnMut(
     push_counts(&mut out, source);
     push_leader(&mut out, identity);
     if !identity.flags.is_empty() {
+        push_log_dir(&mut out, identity.flags);
         push_flags(&mut out, identity.flags);
     }
     out.key("slaves");
@@ -421,6 +422,13 @@ fn push_leader(out: &mut Stream<'_>, identity: &Identity<'_>) {
     }
     if !identity.cluster.is_empty() {
         write::text(out.key("cluster"), identity.cluster);
+    }
+}
+
+/// `/state` repeats this flag at its top level.
+pub(crate) fn push_log_dir(out: &mut Stream<'_>, flags: &[(&str, String)]) {
+    if let Some((_, directory)) = flags.iter().find(|(name, _)| *name == "log_dir") {
+        write::text(out.key("log_dir"), directory);
     }
 }
 

@@ -68,7 +68,8 @@ fn of_agent(own: Own) -> Wanted {
 fn of_files(files: Files) -> Wanted {
     match files {
         Files::Debug => path("/files/debug"),
-        Files::Browse | Files::Read | Files::Download => some(List::AccessSandboxes),
+        // The path in the query decides which ACL applies.
+        Files::Browse | Files::Read | Files::Download => read(),
     }
 }
 

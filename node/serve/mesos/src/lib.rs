@@ -7,6 +7,7 @@ pub mod agent;
 pub mod limits;
 pub mod logging;
 pub mod maintenance;
+mod node_log;
 pub mod operator;
 pub mod reservations;
 pub mod roles;

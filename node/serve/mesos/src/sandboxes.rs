@@ -33,6 +33,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::agent::files::{attachment, path_of, position, text};
 use crate::limits;
+use crate::node_log::{self, NodeLog, OF_MASTER};
 use crate::v1::message;
 
 /// What is relayed of a sandbox.
@@ -123,6 +124,11 @@ impl<'a> Reader<'a> {
             Ok(path) => path,
             Err(refusal) => return *refusal,
         };
+        match NodeLog::at(self.api, self.caller, OF_MASTER, &path) {
+            Ok(Some(log)) => return log.answer(self.api, which, asked).await,
+            Ok(None) => {}
+            Err(refusal) => return *refusal,
+        }
         let place = match self.place(&path).await {
             Ok(place) => place,
             Err(refusal) => return *refusal,
@@ -145,9 +151,17 @@ impl<'a> Reader<'a> {
 
     /// Answers LIST_FILES or READ_FILE.
     pub async fn call(self, codec: Codec, call: Call) -> Reply {
-        match (call.list_files, call.read_file) {
-            (Some(list), _) => self.list(codec, &list).await,
-            (None, read) => self.read_call(codec, &read.unwrap_or_default()).await,
+        let (list, read) = (call.list_files, call.read_file.unwrap_or_default());
+        let path = list.as_ref().map_or(read.path(), ListFiles::path);
+        match (NodeLog::at(self.api, self.caller, OF_MASTER, path), &list) {
+            (Err(refusal), _) => *refusal,
+            (Ok(None), Some(list)) => self.list(codec, list).await,
+            (Ok(None), None) => self.read_call(codec, &read).await,
+            (Ok(Some(_)), Some(_)) => message(codec, &answers::files(Vec::new())),
+            (Ok(Some(log)), None) => match log.read(read.offset(), read.length).await {
+                Ok(piece) => message(codec, &answers::read(piece.size, piece.bytes)),
+                Err(refusal) => *refusal,
+            },
         }
     }
 
@@ -382,7 +396,8 @@ fn sandboxes(view: &View, sight: &Sight) -> Bytes {
         };
         Some((path(&place), agent.info.http.to_string()))
     });
-    let paths: BTreeMap<String, String> = paths.collect();
+    let log = node_log::debug_entry(OF_MASTER);
+    let paths: BTreeMap<String, String> = paths.chain(log).collect();
     Bytes::from(serde_json::to_vec(&paths).expect("texts are JSON"))
 }
 

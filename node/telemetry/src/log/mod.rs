@@ -1,5 +1,6 @@
 //! Where log lines go, which of them, and how they look.
 
+pub mod file;
 mod filter;
 mod format;
 mod json;
@@ -14,7 +15,7 @@ pub use filter::{LogFilter, PARTS};
 pub use format::LogFormat;
 pub use loudness::Log;
 
-/// Sends log lines to standard error; to be called once in a process.
+/// Sends log lines to standard error and to [`mod@file`]; to be called once in a process.
 pub fn start(filter: &LogFilter, format: LogFormat) -> Log {
     let (targets, handle) = reload::Layer::new(filter.targets());
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match format {
@@ -27,8 +28,9 @@ pub fn start(filter: &LogFilter, format: LogFormat) -> Log {
             .event_format(json::Lines)
             .boxed(),
     };
+    let copy = fmt::layer().with_writer(|| file::Writer).with_ansi(false);
     tracing_subscriber::registry()
-        .with(lines.with_filter(targets))
+        .with(lines.and_then(copy).with_filter(targets))
         .with(tail::Teller.with_filter(tail::Wanted))
         .init();
     if format == LogFormat::Json {

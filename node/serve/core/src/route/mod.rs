@@ -29,7 +29,9 @@ const MASTER_ROUTES: &[(&str, Endpoint)] = &[
     ("slaves", Endpoint::Listing(Listing::Slaves)),
     ("frameworks", Endpoint::Listing(Listing::Frameworks)),
     ("tasks", Endpoint::Listing(Listing::Tasks)),
+    ("tasks.json", Endpoint::Listing(Listing::Tasks)),
     ("roles", Endpoint::Listing(Listing::Roles)),
+    ("roles.json", Endpoint::Listing(Listing::Roles)),
     (
         "registrar(1)/registry",
         Endpoint::Listing(Listing::Registry),
@@ -62,9 +64,13 @@ const MASTER_ROUTES: &[(&str, Endpoint)] = &[
     ("logging/toggle", Endpoint::Logging),
     ("metrics/snapshot", Endpoint::Snapshot),
     ("files/browse", Endpoint::Files(Files::Browse)),
+    ("files/browse.json", Endpoint::Files(Files::Browse)),
     ("files/read", Endpoint::Files(Files::Read)),
+    ("files/read.json", Endpoint::Files(Files::Read)),
     ("files/download", Endpoint::Files(Files::Download)),
+    ("files/download.json", Endpoint::Files(Files::Download)),
     ("files/debug", Endpoint::Files(Files::Debug)),
+    ("files/debug.json", Endpoint::Files(Files::Debug)),
 ];
 
 /// Mesos' routes of an agent, without the process' name.
@@ -81,9 +87,19 @@ const AGENT_ROUTES: &[(&str, Endpoint)] = &[
     ("logging/toggle", Endpoint::Logging),
     ("metrics/snapshot", Endpoint::Own(Own::Snapshot)),
     ("files/browse", Endpoint::Own(Own::Files(Files::Browse))),
+    (
+        "files/browse.json",
+        Endpoint::Own(Own::Files(Files::Browse)),
+    ),
     ("files/read", Endpoint::Own(Own::Files(Files::Read))),
+    ("files/read.json", Endpoint::Own(Own::Files(Files::Read))),
     ("files/download", Endpoint::Own(Own::Files(Files::Download))),
+    (
+        "files/download.json",
+        Endpoint::Own(Own::Files(Files::Download)),
+    ),
     ("files/debug", Endpoint::Own(Own::Files(Files::Debug))),
+    ("files/debug.json", Endpoint::Own(Own::Files(Files::Debug))),
 ];
 
 /// A path of an agent that stands below a route of its own and is none of it.

@@ -30,6 +30,7 @@ use super::attached::{self, MESSAGE_ACCEPT};
 use super::containers::By;
 use super::{Shown, WORK, files, metrics, stopping, with_state};
 use crate::logging;
+use crate::node_log::{NodeLog, OF_AGENT};
 use crate::v1::{Heading, message, read_call, refused, text};
 
 /// Answers one call.
@@ -96,8 +97,9 @@ fn wanted(kind: Type) -> Wanted {
         Type::GetFlags => List::ViewFlags,
         Type::SetLoggingLevel => List::SetLogLevel,
         Type::PruneImages => List::PruneImages,
-        Type::ListFiles | Type::ReadFile => List::AccessSandboxes,
         Type::Unknown
+        | Type::ListFiles
+        | Type::ReadFile
         | Type::GetHealth
         | Type::GetVersion
         | Type::GetMetrics
@@ -215,6 +217,17 @@ async fn of_files(api: &Api, caller: &Caller, window: &Window, codec: Codec, cal
     let path = to_list
         .as_ref()
         .map_or(to_read.path(), |asked| asked.path());
+    match NodeLog::at(api, caller, OF_AGENT, path) {
+        Ok(Some(_)) if to_list.is_some() => return message(codec, &answers::files(Vec::new())),
+        Ok(Some(log)) => {
+            return match log.read(to_read.offset(), to_read.length).await {
+                Ok(piece) => message(codec, &answers::read(piece.size, piece.bytes)),
+                Err(refusal) => *refusal,
+            };
+        }
+        Ok(None) => {}
+        Err(refusal) => return *refusal,
+    }
     if let Err(denied) = files::may_read(api, caller, window, path).await {
         return reply::forbidden(&denied);
     }

@@ -1,5 +1,6 @@
 //! `/files/browse`, `read`, `download` and `debug`: what tasks have in their sandboxes.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use rustix::fs::{FileType, Stat};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use shoal_agent_shell::limits::PIECE_BYTES;
 use shoal_agent_shell::runtime::Window;
 use shoal_agent_shell::runtime::files::{FileFault, Piece};
@@ -26,6 +27,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::stopping;
 use crate::limits;
+use crate::node_log::{self, NodeLog, OF_AGENT};
 
 /// Answers one of them.
 pub async fn answer(
@@ -42,12 +44,17 @@ pub async fn answer(
         Ok(path) => path,
         Err(refusal) => return *refusal,
     };
+    match NodeLog::at(api, caller, OF_AGENT, &path) {
+        Ok(Some(log)) => return log.answer(api, which, asked).await,
+        Ok(None) => {}
+        Err(refusal) => return *refusal,
+    }
     if let Err(denied) = may_read(api, caller, window, &path).await {
         return reply::forbidden(&denied);
     }
     match which {
         Files::Browse => browse(window, path, asked).await,
-        Files::Read => read(window, path, asked).await,
+        Files::Read => read_with(asked, |offset, length| piece(window, path, offset, length)).await,
         Files::Download => download(api, window, path).await,
         Files::Debug => unreachable!("answered above"),
     }
@@ -202,7 +209,7 @@ pub async fn piece(
     on_disk(move || files.read(&path, offset, length)).await
 }
 
-pub(super) async fn on_disk<T: Send + 'static>(
+pub(crate) async fn on_disk<T: Send + 'static>(
     look: impl FnOnce() -> Result<T, FileFault> + Send + 'static,
 ) -> Result<T, FileFault> {
     let looked = tokio::task::spawn_blocking(look).await;
@@ -219,12 +226,16 @@ async fn browse(window: &Window, path: String, asked: Option<&str>) -> Reply {
     }
 }
 
-async fn read(window: &Window, path: String, asked: Option<&str>) -> Reply {
+/// Answers `/files/read` with what `read` returns for the offset and the length of the query.
+pub(crate) async fn read_with<F: Future<Output = Result<Piece, FileFault>>>(
+    asked: Option<&str>,
+    read: impl FnOnce(Option<u64>, Option<u64>) -> F,
+) -> Reply {
     let (offset, length) = match (position(asked, "offset"), position(asked, "length")) {
         (Ok(offset), Ok(length)) => (offset, length),
         (Err(why), _) | (_, Err(why)) => return reply::text(StatusCode::BAD_REQUEST, why),
     };
-    match piece(window, path, offset, length).await {
+    match read(offset, length).await {
         Ok(piece) => {
             let document = json!({
                 "data": text(&piece.bytes),
@@ -273,29 +284,59 @@ async fn debug(window: &Window, asked: Option<&str>) -> Reply {
     let Some(view) = window.view().await else {
         return stopping();
     };
-    let mut paths = Map::new();
-    for task in &view.tasks {
-        let (key, real) = (&task.assignment.key, window.directory(task));
+    let sandboxes = view.tasks.iter().map(|task| {
+        let key = task.assignment.process();
         let latest = format!(
             "/frameworks/{}/executors/{}/runs/latest",
-            key.framework, key.task
+            key.framework,
+            key.task.executor()
         );
-        paths.insert(latest, Value::from(real.clone()));
-        paths.insert(real.clone(), Value::from(real));
+        (window.directory(task), latest)
+    });
+    let sandboxes: BTreeMap<String, String> = sandboxes.collect();
+    let files = window.files.clone();
+    let listed = on_disk(move || {
+        let mut paths = BTreeMap::from_iter(node_log::debug_entry(OF_AGENT));
+        for (real, latest) in sandboxes {
+            // A sandbox may not exist yet or may have been deleted, and `latest` may name a newer run.
+            if files.stat(&real).is_err() {
+                continue;
+            }
+            let link = Path::new(&real).with_file_name("latest");
+            let link = link.display().to_string();
+            if files.sandbox(&link) == files.sandbox(&real) {
+                paths.insert(link, real.clone());
+                paths.insert(latest, real.clone());
+            }
+            paths.insert(real.clone(), real);
+        }
+        Ok(json!(paths).to_string())
+    });
+    match listed.await {
+        Ok(document) => listing::document(asked, document),
+        Err(fault) => failed(&fault),
     }
-    listing::document(asked, Value::from(paths).to_string())
 }
 
 /// A whole file, as long as it is now.
 pub(super) async fn download(api: &Api, window: &Window, path: String) -> Reply {
+    let files = window.files.clone();
+    let name = path.rsplit('/').next().unwrap_or_default().to_owned();
+    send_file(api, &name, move || files.open(&path)).await
+}
+
+/// Sends the file that `open` returns as an attachment with this name.
+pub(crate) async fn send_file(
+    api: &Api,
+    name: &str,
+    open: impl FnOnce() -> Result<File, FileFault> + Send + 'static,
+) -> Reply {
     let Ok(held) = Arc::clone(&api.downloads).try_acquire_owned() else {
         let why = "Too many downloads are going on; ask again in a moment";
         return reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
     };
-    let files = window.files.clone();
-    let name = path.rsplit('/').next().unwrap_or_default().to_owned();
     let opened = on_disk(move || {
-        let file = files.open(&path)?;
+        let file = open()?;
         let size = file.metadata()?.len();
         Ok((file, size))
     });
@@ -312,7 +353,7 @@ pub(super) async fn download(api: &Api, window: &Window, path: String) -> Reply 
         HeaderValue::from_static("application/octet-stream"),
     );
     headers.insert(CONTENT_LENGTH, HeaderValue::from(size));
-    headers.insert(CONTENT_DISPOSITION, attachment(&name));
+    headers.insert(CONTENT_DISPOSITION, attachment(name));
     reply
 }
 
