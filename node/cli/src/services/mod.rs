@@ -226,6 +226,7 @@ pub fn is_group(value: &Value) -> bool {
 
 /// Where a service is, with its slashes.
 pub fn path_of(id: &str) -> String {
+    let id = shoal_marathon::absolute("", id);
     let parts = id.split('/').filter(|part| !part.is_empty()).map(encode);
     parts.collect::<Vec<_>>().join("/")
 }
@@ -735,6 +736,11 @@ fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_relative_id_is_resolved_in_a_path() {
+        assert_eq!(path_of("./shop/old/../a b"), "shop/a%20b");
+    }
 
     #[test]
     fn a_plan_says_what_is_replaced() {
