@@ -6,11 +6,12 @@ use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Take};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use shoal_agent::image::{Descriptor, Digest, Document, ImageName, Parts, of_name, of_platform};
+use shoal_keeper::openat2;
 use tar::EntryType;
 
 use crate::gate::Gate;

@@ -11,10 +11,10 @@ use std::rc::Rc;
 
 use rustix::fs::{
     AtFlags, CWD, FileType, Gid, Mode, OFlags, ResolveFlags, Timespec, Timestamps, Uid, XattrFlags,
-    openat2,
 };
 use rustix::io::Errno;
 use shoal_keeper::limits::USERS;
+use shoal_keeper::openat2;
 
 use crate::limits;
 

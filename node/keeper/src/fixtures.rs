@@ -6,15 +6,16 @@
 use std::ffi::{CStr, CString, NulError};
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid, openat2};
+use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid};
 use rustix::io::Errno;
 use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags,
-    OpenTreeFlags,
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, OpenTreeFlags,
 };
 
 use crate::protocol::Fixture;
-use crate::rights::restrict_mount;
+use crate::remount::{self, attach_restricted};
+use crate::resolve::openat2;
+use crate::rights::{NO_OWNERS, READ_ONLY};
 
 /// All of a process, ready for the kernel.
 #[derive(Debug, Default)]
@@ -101,8 +102,8 @@ impl Ready {
                     | OpenTreeFlags::AT_EMPTY_PATH
                     | OpenTreeFlags::AT_RECURSIVE;
                 let tree = rustix::mount::open_tree(find(source)?, c"", flags)?;
-                restrict_mount(&tree, *read_only)?;
-                attach(&tree, target)
+                let attributes = NO_OWNERS | if *read_only { READ_ONLY } else { 0 };
+                attach_restricted(&tree, &find(target)?, attributes)
             }
             Ready::Memory { target, options } => {
                 let system = rustix::mount::fsopen(c"tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
@@ -150,6 +151,5 @@ pub(crate) fn bind(source: &CStr, target: &CStr, flags: MountFlags) -> Result<()
 }
 
 fn attach(mount: &OwnedFd, target: &CStr) -> Result<(), Errno> {
-    let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
-    rustix::mount::move_mount(mount, c"", find(target)?, c"", flags)
+    remount::attach(mount, &find(target)?)
 }

@@ -25,6 +25,8 @@ mod network;
 mod process;
 mod program;
 pub mod protocol;
+mod remount;
+mod resolve;
 mod rights;
 mod root;
 mod server;
@@ -48,6 +50,7 @@ pub use census::terminate_behind_init;
 pub use groups::try_out;
 pub use process::BootId;
 pub use program::read_only;
+pub use resolve::openat2;
 pub use rights::{give_up, landlock};
 pub use spawn::defer_term;
 

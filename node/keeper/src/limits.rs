@@ -37,7 +37,15 @@ pub const IDLE: Duration = Duration::from_secs(5);
 /// Users, and groups, of one user namespace. Ours: `nobody` is among them.
 pub const USERS: u32 = 1 << 16;
 /// Bytes of the stack on which a child runs until it executes its program. Ours.
-pub const CHILD_STACK_BYTES: usize = 64 * 1024;
+pub const CHILD_STACK_BYTES: usize = 96 * 1024;
+
+/// Components that one path resolution visits on a kernel without `openat2`. More: it fails with ELOOP. Ours.
+pub const RESOLVE_STEPS: usize = 8192;
+/// Scans for the processes that ended tasks without cgroups have left. A further scan follows only while new processes
+/// appear. Ours.
+pub const LEFTOVER_ROUNDS: usize = 16;
+/// How long after a change in the tasks' cgroups `memory.low` of their parent is updated. Ours.
+pub const PROTECTION_DELAY: Duration = Duration::from_millis(100);
 
 /// Files of its control groups that are read at the end of a task; a request for more is refused. Ours.
 pub const ACCOUNT_FILES: usize = 32;

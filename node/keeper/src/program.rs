@@ -5,9 +5,14 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use rustix::fs::CWD;
-use rustix::mount::{OpenTreeFlags, open_tree};
+use rustix::io::Errno;
+use rustix::mount::{MountPropagationFlags, OpenTreeFlags, mount_change, open_tree};
 
-use crate::rights::{READ_ONLY, set_mount};
+use crate::fixtures::find;
+use crate::remount::{attach, remount};
+use crate::rights::{READ_ONLY, set_mount, unshare_mounts};
+
+const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
 /// A program, through a mount of its own that is read-only and stands nowhere.
 ///
@@ -17,10 +22,28 @@ use crate::rights::{READ_ONLY, set_mount};
 /// # Errors
 /// The kernel's. Who gets one cannot give a process files of its own, either.
 pub fn read_only(program: &Path) -> io::Result<OwnedFd> {
-    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    let file = open_tree(CWD, program, flags)?;
-    set_mount(&file, READ_ONLY)?;
-    Ok(file)
+    let file = open_tree(CWD, program, CLONE)?;
+    match set_mount(&file, READ_ONLY) {
+        Ok(()) => Ok(file),
+        Err(Errno::NOSYS | Errno::PERM) => by_remount(file),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Before Linux 5.12 only an attached mount can become read-only. A thread attaches it in a temporary mount namespace,
+/// remounts it, and returns a detached copy.
+fn by_remount(file: OwnedFd) -> io::Result<OwnedFd> {
+    let thread = std::thread::Builder::new().spawn(move || {
+        unshare_mounts()?;
+        mount_change(
+            c"/",
+            MountPropagationFlags::PRIVATE | MountPropagationFlags::REC,
+        )?;
+        attach(&file, &find(c"/dev/null")?)?;
+        remount(&file, READ_ONLY)?;
+        open_tree(&file, c"", CLONE | OpenTreeFlags::AT_EMPTY_PATH)
+    })?;
+    Ok(thread.join().expect("system calls do not panic")?)
 }
 
 #[cfg(test)]
@@ -47,11 +70,14 @@ mod tests {
                 return shoal_testkit::skip("needs root to mount");
             }
         };
-        let way = format!("/proc/self/fd/{}", file.as_raw_fd());
-        assert_eq!(fs::read_to_string(&way).unwrap(), "as it was");
+        let remounted = by_remount(open_tree(CWD, &program, CLONE).unwrap()).unwrap();
         let write = |path: &Path| OpenOptions::new().write(true).open(path);
-        let refused = write(Path::new(&way)).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::ReadOnlyFilesystem);
+        for file in [file, remounted] {
+            let way = format!("/proc/self/fd/{}", file.as_raw_fd());
+            assert_eq!(fs::read_to_string(&way).unwrap(), "as it was");
+            let refused = write(Path::new(&way)).unwrap_err();
+            assert_eq!(refused.kind(), io::ErrorKind::ReadOnlyFilesystem);
+        }
         assert!(write(&program).is_ok());
     }
 }

@@ -304,11 +304,6 @@ fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
     Ok(rules)
 }
 
-/// Has a mount that is nowhere yet, and all below it, run no program as its owner; and take no change, perhaps.
-pub(crate) fn restrict_mount(tree: &OwnedFd, read_only: bool) -> Result<(), Errno> {
-    set_mount(tree, NO_OWNERS | if read_only { READ_ONLY } else { 0 })
-}
-
 /// A mount that takes no change. Source: `linux/mount.h`, as the others.
 pub(crate) const READ_ONLY: u64 = 1;
 /// One that runs no program as its owner.
@@ -316,7 +311,7 @@ pub(crate) const NO_OWNERS: u64 = 2;
 /// One whose devices are none.
 pub(crate) const NO_DEVICES: u64 = 4;
 
-/// The same with these attributes.
+/// Adds attributes to a mount and to all mounts below it. Needs Linux 5.12.
 pub(crate) fn set_mount(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
     // What to set, what to clear, how it spreads, and whose ids it shows.
     let change: [u64; 4] = [attributes, 0, 0, 0];
@@ -341,6 +336,11 @@ pub(crate) fn set_mount(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
         })),
         _ => Ok(()),
     }
+}
+
+/// Moves the calling thread to a new mount namespace.
+pub(crate) fn unshare_mounts() -> Result<(), Errno> {
+    call(libc::SYS_unshare, [libc::CLONE_NEWNS.into(), 0, 0, 0]).map(drop)
 }
 
 /// An instruction as it is sent: its code, its two jumps, its number.

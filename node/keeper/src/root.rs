@@ -10,7 +10,6 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
 use rustix::fs::{
     AtFlags, Dev, FileType, Gid, Mode, OFlags, ResolveFlags, StatVfsMountFlags, Uid, major, minor,
-    openat2,
 };
 use rustix::io::Errno;
 use rustix::mount::{
@@ -20,7 +19,9 @@ use rustix::mount::{
 
 use crate::fixtures::find;
 use crate::protocol::{self, Part};
-use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY, set_mount};
+use crate::remount::{attach, attach_restricted};
+use crate::resolve::openat2;
+use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
 use crate::stack;
 
 /// The folder of a root in which its files are.
@@ -35,8 +36,8 @@ const COMMON: [(u32, u32); 6] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0)]
 #[derive(Debug)]
 pub(crate) struct Root {
     folder: CString,
-    /// How its layers are seen as one; none if there is but one.
-    options: Option<CString>,
+    /// The overlay's options with and without `volatile` (Linux 5.10); none if the layers were copied.
+    options: Option<[CString; 2]>,
     /// Its layers, if they are seen as one already.
     stack: Option<OwnedFd>,
     owner: (Uid, Gid),
@@ -173,17 +174,20 @@ impl Root {
     /// # Errors
     /// A path has a NUL byte.
     pub fn new(root: &protocol::Root) -> Result<Root, NulError> {
-        // Without the last word the kernel would sync the whole disk when the process has ended, and have that wait;
+        // Without `volatile` the kernel would sync the whole disk when the process has ended, and have that wait;
         // what it changed is gone then anyway.
         let options = format!(
-            "lowerdir={},upperdir=changes,workdir=work,volatile",
+            "lowerdir={},upperdir=changes,workdir=work",
             stack::lower(root.layers)
         );
         Ok(Root {
             folder: CString::new(root.folder.as_str())?,
             options: match root.layers {
                 0 => None,
-                _ => Some(CString::new(options)?),
+                _ => Some([
+                    CString::new(format!("{options},volatile"))?,
+                    CString::new(options)?,
+                ]),
             },
             stack: None,
             owner: (Uid::from_raw(root.owner), Gid::from_raw(root.owner)),
@@ -208,15 +212,19 @@ impl Root {
         let from_descriptor = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
         if let Some(stack) = &self.stack {
             rustix::mount::move_mount(stack, c"", &folder, FILES, from_descriptor)?;
-        } else if let Some(options) = &self.options {
+        } else if let Some([volatile, durable]) = &self.options {
             // Many paths are too long for one option, so that they are names in this folder.
             let flags = MountFlags::NOSUID | MountFlags::NODEV;
-            let options = Some(options.as_c_str());
-            rustix::mount::mount(c"overlay", FILES, c"overlay", flags, options)?;
+            let mount = |options: &CStr| {
+                rustix::mount::mount(c"overlay", FILES, c"overlay", flags, options)
+            };
+            match mount(volatile) {
+                Err(Errno::INVAL) => mount(durable)?,
+                mounted => mounted?,
+            }
         } else {
             let files = rustix::mount::open_tree(&folder, FILES, CLONE)?;
-            set_mount(&files, NO_OWNERS | NO_DEVICES)?;
-            rustix::mount::move_mount(&files, c"", &folder, FILES, from_descriptor)?;
+            attach_restricted(&files, &open(&folder, FILES)?, NO_OWNERS | NO_DEVICES)?;
         }
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::openat(&folder, FILES, flags, Mode::empty())?;
@@ -304,8 +312,9 @@ impl Ready {
                 // Whoever writes to a device does not change the file, and that is the machine's.
                 let is_fixed = *read_only || device.is_some();
                 let tree = rustix::mount::open_tree(find(source)?, c"", CLONE)?;
-                set_mount(&tree, NO_OWNERS | if is_fixed { READ_ONLY } else { 0 })?;
-                attach(&tree, &self.target.make(root, *is_folder, owner)?)
+                let attributes = NO_OWNERS | if is_fixed { READ_ONLY } else { 0 };
+                let target = self.target.make(root, *is_folder, owner)?;
+                attach_restricted(&tree, &target, attributes)
             }
             What::System {
                 kind,
@@ -327,25 +336,18 @@ impl Ready {
                 }
                 found => found.map(drop),
             },
-            What::Fixed => self.cover(root, |there| {
-                let tree = rustix::mount::open_tree(there, c"", CLONE)?;
-                set_mount(&tree, READ_ONLY).map(|()| tree)
-            }),
+            What::Fixed => self.cover(root, |there| rustix::mount::open_tree(there, c"", CLONE)),
             What::Hidden => self.cover(root, |there| {
                 let kind = FileType::from_raw_mode(rustix::fs::fstat(there)?.st_mode);
                 match kind {
                     FileType::Directory => system(c"tmpfs", &[], MountAttrFlags::MOUNT_ATTR_RDONLY),
-                    _ => {
-                        // It is the machine's: nobody is to change who may use that.
-                        let tree = rustix::mount::open_tree(find(NOTHING)?, c"", CLONE)?;
-                        set_mount(&tree, READ_ONLY).map(|()| tree)
-                    }
+                    _ => rustix::mount::open_tree(find(NOTHING)?, c"", CLONE),
                 }
             }),
         }
     }
 
-    /// Covers what is there by what is made of it. Not every kernel has all that is covered as a rule.
+    /// Covers the target with a read-only mount. Not every kernel has all that is covered as a rule.
     fn cover(
         &self,
         root: &OwnedFd,
@@ -354,7 +356,7 @@ impl Ready {
         match self.target.find(root) {
             Err(Errno::NOENT) => Ok(()),
             Err(error) => Err(error),
-            Ok(there) => attach(&by(&there)?, &there),
+            Ok(there) => attach_restricted(&by(&there)?, &there, READ_ONLY),
         }
     }
 }
@@ -370,9 +372,4 @@ fn system(
     }
     rustix::mount::fsconfig_create(&system)?;
     rustix::mount::fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)
-}
-
-fn attach(mount: &OwnedFd, target: &OwnedFd) -> Result<(), Errno> {
-    let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
-    rustix::mount::move_mount(mount, c"", target, c"", flags)
 }

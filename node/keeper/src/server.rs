@@ -446,7 +446,7 @@ impl Server {
 /// Makes this process one that can be the parent of tasks; gives what is readable when a signal waits.
 fn settle() -> Result<OwnedFd, KeeperError> {
     if let Err(error) = spawn::keep_inherited_descriptors() {
-        // Kernels before 5.11 cannot; what the agent starts it with is close-on-exec anyway.
+        // What the agent starts it with is close-on-exec anyway.
         complain(format_args!(
             "inherited descriptors stay open in tasks: {error}"
         ));

@@ -561,8 +561,19 @@ pub(crate) fn keep_inherited_descriptors() -> io::Result<()> {
             libc::CLOSE_RANGE_CLOEXEC,
         )
     };
-    if result < 0 {
-        return Err(io::Error::last_os_error());
+    if result == 0 {
+        return Ok(());
+    }
+    // The flag needs Linux 5.11.
+    for entry in std::fs::read_dir("/proc/self/fd")? {
+        let number = entry?
+            .file_name()
+            .to_str()
+            .and_then(|name| name.parse().ok());
+        if let Some(number @ 3..) = number {
+            // SAFETY: as above.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
     }
     Ok(())
 }

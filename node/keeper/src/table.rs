@@ -197,7 +197,7 @@ impl Table {
         };
         let adopted = found.and_then(|(number, stat, since)| {
             let pid = process::pid(number)?;
-            let watch = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;
+            let watch = pidfd_open(pid, PidfdFlags::empty()).ok()?;
             // Between the look and the watch the number may have passed to another process.
             let same = process::stat(number)
                 .is_some_and(|again| again.started == stat.started && !again.zombie);
@@ -731,6 +731,13 @@ fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
 fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Failure {
     let cause = &error.error;
     match error.step {
+        Step::Mount | Step::Fixture | Step::Root if cause.raw_os_error() == Some(libc::ENOSYS) => {
+            Failure::Setup(format!(
+                "{}: open_tree, move_mount or fsopen is not available; these system calls need Linux 5.2 and no \
+                 seccomp filter that blocks them",
+                error.step.what()
+            ))
+        }
         Step::Exec => {
             let text = format!("cannot execute '{}': {cause}", spec.program.escape_debug());
             // The exit status says the same; this is for whoever reads the file.

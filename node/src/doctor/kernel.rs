@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use rustix::fs::CWD;
+use rustix::io::Errno;
+use rustix::mount::{FsOpenFlags, MoveMountFlags, OpenTreeFlags, fsopen, move_mount, open_tree};
 use rustix::process::{PidfdFlags, getpid, pidfd_open};
 
 use super::{Finding, note, ok, wrong};
@@ -10,12 +13,16 @@ use super::{Finding, note, ok, wrong};
 /// Kinds of namespaces that isolate a task.
 const NAMESPACES: [&str; 6] = ["mnt", "pid", "net", "ipc", "uts", "user"];
 
+/// The oldest supported kernel.
+const OLDEST: (u32, u32) = (5, 4);
+
 /// Looks at the kernel.
 pub fn look(findings: &mut Vec<Finding>) {
     let release = rustix::system::uname()
         .release()
         .to_string_lossy()
         .into_owned();
+    findings.push(version(&release));
     findings.push(match pidfd_open(getpid(), PidfdFlags::empty()) {
         Ok(_) => ok("kernel pidfd", format!("works (Linux {release})")),
         Err(error) => wrong(
@@ -24,6 +31,7 @@ pub fn look(findings: &mut Vec<Finding>) {
             "an agent needs Linux 5.3 or newer, and no filter that forbids the call",
         ),
     });
+    findings.push(mount_calls());
     findings.push(namespaces());
     findings.push(feature(
         "kernel seccomp",
@@ -37,6 +45,49 @@ pub fn look(findings: &mut Vec<Finding>) {
         systems.split_whitespace().any(|word| word == "overlay"),
         "CONFIG_OVERLAY_FS",
     ));
+}
+
+fn version(release: &str) -> Finding {
+    let mut numbers = release
+        .split(|c: char| !c.is_ascii_digit())
+        .map(|number| number.parse().ok());
+    let found = format!("Linux {release} on {}", std::env::consts::ARCH);
+    match numbers.next().flatten().zip(numbers.next().flatten()) {
+        // A vendor's kernel can have backports, so only the probes report a fault.
+        Some(version) if version < OLDEST => note(
+            "kernel version",
+            found,
+            format!("Shoal supports Linux {}.{} and later", OLDEST.0, OLDEST.1),
+        ),
+        Some(_) | None => ok("kernel version", found),
+    }
+}
+
+/// Probes the system calls that mount images and volumes. Their empty arguments make each call fail harmlessly.
+fn mount_calls() -> Finding {
+    let probes = [
+        (
+            "open_tree",
+            open_tree(CWD, "", OpenTreeFlags::OPEN_TREE_CLOEXEC).err(),
+        ),
+        (
+            "move_mount",
+            move_mount(CWD, "", CWD, "", MoveMountFlags::empty()).err(),
+        ),
+        ("fsopen", fsopen("", FsOpenFlags::FSOPEN_CLOEXEC).err()),
+    ];
+    let missing = probes
+        .iter()
+        .filter(|(_, error)| *error == Some(Errno::NOSYS));
+    let missing: Vec<&str> = missing.map(|(name, _)| *name).collect();
+    match missing.is_empty() {
+        true => ok("kernel mounts", "open_tree, move_mount, fsopen"),
+        false => note(
+            "kernel mounts",
+            format!("missing: {}", missing.join(", ")),
+            "images, volumes and `namespaces` need Linux 5.2 or later, and no seccomp filter that blocks these calls",
+        ),
+    }
 }
 
 fn feature(check: &str, there: bool, option: &str) -> Finding {
@@ -88,7 +139,7 @@ fn landlock() -> Finding {
         return feature(
             "kernel landlock",
             there,
-            "CONFIG_SECURITY_LANDLOCK, in lsm=",
+            "CONFIG_SECURITY_LANDLOCK, in lsm= (Linux 6.2)",
         );
     }
     let symbols = fs::read("/proc/kallsyms").unwrap_or_default();
@@ -98,6 +149,29 @@ fn landlock() -> Finding {
             "kernel landlock",
             "built in; whether it is active is not told",
         ),
-        false => feature("kernel landlock", false, "CONFIG_SECURITY_LANDLOCK"),
+        false => feature(
+            "kernel landlock",
+            false,
+            "CONFIG_SECURITY_LANDLOCK (Linux 6.2)",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::Status;
+
+    #[test]
+    fn a_kernel_before_5_4_gets_a_note() {
+        for (release, status) in [
+            ("4.18.0-553.el8.x86_64", Status::Note),
+            ("5.3.18", Status::Note),
+            ("5.4.0-216-generic", Status::Ok),
+            ("5.10.0-35-arm64", Status::Ok),
+            ("6.1-rc1", Status::Ok),
+        ] {
+            assert_eq!(version(release).status, status, "{release}");
+        }
     }
 }

@@ -7,7 +7,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
@@ -300,30 +300,19 @@ fn components(path: &str) -> Option<Vec<String>> {
     (!parts.is_empty() && !parts.iter().any(bad)).then_some(parts)
 }
 
-/// What is below a sandbox. Links are followed while they stay in it; where the kernel cannot see to
-/// that, none is.
+/// What is below a sandbox. Links are followed while they stay in it.
 fn inside(sandbox: &OwnedFd, parts: &[String]) -> Result<OwnedFd, FileFault> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let below = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     for _ in 0..limits::LOOKS {
-        match rustix::fs::openat2(sandbox, parts.join("/"), flags, Mode::empty(), below) {
+        match shoal_keeper::openat2(sandbox, parts.join("/"), flags, Mode::empty(), below) {
             Ok(handle) => return Ok(handle),
             // Something on the way was being moved.
             Err(Errno::AGAIN) => {}
-            Err(Errno::NOSYS | Errno::PERM) => return without_links(sandbox.as_fd(), parts),
             Err(error) => return Err(error.into()),
         }
     }
     Err(FileFault::NotFound)
-}
-
-fn without_links(sandbox: BorrowedFd<'_>, parts: &[String]) -> Result<OwnedFd, FileFault> {
-    let flags = OFlags::PATH | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-    let mut at = rustix::io::fcntl_dupfd_cloexec(sandbox, 0)?;
-    for part in parts {
-        at = rustix::fs::openat(&at, part, flags, Mode::empty())?;
-    }
-    Ok(at)
 }
 
 /// Opens for reading what was only named; by the kernel's own name for it, so that it is the same.
@@ -479,16 +468,5 @@ mod tests {
         }
         assert!(files.browse(fifo.to_str().unwrap()).is_err());
         assert_eq!(files.browse(sandbox.to_str().unwrap()).unwrap().len(), 5);
-    }
-
-    #[test]
-    fn without_the_kernels_help_no_link_is_followed() {
-        let (_root, sandbox, files) = sandbox();
-        symlink("logs", sandbox.join("alias")).unwrap();
-        let place = files.place(sandbox.to_str().unwrap()).unwrap();
-        let handle = files.enter(&place.sandbox).unwrap();
-        let look = |path: &str| without_links(handle.as_fd(), &components(path).unwrap());
-        assert!(look("logs/app").is_ok());
-        assert!(look("alias/app").is_err());
     }
 }

@@ -74,6 +74,17 @@ impl Isolation {
     }
 }
 
+/// Refuses capabilities with a higher number than `last`, the kernel's highest.
+fn known_to_kernel(set: CapabilitySet, last: u32) -> Result<(), String> {
+    match CapabilitySet(set.0 & u64::MAX.unbounded_shl(last + 1)) {
+        CapabilitySet(0) => Ok(()),
+        unknown => Err(format!(
+            "the kernel lacks the capabilities '{unknown}': PERFMON and BPF need Linux 5.8, and CHECKPOINT_RESTORE \
+             needs Linux 5.9"
+        )),
+    }
+}
+
 /// What a task gets that asks for some, by the agent's rules. Source: Mesos' isolator `linux/capabilities`.
 fn capabilities(
     granted: Capabilities,
@@ -102,6 +113,10 @@ fn capabilities(
             "it asks for capabilities, and this agent may not change them: it needs to be root"
                 .to_owned(),
         );
+    }
+    let last = std::fs::read_to_string("/proc/sys/kernel/cap_last_cap").unwrap_or_default();
+    if let (Some(effective), Ok(last)) = (effective, last.trim().parse()) {
+        known_to_kernel(effective, last)?;
     }
     Ok(Some(protocol::Capabilities {
         bounding: bounding.0,
@@ -141,6 +156,18 @@ pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_capability_that_the_kernel_lacks_is_named() {
+        let named = |name| CapabilitySet::named(name).unwrap().0;
+        let set = CapabilitySet(named("AUDIT_READ") | named("BPF"));
+        assert_eq!(known_to_kernel(set, 39), Ok(()));
+        let why = known_to_kernel(set, 37).unwrap_err();
+        assert!(
+            why.contains("Linux 5.8") && !why.contains("AUDIT_READ"),
+            "{why}"
+        );
+    }
 
     #[test]
     fn nobody_gets_more_than_is_allowed() {

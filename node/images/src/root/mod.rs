@@ -14,12 +14,13 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Instant, SystemTime};
 
-use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use rustix::mount::FsOpenFlags;
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::{Owner, Process, find_user};
 use shoal_api::ContainerId;
+use shoal_keeper::openat2;
 use spare::Spare;
 
 use crate::allowance::Allowance;
@@ -222,7 +223,7 @@ pub fn used(home: &Path) -> BTreeSet<String> {
 
 /// Whether the kernel stacks folders of this disk, with changes on top. It is tried out, and nothing is mounted.
 fn can_stack(home: &Path) -> bool {
-    let tried = || -> io::Result<()> {
+    let tried = |is_volatile: bool| -> io::Result<()> {
         let trial = home.join("trial");
         remove_tree(&trial)?;
         for name in ["lower", "upper", "work"] {
@@ -240,12 +241,15 @@ fn can_stack(home: &Path) -> bool {
             rustix::mount::fsconfig_set_string(&system, option, path(name))?;
         }
         // As the keeper does it; and without that the whole disk would be synced here.
-        rustix::mount::fsconfig_set_flag(&system, "volatile")?;
+        if is_volatile {
+            rustix::mount::fsconfig_set_flag(&system, "volatile")?;
+        }
         rustix::mount::fsconfig_create(&system)?;
         drop(system);
         remove_tree(&trial)
     };
-    match tried() {
+    // `volatile` needs Linux 5.10.
+    match tried(true).or_else(|_| tried(false)) {
         Ok(()) => true,
         Err(error) => {
             tracing::info!(%error, "no overlayfs on this disk: the files of images are copied for each task");
