@@ -20,6 +20,7 @@ use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use crate::around::{Around, PROCESSES};
 use crate::limits;
 use crate::process;
+use crate::protection::{Protection, protect_children};
 use crate::protocol::{End, Exit, Group};
 
 /// A file or folder, and what went wrong with it.
@@ -48,6 +49,7 @@ pub(crate) struct Groups {
     parents: BTreeSet<PathBuf>,
     /// What is known of those in which this keeper made some.
     around: BTreeMap<PathBuf, Around>,
+    protection: Protection,
 }
 
 /// The groups of a task.
@@ -81,6 +83,9 @@ impl Groups {
     /// A text for people. Some may have been made.
     pub fn make(&mut self, key: &str, groups: &[Group]) -> Result<Vec<OwnedFd>, String> {
         self.take_back();
+        if !groups.is_empty() {
+            self.protection.changed();
+        }
         let kind = kind(groups);
         let are_there = kind.is_some_and(|kind| self.hand_on(kind, groups));
         let made = groups.iter().map(|group| {
@@ -253,6 +258,7 @@ impl Groups {
 
     /// Removes the groups of a task; those that somebody is still in as soon as he is gone.
     fn dissolve(&mut self, key: &str) {
+        self.protection.changed();
         let own = self.all.get(key);
         if own.is_none_or(|own| remove_all(&own.folders)) {
             self.all.remove(key);
@@ -276,6 +282,7 @@ impl Groups {
     pub fn tidy(&mut self) {
         self.take_back();
         let now = Instant::now();
+        self.protection.tidy(now, &self.parents);
         if self.spare_until.is_some_and(|until| until <= now) {
             self.dissolve_spare();
         }
@@ -287,6 +294,7 @@ impl Groups {
             let gone = all.get(key).is_none_or(|own| remove_all(&own.folders));
             if gone {
                 all.remove(key);
+                self.protection.changed();
             }
             !gone
         });
@@ -301,7 +309,7 @@ impl Groups {
     pub fn next(&self) -> Option<Instant> {
         let again = self.again.map(|(at, _)| at);
         let ended = (!self.ended.is_empty()).then(Instant::now);
-        let times = [again, ended, self.spare_until];
+        let times = [again, ended, self.spare_until, self.protection.next()];
         times.into_iter().flatten().min()
     }
 
@@ -325,6 +333,7 @@ impl Groups {
         self.take_back();
         self.dissolve_spare();
         for parent in &self.parents {
+            protect_children(parent);
             let _in_use = fs::remove_dir(parent);
         }
     }
@@ -555,6 +564,35 @@ mod tests {
         assert!(why.contains("/a/pids.max cannot be had"), "{why}");
         let why = Groups::default().make("t", &[group("b/c/d")]).unwrap_err();
         assert!(why.contains("/b/c cannot be had"), "{why}");
+    }
+
+    #[test]
+    fn the_parent_protects_the_memory_of_all_its_children() {
+        let parent = folder(&[("memory.low", "")]);
+        let path = |name: &str| parent.path().join(name);
+        for (child, low) in [("own", ""), ("of-another-agent", "1000\n")] {
+            fs::create_dir(path(child)).unwrap();
+            fs::write(path(child).join("memory.low"), low).unwrap();
+            fs::write(path(child).join(PROCESSES), "").unwrap();
+        }
+        let group = Group {
+            folder: path("own").to_str().unwrap().to_owned(),
+            around: Vec::new(),
+            values: vec![("memory.low".to_owned(), "234".to_owned())],
+            later: Vec::new(),
+        };
+        let protected = |groups: &mut Groups| {
+            let due = groups.next().unwrap();
+            groups.protection.tidy(due, &groups.parents);
+            fs::read_to_string(path("memory.low")).unwrap()
+        };
+        let mut groups = Groups::default();
+        groups.add("t", std::slice::from_ref(&group.folder));
+        groups.make("t", &[group]).unwrap();
+        assert_eq!(protected(&mut groups), "1234");
+        fs::remove_dir_all(path("own")).unwrap();
+        groups.end("t", End::Code(1));
+        assert_eq!(protected(&mut groups), "1000");
     }
 
     #[test]

@@ -91,6 +91,10 @@ pub fn adjust(groups: &[Group]) {
             }
         }
     }
+    let parents = groups
+        .iter()
+        .filter_map(|group| Path::new(&group.folder).parent());
+    parents.for_each(shoal_keeper::protect_children);
 }
 
 /// By which groups tasks can be held so; none if nothing has to be done for it.
