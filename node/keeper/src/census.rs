@@ -1,7 +1,8 @@
 //! Finds the processes that belong to a task.
 //!
 //! A task with cgroups owns exactly the processes in them. Without cgroups, membership is inferred from `/proc`: the
-//! session of the first process, the keeper's orphans that carry the task's marker, and the descendants of both.
+//! session of the first process, processes with the task's tag, the keeper's orphans with the task's marker in their
+//! environment, and the descendants of all these.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups;
 use crate::process::{self, Stat};
+use crate::tag::Tag;
 
 /// One process. The start time distinguishes it from a later process with the same pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,6 +47,8 @@ struct Listing {
     sessions: BTreeMap<u32, Vec<u32>>,
     /// The keeper's adopted orphans, by the key of their task.
     orphans: BTreeMap<String, Vec<u32>>,
+    /// Tagged processes whose parent is in another session, as the parent of every orphan is.
+    tagged: BTreeMap<Tag, Vec<u32>>,
 }
 
 /// What identifies the processes of one task.
@@ -72,6 +76,17 @@ impl Census {
         members.retain(|member| *member != family.leader);
         members
     }
+
+    /// The running processes with the tag of a task, and their descendants.
+    pub fn tagged(
+        &self,
+        key: &str,
+        leader: Member,
+        leaders: &BTreeMap<i32, String>,
+    ) -> Vec<Member> {
+        let listing = self.0.get_or_init(|| Listing::read(leaders));
+        listing.with_descendants(listing.tagged(key, leader).collect())
+    }
 }
 
 impl Listing {
@@ -86,7 +101,20 @@ impl Listing {
                 listing.orphans.entry(key).or_default().push(pid);
             }
         }
+        for (pid, stat) in &listing.stats {
+            let parent = listing.stats.get(&stat.parent);
+            let is_detached = parent.is_none_or(|parent| parent.session != stat.session)
+                && !leaders.contains_key(&pid.cast_signed());
+            if let Some(tag) = is_detached.then(|| Tag::of_process(*pid)).flatten() {
+                listing.tagged.entry(tag).or_default().push(*pid);
+            }
+        }
         listing
+    }
+
+    fn tagged(&self, key: &str, leader: Member) -> impl Iterator<Item = u32> + use<'_> {
+        let tag = Tag::of_key(key).led_by(leader.pid);
+        self.tagged.get(&tag).into_iter().flatten().copied()
     }
 
     fn of(&self, family: Family<'_>) -> Vec<Member> {
@@ -100,6 +128,7 @@ impl Listing {
             open.extend(self.sessions.get(&family.leader.pid).into_iter().flatten());
         }
         open.extend(self.orphans.get(family.key).into_iter().flatten());
+        open.extend(self.tagged(family.key, family.leader));
         self.with_descendants(open)
     }
 

@@ -20,6 +20,7 @@ mod groups;
 mod handover;
 mod home;
 mod journal;
+mod leftovers;
 pub mod limits;
 mod network;
 mod process;
@@ -34,6 +35,7 @@ mod server;
 mod spawn;
 mod stack;
 mod table;
+mod tag;
 mod termination;
 
 use std::fmt;

@@ -36,6 +36,7 @@ use crate::process::{self, MARKER};
 use crate::protocol::{Confinement, Limit, Mount, Seclusion, Spec, Spent};
 use crate::rights::{Rights, Step};
 use crate::root::Root;
+use crate::tag::Tag;
 
 /// What a shell-less script is given to, as `execvp` does it.
 const SHELL: &CStr = c"/bin/sh";
@@ -58,6 +59,8 @@ pub(crate) struct Prepared {
     directory: CString,
     rights: Rights,
     umask: u32,
+    /// Absent if cgroups or a PID namespace contain the task.
+    tag: Option<Tag>,
     limits: Vec<Limit>,
     /// Source, target, kind and options of each; none without namespaces.
     private: Option<Vec<([CString; 4], u32)>>,
@@ -102,6 +105,7 @@ impl Prepared {
             no_network: seclusion.no_network,
             space: None,
             umask: spec.umask,
+            tag: (held.groups.is_empty() && held.private.is_none()).then(|| Tag::of_key(key)),
             limits: held.limits.clone(),
             private: held
                 .private
@@ -188,6 +192,7 @@ struct Child<'a> {
     signals: &'static [c_int],
     rights: &'a Rights,
     umask: libc::mode_t,
+    tag: Option<Tag>,
     limits: Vec<(u32, libc::rlimit)>,
     /// Source, target, kind and options, with flags.
     mounts: &'a [([CString; 4], u32)],
@@ -234,6 +239,7 @@ pub(crate) fn spawn(
         signals: changed_signals(),
         rights: &prepared.rights,
         umask: prepared.umask,
+        tag: prepared.tag,
         limits: prepared.limits.iter().map(limit).collect(),
         mounts: prepared.private.as_deref().unwrap_or_default(),
         fixtures: &prepared.fixtures,
@@ -336,6 +342,7 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
     // SAFETY: `argument` is the `Child` that the stopped parent holds; nobody else uses it now.
     let child = unsafe { &mut *argument.cast::<Child<'_>>() };
     child.began = process::ticks();
+    child.tag.into_iter().for_each(Tag::apply);
     // SAFETY: all pointers in `child` are to strings and arrays that the stopped parent holds, arrays
     // end with a null; each call is a plain system call, or a wrapper around one that takes no lock.
     unsafe {

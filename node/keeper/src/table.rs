@@ -20,6 +20,7 @@ use crate::account::Accountant;
 use crate::census::{Census, Member};
 use crate::groups::{self, Groups};
 use crate::journal::{Journal, Record};
+use crate::leftovers::Leftovers;
 use crate::network::Spare;
 use crate::process::{self, BootId};
 use crate::protocol::{Account, Confinement, End, Failure, Seclusion, Spec, Spent, State, Task};
@@ -45,6 +46,15 @@ struct Process {
     adopted: Option<OwnedFd>,
 }
 
+impl Process {
+    fn member(&self) -> Member {
+        Member {
+            pid: number(self.pid),
+            started: self.started,
+        }
+    }
+}
+
 /// The tasks.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -57,6 +67,7 @@ pub(crate) struct Table {
     children: BTreeMap<i32, String>,
     /// Running tasks that were asked to terminate.
     terminations: BTreeMap<String, Termination>,
+    leftovers: Leftovers,
     /// Control groups that may be there, also of tasks that are forgotten.
     pub groups: Groups,
     /// For a process without a network.
@@ -111,6 +122,7 @@ impl Table {
             entries: BTreeMap::new(),
             children,
             terminations,
+            leftovers: Leftovers::default(),
             groups: Groups::default(),
             spare: Spare::default(),
             ahead: Ahead::default(),
@@ -135,6 +147,7 @@ impl Table {
         let runs = |key: &String| entries.get(key).is_some_and(|e| e.process.is_some());
         table.terminations.retain(|key, _| runs(key));
         table.end_groups();
+        table.leftovers.kill(&table.children);
         Ok(table)
     }
 
@@ -208,6 +221,11 @@ impl Table {
                 self.set_running(key, pid, started, since, Some(watch));
             }
             None => {
+                if let Some((pid, started, boot, _)) = started
+                    && boot == self.boot
+                {
+                    self.leftovers.add_inherited(&key, Member { pid, started });
+                }
                 let (end, at) = (self.groups.end(&key, End::Unknown), now());
                 self.set(key, State::Ended { end, at }, None);
             }
@@ -405,12 +423,7 @@ impl Table {
             termination.shorten(grace);
             return Ok(());
         }
-        let process = self.leader(key)?;
-        let leader = Member {
-            pid: number(process.pid),
-            started: process.started,
-        };
-        let termination = Termination::new(leader, grace);
+        let termination = Termination::new(self.leader(key)?.member(), grace);
         self.terminations.insert(key.to_owned(), termination);
         Ok(())
     }
@@ -432,6 +445,7 @@ impl Table {
                 None => _ = self.send(&key, Signal::KILL),
             }
         }
+        self.leftovers.kill(&self.children);
         ended
     }
 
@@ -520,6 +534,7 @@ impl Table {
                 None => ended.extend(self.end_accounted(&key, end_of(status), spent)),
             }
         }
+        self.leftovers.kill(&self.children);
         ended
     }
 
@@ -551,6 +566,17 @@ impl Table {
 
     fn end(&mut self, key: &str, end: End) -> Option<Task> {
         let entry = self.entries.get_mut(key)?;
+        if let Some(process) = entry
+            .process
+            .as_ref()
+            .filter(|_| self.groups.of(key).is_empty())
+        {
+            // Only the exit status of a child is known.
+            match end == End::Unknown {
+                true => self.leftovers.add_inherited(key, process.member()),
+                false => self.leftovers.add_own(key, process.member()),
+            }
+        }
         let end = self.groups.end(key, end);
         let at = now();
         entry.state = State::Ended { end, at };

@@ -91,3 +91,36 @@ fn a_termination_survives_an_upgrade_and_ends_at_its_earliest_deadline() {
     keeper.until("the server is killed", || !alive(server));
     assert_eq!(keeper.read("terms"), "\n");
 }
+
+#[test]
+fn a_daemon_without_environment_ends_with_its_own_task_only() {
+    for way in ["exit", "terminate", "exit without a keeper"] {
+        let mut keeper = Keeper::start();
+        let (ready, exit) = (keeper.gate("ready"), keeper.gate("exit"));
+        let mut client = keeper.subscribe();
+        let mut start = |key: &str, rest: &str| {
+            let daemon = "echo $$ > pid; echo > ready; exec sleep 1000";
+            let line = format!("(setsid env -i /bin/sh -c '{daemon}' &); {rest}");
+            let state = keeper.spawn(&mut client, key, &shell(&keeper, &line));
+            ready.wait();
+            (state, keeper.read("pid").trim().parse::<u32>().unwrap())
+        };
+        let (_, other) = start("other", "exec sleep 1000");
+        let (State::Running { pid, .. }, daemon) = start("t", "read x < exit") else {
+            panic!("the task did not start");
+        };
+        match way {
+            "exit" => exit.open(),
+            "terminate" => terminate(&mut client, LONG_MS),
+            _ => {
+                keeper.kill("KILL");
+                keeper.wait();
+                exit.open();
+                keeper.until("the task exits", || !alive(pid));
+                keeper = keeper.again();
+            }
+        }
+        keeper.until("the daemon is killed", || !alive(daemon));
+        assert!(alive(other), "{way}");
+    }
+}
