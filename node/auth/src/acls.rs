@@ -244,6 +244,15 @@ impl Acls {
 
     /// Whether somebody may do this; who has no principal is nobody that a rule can name.
     pub fn allow(&self, list: List, principal: Option<&Principal>, object: Object<'_>) -> bool {
+        // Only an agent knows which user a uid stands for, so `0` must not get past a rule that refuses `root`.
+        if let Object::Named(user) = object
+            && list.form().objects == "users"
+            && (user.contains(':') || user.parse::<u32>().is_ok())
+            && !self.lists(list, principal, user)
+            && !self.allow(list, principal, Object::Named("root"))
+        {
+            return false;
+        }
         let principal = principal.map(Principal::as_str);
         let rules = self.rules.get(&list).map_or(&[][..], Vec::as_slice);
         for rule in rules
@@ -262,6 +271,16 @@ impl Acls {
             }
         }
         self.permissive
+    }
+
+    /// Whether a rule for the principal lists exactly this name.
+    fn lists(&self, list: List, principal: Option<&Principal>, name: &str) -> bool {
+        let principal = principal.map(Principal::as_str);
+        let mut rules = self.rules.get(&list).into_iter().flatten();
+        rules.any(|rule| {
+            let is_named = rule.objects.is_about(Some(name)) && !rule.objects.is_about(None);
+            is_named && rule.principals.is_about(principal)
+        })
     }
 }
 
@@ -559,6 +578,29 @@ mod tests {
             );
         }
         assert!(ask(&acls, List::DrainAgents, "web", Everything));
+    }
+
+    #[test]
+    fn a_numeric_user_needs_its_own_rule_or_the_right_to_be_root() {
+        let acls = acls(
+            r#"{"run_tasks": [
+                {"principals": {"values": ["ops"]}, "users": {"type": "ANY"}},
+                {"principals": {"values": ["web"]}, "users": {"values": ["33:33"]}},
+                {"principals": {"type": "NONE"}, "users": {"values": ["root"]}}
+            ]}"#,
+        );
+        for (who, user, expected) in [
+            ("web", "www", true),
+            ("web", "33:33", true),
+            ("web", "0", false),
+            ("web", "root:root", false),
+            ("web", "www:0", false),
+            ("db", "33:33", false),
+            ("ops", "0", true),
+        ] {
+            let allowed = ask(&acls, List::RunTasks, who, Object::Named(user));
+            assert_eq!(allowed, expected, "{who} {user}");
+        }
     }
 
     #[test]
