@@ -93,6 +93,7 @@ struct Life {
     _stop: Stopper,
     accepted: mpsc::Receiver<Connection>,
     _serving: Stopper,
+    _absent_master: tokio::net::TcpSocket,
     epoch: u64,
 }
 
@@ -129,6 +130,9 @@ impl Life {
             .enable_all()
             .build()
             .unwrap();
+        // The port stays bound: if the master of another test got it, this agent would join that one.
+        let absent_master = tokio::net::TcpSocket::new_v4().unwrap();
+        absent_master.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let (executor, stop, accepted, serving) = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let port = listener.local_addr().unwrap().port();
@@ -143,9 +147,7 @@ impl Life {
                 served,
             ));
             // The first master listed is not there: the second is dialled.
-            let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let dead = nobody.local_addr().unwrap().port();
-            drop(nobody);
+            let dead = absent_master.local_addr().unwrap().port();
             let masters = [dead, port].map(|port| HostPort::new("127.0.0.1", port));
             let (_, masters) = watch::channel(masters.to_vec());
             let (stop, stopped) = stop::pair();
@@ -158,6 +160,7 @@ impl Life {
             _stop: stop,
             accepted,
             _serving: serving,
+            _absent_master: absent_master,
             epoch: number * 100,
         })
     }
