@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use shoal_api::{ClusterId, FormatLevel, Generation, NodeId, RaftId};
@@ -439,6 +440,7 @@ fn lock(folder: &Path) -> Result<File, DirectoryError> {
         .write(true)
         .create(true)
         .truncate(false)
+        .mode(0o600)
         .open(DataDirectory::lock_of(folder))
         .map_err(io_error(folder, "create the lock"))?;
     match rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive) {

@@ -91,7 +91,7 @@ impl LogWriter {
         io: Arc<dyn Io>,
         tell: impl Fn(Event) + Send + Sync + 'static,
     ) -> Result<(LogWriter, Option<Recovered>), DamageError> {
-        std::fs::create_dir_all(folder)
+        crate::file::create_private_directory(folder)
             .map_err(|error| DamageError::io("create", folder, error))?;
         let found = read(folder)?;
         cut(folder, &found.position).map_err(|error| DamageError::io("write", folder, error))?;

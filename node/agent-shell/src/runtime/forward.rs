@@ -181,7 +181,7 @@ impl Forwarder {
             file.write_all_at(&sent.map(u64::to_le_bytes).concat(), 0)
         };
         let written = write().or_else(|_| {
-            fs::create_dir_all(&self.notes)?;
+            super::private::folder(&self.notes, 0o700)?;
             write()
         });
         if let Err(error) = written {

@@ -133,7 +133,7 @@ impl Gpus {
             ));
         }
         for at in free.into_iter().take(missing) {
-            let written = fs::create_dir_all(&self.notes)
+            let written = super::private::folder(&self.notes, 0o700)
                 .and_then(|()| fs::write(note(&self.notes, &self.all[at]), &key));
             written.map_err(|error| format!("it cannot be written down who has a GPU: {error}"))?;
             holders[at] = Some(key.clone());

@@ -7,6 +7,7 @@
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -86,6 +87,7 @@ impl Log {
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(0o600)
             .open(path.with_extension("mark"))
             .map_err(disk)?;
         let bytes = match std::fs::read(path) {
