@@ -27,7 +27,6 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         ("cluster", config.cluster.as_str().to_owned()),
     ]);
     let mut agent_flags = common(&config.agent_http, &config.data.join("agent"));
-    let is_root = rustix::process::getuid().is_root();
     agent_flags.extend([
         ("attributes", attributes(&config.attributes)),
         ("authenticate_http_executors", asks(Realm::Executors)),
@@ -48,7 +47,7 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
             (f64::from(config.storage.headroom) / 1000.0).to_string(),
         ),
         ("resources", config.resources.to_string()),
-        ("switch_user", is_root.to_string()),
+        ("switch_user", isolation.switches_users().to_string()),
     ]);
     for flags in [&mut master_flags, &mut agent_flags] {
         flags.extend([

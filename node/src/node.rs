@@ -131,6 +131,10 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
     }
     let told = &config.isolation;
     let isolation = Isolation::of(told.isolators.as_deref()).map(|isolation| {
+        let isolation = match told.ignores_users {
+            true => isolation.ignoring_users(),
+            false => isolation,
+        };
         let isolation = isolation.granting(told.capabilities);
         let isolation = isolation.dumping(told.core_bytes);
         let isolation = isolation.allowing(told.host_paths.clone());
@@ -148,6 +152,14 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
         let hint = "name the devices that this machine has: docs/how-to/isolation.md tells how";
         Failure::new(Exit::Failed, why, hint)
     })
+}
+
+/// Opens the data directory, through which the users of tasks must be able to pass.
+fn open_data(config: &NodeConfig) -> Result<DataDirectory, Failure> {
+    if config.roles.agent && rustix::process::getuid().is_root() {
+        shoal_agent_shell::runtime::access::prepare(&config.data);
+    }
+    Ok(DataDirectory::open(&config.data, mint)?)
 }
 
 /// A node whose listeners are open.
@@ -183,7 +195,7 @@ impl Node {
     ) -> Result<(Node, Handlers), Failure> {
         shoal_telemetry::metrics::registry();
         let started = clock::calendar();
-        let mut data = DataDirectory::open(&config.data, mint)?;
+        let mut data = open_data(&config)?;
         if config.roles.master {
             data.renew_voter(mint)?;
         }

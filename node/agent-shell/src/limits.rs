@@ -165,6 +165,15 @@ pub const TASK_USERS: u32 = 0x7000_0000;
 /// Bytes that are kept at least of a file that a task writes its output to. Source: Mesos, one page.
 pub const TASK_LOG_LEAST: u64 = 4096;
 
+/// How long the lookup of a task's user and groups may take. Longer: the launch fails. Ours.
+pub const USER_LOOKUP_TIME: Duration = Duration::from_secs(30);
+/// How long the result of such a lookup is reused. Ours: long enough for the tasks of one deployment.
+pub const USER_CACHE_TIME: Duration = Duration::from_secs(2);
+/// Users whose lookups are cached. More: they are looked up each time. Ours.
+pub const USERS_CACHED: usize = 1024;
+/// How long a directory listing may spend on looking up owners. Longer: it shows numeric ids. Ours.
+pub const OWNER_LOOKUP_TIME: Duration = Duration::from_secs(2);
+
 /// Commands that run in the tasks of one agent. More: refused. Ours.
 pub const EXEC_COMMANDS: usize = 64;
 /// Containers within the tasks of an agent that it knows, those that have ended among them. More: those that are known

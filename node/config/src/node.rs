@@ -251,6 +251,7 @@ fn holding(settings: &Settings) -> Holding {
             effective: settings.effective_capabilities,
             bounding: settings.bounding_capabilities,
         },
+        ignores_users: !settings.switch_user,
         core_bytes: settings.task_core_size.map(|size| size.0),
         host_paths: settings.host_paths.clone(),
         gpus: settings.gpu_devices.clone(),

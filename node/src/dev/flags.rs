@@ -42,6 +42,9 @@ pub struct DevFlags {
     /// By what the agents hold tasks, as for `shoal node`.
     #[arg(long, value_name = "ISOLATOR", value_delimiter = ',', value_parser = Isolator::parse)]
     pub isolation: Vec<Isolator>,
+    /// Whether tasks run as the user that they name, as for `shoal node`.
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
+    pub switch_user: bool,
 }
 
 fn resources(text: &str) -> Result<Resources, String> {

@@ -45,12 +45,24 @@ pub fn prepare(folder: &Path, clean: Clean) -> Result<(), Failure> {
     if filled && clean == Clean::Yes {
         fs::remove_dir_all(folder).map_err(|error| trouble("remove", error))?;
     }
-    fs::create_dir_all(folder).map_err(|error| trouble("create", error))?;
+    create_searchable(folder).map_err(|error| trouble("create", error))?;
     fs::write(
         folder.join(MARK),
         "made by `shoal dev`, removed by `shoal dev --clean`\n",
     )
     .map_err(|error| trouble("write to", error))
+}
+
+/// Creates a directory and its missing parents. Whatever the umask, the users of tasks can pass through the new ones.
+fn create_searchable(directory: &Path) -> io::Result<()> {
+    let missing = directory.ancestors().take_while(|path| !path.exists());
+    let missing: Vec<&Path> = missing.filter(|path| *path != Path::new("")).collect();
+    fs::create_dir_all(directory)?;
+    for path in missing {
+        let mode = rustix::fs::stat(path)?.st_mode | 0o011;
+        rustix::fs::chmod(path, rustix::fs::Mode::from_raw_mode(mode))?;
+    }
+    Ok(())
 }
 
 /// Refuses to go on in a folder whose cluster has other masters: they would wait for those that are not

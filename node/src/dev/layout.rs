@@ -135,6 +135,7 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             resources: agent.map_or_else(|| Some(Resources::new()), |at| Some(resources(at))),
             gossip_key_file: Some(KeyFile(data.join(folder::KEY))),
             isolation: (!flags.isolation.is_empty()).then(|| flags.isolation.clone()),
+            switch_user: flags.switch_user,
             notify: flags.notify.clone().map(NotifyFile),
             prometheus: flags.prometheus.clone(),
             ..Settings::default()

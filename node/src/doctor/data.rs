@@ -61,6 +61,20 @@ pub fn look(folder: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
     running
 }
 
+/// Reports a directory above the data directory that the users of tasks cannot pass through.
+pub fn sandbox_access(data: &Path) -> Option<Finding> {
+    let is_roots = fs::metadata(data).ok()?.uid() == 0;
+    let closed = shoal_agent_shell::runtime::access::closed_ancestor(data).filter(|_| is_roots)?;
+    let closed = closed.display();
+    Some(note(
+        "data access",
+        format!(
+            "tasks of other users than root cannot use $MESOS_SANDBOX: they cannot enter {closed}"
+        ),
+        format!("chmod o+x {closed}, or move the data directory"),
+    ))
+}
+
 /// A directory that is not there is made at the first start, if that is allowed.
 fn missing(folder: &Path) -> Finding {
     let above = folder.ancestors().skip(1).find(|above| above.exists());

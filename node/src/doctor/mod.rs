@@ -92,6 +92,9 @@ pub fn examine(flags: &NodeFlags, others: &Client) -> Vec<Finding> {
         None => None,
     };
     if let Some((listeners, config)) = &node {
+        if config.roles.agent {
+            findings.extend(data::sandbox_access(&config.data));
+        }
         disk::look(&config.data, &mut findings);
         ports::look(config, listeners, running, &mut findings);
         keys::look(config, &mut findings);

@@ -14,7 +14,6 @@ use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_blocking};
 
-use super::command;
 use super::drive::Driver;
 use super::prepare::Workshop;
 use super::probe::{self, AgentFault, Report, Subject};
@@ -110,7 +109,7 @@ async fn run(
     if matches!(probe, Probe::Command { .. }) {
         let (workshop, task, sandbox) = (workshop.clone(), Arc::clone(assignment), sandbox.clone());
         let prepared = spawn_blocking(move || {
-            let identity = command::identity(&task, workshop.root)?;
+            let identity = workshop.around.isolation.run_as.identity(&task)?;
             let way = pid.map(|pid| workshop.way(&task, pid, &sandbox));
             Ok((identity, way.transpose()?.flatten()))
         });

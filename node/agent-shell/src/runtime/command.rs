@@ -1,4 +1,4 @@
-//! A task as a process: its command, its environment, its user.
+//! A task as a process: its command and its environment.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,31 +8,9 @@ use shoal_api::HostPort;
 use shoal_api::task::{Assignment, Command};
 use shoal_keeper::protocol::{Identity, Spec};
 
-use super::user;
-
 /// Where programs are looked for, unless the task says otherwise. Source: the recorded environment of
 /// a Mesos executor.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// The user under whom a task runs; `None` is the agent's own.
-///
-/// # Errors
-/// For people: there is no such user, or the machine does not say.
-pub fn identity(assignment: &Assignment, root: bool) -> Result<Option<Identity>, String> {
-    let name: &str = match &assignment.spec.user {
-        Some(user) => user,
-        None => &assignment.framework_user,
-    };
-    // Only root can become somebody else; for everybody else all tasks are their own.
-    if !root || name.is_empty() || name == "root" {
-        return Ok(None);
-    }
-    match user::find(name) {
-        Ok(Some(identity)) => Ok(Some(identity)),
-        Ok(None) => Err(format!("this machine has no user '{name}'")),
-        Err(error) => Err(format!("the users of this machine cannot be read: {error}")),
-    }
-}
 
 /// What the keeper is to start.
 ///
@@ -182,16 +160,5 @@ mod tests {
         assert_eq!(exec(&[]).arguments, ["/bin/echo"]);
         assert_eq!(exec(&["echo", "x y"]).arguments, ["echo", "x y"]);
         assert_eq!(exec(&[]).program, "/bin/echo");
-    }
-
-    #[test]
-    fn only_root_looks_for_users() {
-        let assignment = assignment(Command::Shell(Arc::from("true")), &[]);
-        assert_eq!(identity(&assignment, false), Ok(None));
-        assert!(
-            identity(&assignment, true)
-                .unwrap_err()
-                .contains("no-such-user")
-        );
     }
 }

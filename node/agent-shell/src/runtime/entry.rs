@@ -30,7 +30,6 @@ pub fn entry(
     if daemon.is_some_and(|daemon| daemon.has(task.container())) {
         return docker::entry(task, pid, around, wanted);
     }
-    let root = rustix::process::getuid().is_root();
     let folder = sandbox.display().to_string();
     let mut environment = command::environment(task, &folder, &around.http);
     let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
@@ -45,7 +44,7 @@ pub fn entry(
         volumes: sandboxes.folders(task),
     };
     let means = around.isolation.means(&task.spec)?.held_as(pid);
-    let own = command::identity(task, root)?;
+    let own = around.isolation.run_as.identity(task)?;
     let identity = means.owner(own.clone())?;
     // They are mounted where the command goes; it only has to know where it may write.
     let mut mounts = around

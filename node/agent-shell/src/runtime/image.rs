@@ -111,7 +111,8 @@ pub fn identity(
     around: &Surroundings,
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
-    let root = root.filter(|_| own.is_none() && task.spec.user.is_none());
+    let named = around.isolation.run_as.own_user(task);
+    let root = root.filter(|_| own.is_none() && named.is_none());
     let Some(root) = root else {
         return Ok(own);
     };

@@ -21,6 +21,7 @@ use super::controllers::{By, Held, Whose, find, group_name, omit_no_quota};
 use super::isolators::{Means, has_right, possible};
 use super::pins::Pins;
 use super::private::View;
+use super::run_as::RunAs;
 use crate::settings::docker::Daemon;
 use crate::settings::gpus::Gpu;
 use crate::settings::isolation::{HostPath, Isolator};
@@ -32,6 +33,7 @@ pub struct Isolation {
     /// In effect.
     isolators: Vec<Isolator>,
     held: Vec<Held>,
+    pub(super) run_as: RunAs,
     /// On which processors tasks run, if they are not to wander.
     pub(super) pins: Option<Arc<Pins>>,
     /// Which capabilities tasks have, and may have.
@@ -66,6 +68,18 @@ impl Isolation {
     pub fn granting(mut self, grants: Capabilities) -> Isolation {
         self.grants = grants;
         self
+    }
+
+    /// The same, but it runs every task as the agent's user.
+    #[must_use]
+    pub fn ignoring_users(mut self) -> Isolation {
+        self.run_as = RunAs::AgentUser;
+        self
+    }
+
+    /// Whether tasks run as the users that they name.
+    pub fn switches_users(&self) -> bool {
+        self.run_as == RunAs::TaskUser
     }
 
     /// The same, whose tasks leave core dumps of so many bytes at most.

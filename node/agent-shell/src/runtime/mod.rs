@@ -4,6 +4,7 @@
 //! keeper as a child process. What deliberately does not: any decision about a task or a session;
 //! those are `shoal_agent`'s, which this only obeys.
 
+pub mod access;
 mod apart;
 mod beside;
 pub mod callers;
@@ -37,6 +38,7 @@ mod pressure;
 mod private;
 mod probe;
 mod reach;
+mod run_as;
 #[doc(hidden)]
 pub mod sample;
 mod sandbox;

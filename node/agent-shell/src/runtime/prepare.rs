@@ -30,7 +30,9 @@ use super::private::View;
 use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
-use super::{ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, weigh};
+use super::{
+    ExecutorConfig, ExecutorError, access, command, controllers, entry, folder, image, weigh,
+};
 use crate::exec::enter::Entry;
 use crate::limits;
 
@@ -50,7 +52,6 @@ pub struct Workshop {
     pub orders: mpsc::Sender<Order>,
     pub events: mpsc::Sender<Input>,
     pub around: Surroundings,
-    pub root: bool,
     limits: Arc<Limits>,
 }
 
@@ -180,7 +181,6 @@ impl Preparer {
             orders,
             events,
             around,
-            root: rustix::process::getuid().is_root(),
             limits: Arc::default(),
         };
         Preparer {
@@ -191,15 +191,20 @@ impl Preparer {
     }
 
     /// Makes the sandboxes away from the agent's loop, and orders each process as soon as its own is
-    /// there. One after the other on one thread: they would only wait for each other's folders. Those
-    /// that fetch files have threads of their own.
+    /// there. The tasks of one user share a thread: they would only wait for each other's directories, and a slow
+    /// lookup of that user delays no other task. Tasks that fetch files have threads of their own.
     pub fn start(&mut self, spawns: Vec<Spawn>, life: Life) {
         let fetches = |spawn: &Spawn| {
             let spec = &spawn.assignment.spec;
             !spec.uris().is_empty() || !spec.networks().is_empty() || spec.image().is_some()
         };
         let (slow, quick): (Vec<Spawn>, Vec<Spawn>) = spawns.into_iter().partition(fetches);
-        if !quick.is_empty() {
+        let mut by_user: BTreeMap<String, Vec<Spawn>> = BTreeMap::new();
+        for spawn in quick {
+            let user = shoal_auth::authorize::user_of(&spawn.assignment).to_owned();
+            by_user.entry(user).or_default().push(spawn);
+        }
+        for quick in by_user.into_values() {
             let workshop = self.workshop.clone();
             spawn_blocking(move || {
                 let (runtime, cancel) = (Handle::current(), Cancel::default());
@@ -392,11 +397,12 @@ impl Workshop {
     fn make(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
         let assignment = &spawn.assignment;
         let means = self.around.isolation.means(&assignment.spec)?;
+        self.around.isolation.run_as.check(assignment)?;
         let root = image::provide(self, spawn, &means, cancel)?;
         if cancel.is_cancelled() {
             return Err("nobody wants it any more".to_owned());
         }
-        let own = command::identity(assignment, self.root)?;
+        let own = self.around.isolation.run_as.identity(assignment)?;
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
         let identity = means.owner(own)?;
         let with = (&means, root.as_ref(), cancel);
@@ -464,6 +470,13 @@ impl Workshop {
         link(&sandbox)?;
         let mut volumes = self.sandboxes.volumes(&assignment.spec.resources);
         volumes.extend(shared.into_iter().map(|shared| shared.folder));
+        if identity.is_some() || spawn.task.task.is_executor() {
+            let mut targets = volumes.iter().chain([&sandbox]);
+            let opened =
+                targets.try_for_each(|target| access::open_way(&self.sandboxes.root, target));
+            opened
+                .map_err(|error| format!("cannot give its user access to the sandbox: {error}"))?;
+        }
         let view = View {
             data: &self.sandboxes.root,
             sandbox: &sandbox,

@@ -152,7 +152,7 @@ impl Window {
         pruned.map_err(|error| format!("the images cannot be removed: {error}"))
     }
 
-    /// How a command enters a task with this first process.
+    /// How a command enters a task with this first process. It looks up the user, so it may block.
     ///
     /// # Errors
     /// For people: the machine does not have the task's user any more, or the agent would not start such a task.

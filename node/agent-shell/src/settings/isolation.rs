@@ -19,6 +19,8 @@ pub struct Holding {
     pub isolators: Option<Vec<Isolator>>,
     /// Which rights of root they have, and may have.
     pub capabilities: Capabilities,
+    /// Whether all of them run as the agent's user.
+    pub ignores_users: bool,
     /// How large their core dumps are at most; what the agent itself may without it.
     pub core_bytes: Option<u64>,
     /// What of the machine they may have as volumes.

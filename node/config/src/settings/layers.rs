@@ -234,6 +234,7 @@ mod tests {
         ("isolation", "cgroups/cfs,linux/capabilities"),
         ("effective_capabilities", "NET_RAW"),
         ("bounding_capabilities", "NET_BIND_SERVICE,NET_RAW"),
+        ("switch_user", "false"),
         ("host_paths", "/srv,/etc/ssl:ro"),
         ("gpu_devices", "/dev/a0+/dev/actl,/dev/a1"),
         ("secrets_dir", "/s"),

@@ -143,6 +143,8 @@ settings! {
         "the rights of root that tasks have which ask for none, by `linux/capabilities` of `isolation`";
     bounding_capabilities: Option<CapabilitySet>, Unset("all"), Restart,
         "the rights of root that tasks may have at most, by `linux/capabilities` of `isolation`";
+    switch_user: bool, Value("true"), Restart,
+        "whether tasks run as the user that they name; if false, every task runs as the agent's user";
     host_paths: Vec<HostPath>, Unset("none"), Restart,
         "what of the machine tasks may have as volumes, with all that is below it";
     gpu_devices: Vec<Gpu>, Unset("none that the agent keeps apart"), Restart,

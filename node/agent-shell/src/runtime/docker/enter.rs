@@ -12,7 +12,7 @@ use shoal_keeper::protocol::{Identity, Seclusion};
 use crate::exec::enter::Entry;
 use crate::runtime::nested::variables;
 use crate::runtime::prepare::Surroundings;
-use crate::runtime::{command, sandboxing};
+use crate::runtime::sandboxing;
 
 /// How to enter the container of a task with this first process.
 ///
@@ -34,9 +34,9 @@ pub fn entry(
         environment.retain(|(name, _)| name != "TERM");
         environment.push(("TERM".to_owned(), kind.clone()));
     }
-    let root = rustix::process::getuid().is_root();
-    let identity = match command::identity(task, root)? {
-        None if task.spec.user.is_none() => who(&status),
+    let run_as = around.isolation.run_as;
+    let identity = match run_as.identity(task)? {
+        None if run_as.own_user(task).is_none() => who(&status),
         own => own,
     };
     Ok(Entry {

@@ -62,7 +62,10 @@ impl Containers {
                 Some(parent.ok_or(LaunchFault::NoParent(around))?)
             }
         };
-        let ready = ready(window, &within, parent.as_deref(), wanted);
+        let (window, meant) = (window.clone(), within.clone());
+        let ready =
+            tokio::task::spawn_blocking(move || ready(&window, &meant, parent.as_deref(), wanted));
+        let ready = ready.await.unwrap_or_else(|error| Err(error.to_string()));
         let ready = ready.map_err(LaunchFault::Failed)?;
         self.take(&within.path)?;
         let all = self.clone();

@@ -245,7 +245,9 @@ impl Relayed {
             return refused(StatusCode::SERVICE_UNAVAILABLE, why);
         };
         let size = wanted.terminal.as_ref().map(|terminal| terminal.size);
-        let entry = match self.window.entry(task, *pid, wanted) {
+        let (window, task, pid) = (self.window.clone(), task.clone(), *pid);
+        let entry = tokio::task::spawn_blocking(move || window.entry(&task, pid, wanted)).await;
+        let entry = match entry.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(entry) => entry,
             Err(why) => return refused(StatusCode::CONFLICT, why),
         };

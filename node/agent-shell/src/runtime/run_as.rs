@@ -1,0 +1,143 @@
+//! Decides which user a task runs as, and refuses a task whose user the agent cannot become.
+
+use rustix::process::{getgid, getuid};
+use shoal_api::job;
+use shoal_api::task::Assignment;
+use shoal_keeper::protocol::Identity;
+
+use super::user;
+
+/// The ids of the built-in frameworks.
+const BUILT_IN: [&str; 3] = ["shoal-services", "shoal-runs", job::FRAMEWORK_ID];
+
+/// What an agent does with the user of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunAs {
+    /// The agent is root, and switches to the task's user.
+    TaskUser,
+    /// The agent is not root, so it can run tasks only as these ids.
+    Unprivileged { uid: u32, gid: u32 },
+    /// `switch_user` is off.
+    AgentUser,
+}
+
+impl Default for RunAs {
+    fn default() -> RunAs {
+        let (uid, gid) = (getuid().as_raw(), getgid().as_raw());
+        match uid {
+            0 => RunAs::TaskUser,
+            _ => RunAs::Unprivileged { uid, gid },
+        }
+    }
+}
+
+impl RunAs {
+    /// The user that a task names itself, unless the agent does not switch users.
+    pub fn own_user(self, task: &Assignment) -> Option<&str> {
+        task.spec
+            .user
+            .as_deref()
+            .filter(|_| self == RunAs::TaskUser)
+    }
+
+    /// The ids of a task's processes; `None` for the agent's own. It may block.
+    ///
+    /// # Errors
+    /// The user is unknown, or the lookup failed.
+    pub fn identity(self, task: &Assignment) -> Result<Option<Identity>, String> {
+        let name = shoal_auth::authorize::user_of(task);
+        if self != RunAs::TaskUser || matches!(name, "" | "root") {
+            return Ok(None);
+        }
+        let found = user::find(name).map_err(|error| error.to_string())?;
+        Ok(Some(found).filter(|found| (found.uid, found.gid) != (0, 0)))
+    }
+
+    /// Checks before a launch that the agent can honour the user of a service, a job or a run. It may block.
+    ///
+    /// Frameworks always send a user, often only the one that their scheduler runs as, so theirs is not checked. Nor is
+    /// `root` in a job: Chronos writes that default into every job that it exports.
+    ///
+    /// # Errors
+    /// The task would run as another user than it names.
+    pub fn check(self, task: &Assignment) -> Result<(), String> {
+        let RunAs::Unprivileged { uid, gid } = self else {
+            return Ok(());
+        };
+        let framework = task.key.framework.as_str();
+        let name = task.spec.user.as_deref().unwrap_or_default();
+        let is_default = name.is_empty() || (framework, name) == (job::FRAMEWORK_ID, "root");
+        if is_default || !BUILT_IN.contains(&framework) {
+            return Ok(());
+        }
+        let has_group = |found: &Identity| found.gid == gid || !name.contains(':');
+        match user::find(name) {
+            Ok(found) if found.uid == uid && has_group(&found) => Ok(()),
+            Err(error @ user::LookupError::Unavailable { .. }) => Err(error.to_string()),
+            Ok(_) | Err(user::LookupError::Unknown { .. }) => Err(format!(
+                "cannot run as user '{name}': the agent runs as uid {uid}; run it as root, or set \
+                 `switch_user = false` (--switch-user=false) to run all tasks as the agent's user"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::FrameworkId;
+
+    use super::super::sample;
+    use super::*;
+
+    const UNPRIVILEGED: RunAs = RunAs::Unprivileged { uid: 4100, gid: 41 };
+
+    fn task(framework: &str, user: Option<&str>) -> Assignment {
+        let mut task = sample::assignment(None, &[]);
+        task.key.framework = FrameworkId::new(framework).unwrap();
+        Arc::make_mut(&mut task.spec).user = user.map(Arc::from);
+        task
+    }
+
+    #[test]
+    fn only_root_with_switch_user_switches() {
+        let uid = |run_as: RunAs, user| {
+            let identity = run_as.identity(&task("f", user));
+            identity.map(|identity| identity.map(|identity| identity.uid))
+        };
+        assert_eq!(uid(RunAs::TaskUser, Some("12:34")), Ok(Some(12)));
+        assert_eq!(uid(RunAs::TaskUser, Some("0:0")), Ok(None));
+        assert!(
+            uid(RunAs::TaskUser, None)
+                .unwrap_err()
+                .contains("no-such-user")
+        );
+        for run_as in [UNPRIVILEGED, RunAs::AgentUser] {
+            assert_eq!(uid(run_as, Some("12:34")), Ok(None));
+            assert_eq!(uid(run_as, None), Ok(None));
+        }
+    }
+
+    #[test]
+    fn an_unprivileged_agent_refuses_other_users_of_services_and_jobs() {
+        for (framework, user, is_accepted) in [
+            ("shoal-services", None, true),
+            ("shoal-services", Some("4100"), true),
+            ("shoal-services", Some("4100:41"), true),
+            ("shoal-services", Some("4100:42"), false),
+            ("shoal-services", Some("root"), false),
+            ("shoal-services", Some("no-such-user"), false),
+            ("shoal-jobs", Some("root"), true),
+            ("shoal-jobs", Some("12"), false),
+            ("spark", Some("12"), true),
+        ] {
+            let task = task(framework, user);
+            match UNPRIVILEGED.check(&task) {
+                Ok(()) => assert!(is_accepted, "{framework} {user:?}"),
+                Err(why) => assert!(!is_accepted && why.contains("switch_user"), "{why}"),
+            }
+            assert_eq!(RunAs::AgentUser.check(&task), Ok(()));
+        }
+    }
+}
