@@ -49,10 +49,6 @@ pub const JOIN_FILE_TOLD: usize = 8;
 /// Bytes of a message of multicast DNS that are read. Source: RFC 6762, section 17, less what only
 /// jumbo frames carry.
 pub const MDNS_BYTES: usize = 1_500;
-/// Records of a message of multicast DNS that are read.
-pub const MDNS_RECORDS: usize = 128;
-/// Bytes of a name in it. Source: RFC 1035.
-pub const MDNS_NAME_BYTES: usize = 255;
 /// Half of the time between the first two questions for others; each further one comes after twice
 /// the time. Source: RFC 6762, section 5.2.
 pub const MDNS_ASK: Duration = Duration::from_millis(500);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use shoal_membership::limits::FRAME_BYTES;
 use shoal_peer::fuzzing::Pieces;
 
-use super::mdns::message::{self, Heard, Instance};
+use super::mdns::records::{self, Heard, Instance};
 use super::streams::frame;
 
 /// The frames of a stream that arrives in pieces, and whether it ended in good order.
@@ -55,7 +55,7 @@ pub fn gossip_streams() -> Vec<Vec<u8>> {
 
 /// A message on the group: what it tells of instances can be told again and read the same.
 pub fn mdns_message(input: &[u8]) -> bool {
-    let instances = match message::read(input) {
+    let instances = match records::read(input) {
         Some(Heard::Answer(instances)) => instances,
         Some(Heard::Question) => return true,
         None => return false,
@@ -64,7 +64,7 @@ pub fn mdns_message(input: &[u8]) -> bool {
         if instance.cluster.len() > shoal_membership::limits::LABEL_BYTES {
             continue;
         }
-        let again = message::read(&message::answer(instance));
+        let again = records::read(&records::answer(instance));
         assert_eq!(again, Some(Heard::Answer(vec![instance.clone()])));
     }
     !instances.is_empty()
@@ -78,8 +78,8 @@ pub fn mdns_messages() -> Vec<Vec<u8>> {
         address: address.parse().expect("an address"),
     };
     vec![
-        message::question(),
-        message::answer(&instance("10.0.0.1:7946")),
-        message::answer(&instance("[fd00::1]:7946")),
+        records::question(),
+        records::answer(&instance("10.0.0.1:7946")),
+        records::answer(&instance("[fd00::1]:7946")),
     ]
 }

@@ -50,8 +50,8 @@ pub const DNS_AGE: Duration = Duration::from_secs(2);
 pub const DNS_PLAIN_BYTES: u16 = 512;
 /// The longest at all, and the longest question. Source: DNS Flag Day 2020: what no path splits.
 pub const DNS_DATAGRAM_BYTES: u16 = 1232;
-/// Further records of a question that are read.
-pub const DNS_RECORDS: u16 = 8;
+/// Records in a DNS query besides its question. More: FORMERR.
+pub const DNS_RECORDS: usize = 8;
 /// How long a master may take to say what it has. Longer: who asks is told that it cannot be known now. Ours.
 pub const DNS_WAIT: Duration = Duration::from_secs(1);
 /// Questions by datagrams that are answered at once. More: dropped, as whoever asked asks again. Ours.

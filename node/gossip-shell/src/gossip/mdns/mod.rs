@@ -4,7 +4,7 @@
 //! What is found is a seed like any other. A node takes only what has the label of its cluster, which
 //! keeps clusters on one network apart; who may enter, the cluster's key decides.
 
-pub mod message;
+pub mod records;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -20,7 +20,7 @@ use tracing::{debug, info, warn};
 
 use super::Gossip;
 use crate::limits;
-use message::{Heard, Instance};
+use records::{Heard, Instance};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const PORT: u16 = 5353;
@@ -115,13 +115,13 @@ impl Life<'_> {
                         false => (pause * 2).min(limits::MDNS_ASK_SELDOM),
                     };
                     ask = Instant::now() + pause;
-                    self.send(&message::question()).await
+                    self.send(&records::question()).await
                 }
                 () = sleep_until(telling), if tell.is_some() => {
                     tell = None;
                     told = Some(Instant::now());
                     let own = self.own();
-                    self.send(&message::answer(&own)).await
+                    self.send(&records::answer(&own)).await
                 }
             };
             if let Err(error) = outcome {
@@ -153,7 +153,7 @@ impl Life<'_> {
 
     /// Takes what was heard; true if somebody asks.
     async fn hear(&mut self, bytes: &[u8]) -> bool {
-        let instances = match message::read(bytes) {
+        let instances = match records::read(bytes) {
             Some(Heard::Question) => return true,
             Some(Heard::Answer(instances)) => instances,
             None => return false,

@@ -1,14 +1,14 @@
 //! The target of the fuzzer for questions of DNS.
 
-use super::message::{self, Place};
-use crate::limits;
+use super::names::{Code, Place};
+use super::query::Query;
 
 /// A question that is read gets an answer that is short enough and no question; whether it was one.
 pub fn dns_question(input: &[u8]) -> bool {
-    let question = match message::read(input) {
+    let question = match Query::read(input) {
         Ok(question) => question,
         Err(refusal) => {
-            assert!(refusal.is_none_or(|answer| message::read(&answer) == Err(None)));
+            assert!(refusal.is_none_or(|answer| Query::read(&answer) == Err(None)));
             return false;
         }
     };
@@ -18,14 +18,11 @@ pub fn dns_question(input: &[u8]) -> bool {
         port: Some(u16::from(number)),
     });
     let places: Vec<Place> = places.collect();
-    for found in [Ok(&places[..]), Ok(&[]), Err(message::Code::NoName)] {
-        let answer = question.answer(input, &domain, found, question.room());
-        assert!(answer.len() <= usize::from(limits::DNS_DATAGRAM_BYTES));
-        assert_eq!(
-            message::read(&answer),
-            Err(None),
-            "an answer is no question"
-        );
+    for found in [Ok(&places[..]), Ok(&[]), Err(Code::NoName)] {
+        let answer = question.respond(&domain, found, question.datagram_bytes());
+        let answer = answer.expect("every query gets a response");
+        assert!(answer.len() <= usize::from(question.datagram_bytes()));
+        assert_eq!(Query::read(&answer), Err(None), "an answer is no question");
     }
     true
 }

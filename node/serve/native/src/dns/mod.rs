@@ -3,10 +3,12 @@
 //! It answers for its own domain only and asks nobody, so that it can be named in a resolver for that domain. What it
 //! says is a few seconds old at most.
 
+mod dotted;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-pub mod message;
 mod names;
+mod query;
+mod udp;
 pub mod zone;
 
 use std::io;
@@ -17,20 +19,22 @@ use std::time::Instant;
 use shoal_master::{Answer, Request, View};
 use shoal_serve_core::state::Api;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 use tracing::debug;
 
 use crate::limits;
-use message::{Code, Question};
-use names::{Source, Tasks};
+use dotted::DottedIds;
+use names::{Code, Place, Source, Tasks};
+use query::Query;
+use udp::ReplySocket;
 use zone::Zone;
 
 /// The sockets of a name server.
 #[derive(Debug)]
 pub struct Sockets {
-    datagrams: UdpSocket,
+    datagrams: ReplySocket,
     streams: TcpListener,
 }
 
@@ -40,7 +44,7 @@ pub struct Sockets {
 /// One of them cannot be had.
 pub async fn bind(address: SocketAddr) -> io::Result<Sockets> {
     Ok(Sockets {
-        datagrams: UdpSocket::bind(address).await?,
+        datagrams: ReplySocket::bind(address).await?,
         streams: TcpListener::bind(address).await?,
     })
 }
@@ -70,32 +74,35 @@ struct Seen {
     at: Instant,
     view: Option<View>,
     tasks: OnceLock<Tasks>,
+    dotted: OnceLock<DottedIds>,
 }
 
 impl Server {
-    async fn answer_datagrams(self: Arc<Self>, socket: UdpSocket) {
+    async fn answer_datagrams(self: Arc<Self>, socket: ReplySocket) {
         let socket = Arc::new(socket);
         let seats = Arc::new(Semaphore::new(limits::DNS_QUESTIONS));
-        let mut buffer = vec![0; usize::from(limits::DNS_DATAGRAM_BYTES)];
+        let mut buffer = vec![0; ReplySocket::BUFFER_BYTES];
         loop {
             // What is wrong with one datagram, such as a port that nobody listens at, is nothing to the next.
-            let Ok((length, from)) = socket.recv_from(&mut buffer).await else {
+            let Ok((ends, datagrams)) = socket.receive(&mut buffer).await else {
                 continue;
             };
-            // Who gets no answer asks again.
-            let Ok(seat) = Arc::clone(&seats).try_acquire_owned() else {
-                continue;
-            };
-            let (server, socket) = (Arc::clone(&self), Arc::clone(&socket));
-            let question = buffer[..length].to_vec();
-            tokio::spawn(async move {
-                let _seat = seat;
-                if let Some(answer) = server.answer(&question, None).await
-                    && let Err(error) = socket.send_to(&answer, from).await
-                {
-                    debug!(%from, %error, "an answer of DNS was not sent");
-                }
-            });
+            for datagram in datagrams {
+                // A client that gets no response retries.
+                let Ok(seat) = Arc::clone(&seats).try_acquire_owned() else {
+                    break;
+                };
+                let (server, socket) = (Arc::clone(&self), Arc::clone(&socket));
+                let query = datagram.to_vec();
+                tokio::spawn(async move {
+                    let _seat = seat;
+                    if let Some(response) = server.answer(&query, None).await
+                        && let Err(error) = socket.reply(ends, &response).await
+                    {
+                        debug!(client = %ends.client, %error, "cannot send a DNS response");
+                    }
+                });
+            }
         }
     }
 
@@ -121,7 +128,7 @@ impl Server {
             let length = stream.read_u16().await?;
             let mut question = vec![0; usize::from(length)];
             stream.read_exact(&mut question).await?;
-            let Some(answer) = self.answer(&question, Some(usize::from(u16::MAX))).await else {
+            let Some(answer) = self.answer(&question, Some(u16::MAX)).await else {
                 return Ok(());
             };
             let length = u16::try_from(answer.len()).expect("it was given that room");
@@ -131,19 +138,20 @@ impl Server {
         }
     }
 
-    async fn answer(&self, message: &[u8], room: Option<usize>) -> Option<Vec<u8>> {
-        let question = match message::read(message) {
-            Ok(question) => question,
-            Err(refusal) => return refusal,
+    /// The response to a message, within `limit` bytes or else within the client's limit for UDP.
+    async fn answer(&self, message: &[u8], limit: Option<u16>) -> Option<Vec<u8>> {
+        let query = match Query::read(message) {
+            Ok(query) => query,
+            Err(rejection) => return rejection,
         };
-        let found = self.find(&question).await;
+        let found = self.find(&query).await;
         let found = found.as_deref().map_err(|code| *code);
-        let room = room.unwrap_or_else(|| question.room());
-        Some(question.answer(message, &self.domain, found, room))
+        let limit = limit.unwrap_or_else(|| query.datagram_bytes());
+        query.respond(&self.domain, found, limit)
     }
 
-    async fn find(&self, question: &Question) -> Result<Vec<message::Place>, Code> {
-        let labels = question.labels.strip_suffix(&self.domain[..]);
+    async fn find(&self, query: &Query) -> Result<Vec<Place>, Code> {
+        let labels = query.labels.strip_suffix(&self.domain[..]);
         let labels = labels.ok_or(Code::Refused)?;
         let kind = labels.last().map_or("", String::as_str);
         let seen = match kind {
@@ -169,6 +177,7 @@ impl Server {
             members: &members,
             state: view.map(|view| &*view.state),
             tasks: seen.as_ref().and_then(|seen| seen.tasks.get()),
+            dotted: seen.as_ref().map(|seen| &seen.dotted),
         };
         names::find(source, labels)
     }
@@ -195,6 +204,7 @@ impl Server {
             at: Instant::now(),
             view,
             tasks: OnceLock::new(),
+            dotted: OnceLock::new(),
         });
         *seen = Some(Arc::clone(&new));
         new

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::network::{Joined, Transport, routed};
@@ -10,7 +11,27 @@ use shoal_api::{ServiceId, TaskState, Value};
 use shoal_builtin::services::Placed;
 use shoal_master::State;
 
-use super::message::{Code, Place, address_of};
+use super::dotted::DottedIds;
+
+/// Why a name has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Code {
+    /// This node cannot answer at the moment (SERVFAIL).
+    Failed,
+    /// The name does not exist (NXDOMAIN).
+    NoName,
+    /// The name is outside the zone (REFUSED).
+    Refused,
+}
+
+/// An address that a name resolves to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The address of the host, or of the task in its own network.
+    pub address: IpAddr,
+    /// The port for SRV records.
+    pub port: Option<u16>,
+}
 
 /// What is looked into.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +42,8 @@ pub struct Source<'a> {
     pub state: Option<&'a State>,
     /// The running tasks by their names, where they are asked for.
     pub tasks: Option<&'a Tasks>,
+    /// The index of `state`, which the first lookup that needs it builds.
+    pub dotted: Option<&'a OnceLock<DottedIds>>,
 }
 
 /// Where the tasks of a name are; nowhere where only names below it have some.
@@ -40,7 +63,10 @@ pub fn find(source: Source<'_>, labels: &[String]) -> Result<Vec<Place>, Code> {
     let (port, labels) = labels.split_at(count.count().min(2));
     let found = match (kind.as_str(), labels) {
         ("service" | "member" | "task" | "address", []) => return Ok(Vec::new()),
-        ("service", labels) => service(source.state.ok_or(Code::Failed)?, labels, port),
+        ("service", labels) => {
+            let (state, dotted) = source.state.zip(source.dotted).ok_or(Code::Failed)?;
+            service(state, dotted, labels, port)
+        }
         // Some nodes are called by the whole name of their machine.
         ("member", labels) => member(source.members, &labels.join(".")),
         ("address", [label]) => address_of(label).map(|address| {
@@ -56,13 +82,41 @@ pub fn find(source: Source<'_>, labels: &[String]) -> Result<Vec<Place>, Code> {
     found.ok_or(Code::NoName)
 }
 
-/// The instances of a service that serve: `web.shop` is /shop/web.
-fn service(state: &State, labels: &[String], port: &[String]) -> Option<Vec<Place>> {
+/// The label that stands for an address in `LABEL.address`.
+pub fn address_label(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(ip) => ip.to_string().replace('.', "-"),
+        IpAddr::V6(ip) => format!("{:032x}", u128::from(ip)),
+    }
+}
+
+/// The inverse of [`address_label`].
+fn address_of(label: &str) -> Option<IpAddr> {
+    match label.len() {
+        32 => u128::from_str_radix(label, 16)
+            .ok()
+            .map(|bits| IpAddr::V6(bits.into())),
+        _ => label.replace('-', ".").parse().ok().map(IpAddr::V4),
+    }
+}
+
+/// The ready instances of a service: `web.shop` is /shop/web, or else /web.shop.
+fn service(
+    state: &State,
+    dotted: &OnceLock<DottedIds>,
+    labels: &[String],
+    port: &[String],
+) -> Option<Vec<Place>> {
     let path: Vec<&str> = labels.iter().rev().map(String::as_str).collect();
     let path = format!("/{}", path.join("/"));
     let id = ServiceId::new(&path).ok()?;
-    let Some(row) = state.services.service(&id) else {
-        let is_group = state.services.services_below(&path).next().is_some();
+    let name = labels.join(".");
+    let ids = || state.services.services().map(|(id, _)| id);
+    let dotted = || dotted.get_or_init(|| DottedIds::of(ids()));
+    let row = state.services.service(&id);
+    let Some(row) = row.or_else(|| state.services.service(dotted().service(&name)?)) else {
+        let is_group =
+            state.services.services_below(&path).next().is_some() || dotted().contains(&name);
         return (is_group && port.is_empty()).then(Vec::new);
     };
     let which = match asked(&row.spec.ports, port)? {
@@ -233,6 +287,7 @@ mod tests {
             members: &members,
             state: None,
             tasks: None,
+            dotted: None,
         };
         let find = |name: &str| {
             let labels: Vec<String> = name.split('.').map(str::to_owned).collect();
@@ -272,6 +327,7 @@ mod tests {
             members: &[],
             state: None,
             tasks: Some(&tasks),
+            dotted: None,
         };
         let find = |name: &str| {
             let labels: Vec<String> = name.split('.').map(str::to_owned).collect();
