@@ -252,6 +252,8 @@ catalogue! {
         "Checks that this agent could not run, for example for lack of file descriptors. They do not count against tasks.";
     AGENT_CHECK_FALLBACKS = Kind::Counter, "shoal_agent_check_loopback_fallbacks_total", [],
         "Checks that failed on the host address of a task and passed on loopback.";
+    AGENT_FIREWALL_REPAIRS = Kind::Counter, "shoal_agent_firewall_repairs_total", ["part"],
+        "Times that this agent restored the firewall settings of its bridge, by part: nftables, iptables or sysctl.";
     AGENT_CLOCK_UNTRUSTED = Kind::Gauge, "shoal_agent_clock_untrusted", [],
         "Whether the clock of this agent is before the last time that it knew, or far from those of others: 1 or 0.";
     TASK_CPU = Kind::Scraped, "shoal_task_cpu_seconds_total", ["framework", "task"],

@@ -103,6 +103,12 @@ fn tasks() -> Row {
                 of_agents(&rate(&catalogue::AGENT_CHECK_FALLBACKS, &[])),
             ),
             lines(
+                "Firewall repairs",
+                Unit::PerSecond,
+                "{{part}} on {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_FIREWALL_REPAIRS, &[])),
+            ),
+            lines(
                 "Stray processes",
                 Unit::PerSecond,
                 "{{instance}}",

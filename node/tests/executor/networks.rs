@@ -149,8 +149,29 @@ fn ports_of_the_machine_lead_to_tasks_in_its_bridge() {
     let known: Value = serde_json::from_slice(&file).unwrap();
     let device = Path::new("/sys/class/net").join(known["device"].as_str().unwrap());
     assert!(device.exists(), "{known}");
+    // A firewall reload removes the bridge's table, and the agent restores it.
+    let table = known["device"].as_str().unwrap();
+    let mut nft = std::process::Command::new("nft");
+    nft.args(["flush", "table", "ip", table]);
+    assert!(nft.status().unwrap().success());
+    until("the port is mapped again", || {
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    client.send(b"ping").unwrap();
     end(&life, &mut session, &home, &task);
     assert!(device.exists());
+    // The client's UDP flow follows the port to the next task.
+    let successor = key("t", 3);
+    let bridge = Network {
+        ports: vec![mapping(Transport::Udp)],
+        ..Network::default()
+    };
+    let (pid, _) = run(&life, &mut session, &successor, line, bridge);
+    let datagrams = within(pid, || UdpSocket::bind("0.0.0.0:80").unwrap());
+    datagrams.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.send(b"again").unwrap();
+    assert_eq!(datagrams.recv(&mut bytes).unwrap(), 5);
+    end(&life, &mut session, &home, &successor);
     end(&life, &mut session, &home, &other);
     until("the bridge is gone", || !device.exists());
 }

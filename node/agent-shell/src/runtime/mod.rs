@@ -191,6 +191,7 @@ impl Executor {
         let (checkpoint, io) = (data.join("checkpoint"), Arc::new(shoal_disk::System));
         let (store, records) = store::Store::start(&checkpoint, io, store_events)?;
         let around = prepare::Surroundings::of(&config, &data)?;
+        tokio::spawn(network::watch_firewall(Arc::downgrade(&around.networks)));
         let (show, status) = watch::channel(Status::default());
         let machine = Config {
             info: config.info.clone(),

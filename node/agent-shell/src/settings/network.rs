@@ -64,6 +64,11 @@ impl Subnet {
         self.prefix
     }
 
+    /// Whether an address is in it.
+    pub fn contains(self, address: Ipv4Addr) -> bool {
+        Subnet::around(address, self.prefix) == self
+    }
+
     /// Whether one has an address of the other.
     pub fn overlaps(self, other: Subnet) -> bool {
         let common = Subnet::mask(self.prefix.min(other.prefix));

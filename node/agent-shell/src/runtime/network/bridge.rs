@@ -15,6 +15,8 @@ use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use shoal_api::network::{PortMapping, Transport};
 
+use super::forwarder::Forwarder;
+use super::iptables;
 use super::tools::run;
 use crate::limits;
 use crate::settings::network::Subnet;
@@ -32,6 +34,9 @@ pub struct Bridge {
     pub prefix: u8,
     /// Whether another firewall was told to let its packets through.
     opens: bool,
+    /// Whether a task uses the gateway as its name server.
+    #[serde(default)]
+    pub forwards_dns: bool,
     /// The place of the address that was given last: one that was free a moment ago may still be spoken to.
     last: u32,
 }
@@ -74,15 +79,15 @@ impl Bridge {
             let device = format!("shoal{number}");
             (!is_device(&device)).then_some(device)
         });
-        let mut bridge = Bridge {
+        let bridge = Bridge {
             device: device.ok_or("this machine has too many bridges of agents")?,
             hardware: hardware.to_owned(),
             gateway,
             prefix: free.prefix(),
             opens: false,
+            forwards_dns: false,
             last: 1,
         };
-        bridge.opens = is_closed();
         note(&bridge)?;
         bridge.set_up(&routes).inspect_err(|_| bridge.remove())?;
         Ok(bridge)
@@ -104,6 +109,15 @@ impl Bridge {
              link set {device} up\n"
         );
         run("ip", &["-batch", "-"], &orders)?;
+        self.enable_routing().map(drop)
+    }
+
+    /// Sets the sysctls that the bridge needs. Returns whether one had to change.
+    ///
+    /// # Errors
+    /// A sysctl cannot be written.
+    pub fn enable_routing(&self) -> Result<bool, String> {
+        let (device, mut changed) = (&self.device, false);
         for (file, why) in [
             ("ip_forward".to_owned(), "packets of tasks go nowhere"),
             (
@@ -118,17 +132,24 @@ impl Bridge {
             fs::write(&path, "1").map_err(|error| {
                 format!("{} cannot be set, so that {why}: {error}", path.display())
             })?;
+            changed = true;
         }
-        if self.opens {
-            for way in ["-i", "-o"] {
-                run(
-                    "iptables",
-                    &["-w", "-I", "FORWARD", way, device, "-j", "ACCEPT"],
-                    "",
-                )?;
-            }
+        Ok(changed)
+    }
+
+    /// Inserts the iptables rules that the bridge lacks, after `note` has recorded that they must be removed with it.
+    /// Returns whether any was missing.
+    ///
+    /// # Errors
+    /// `note` or `iptables` failed.
+    pub fn open(&mut self, note: impl Fn(&Bridge) -> Result<(), String>) -> Result<bool, String> {
+        let missing = iptables::missing(&self.device, self.forwards_dns);
+        if !missing.is_empty() && !self.opens {
+            self.opens = true;
+            note(self).inspect_err(|_| self.opens = false)?;
         }
-        Ok(())
+        missing.iter().try_for_each(iptables::Missing::insert)?;
+        Ok(!missing.is_empty())
     }
 
     /// Whether it is there, and not one of somebody else.
@@ -144,22 +165,20 @@ impl Bridge {
             // Of another agent.
             return;
         }
-        let mut done = vec![run("nft", &["-f", "-"], &cleared(device))];
+        let mut done = vec![run("nft", &["-f", "-"], &cleared(device)).map(drop)];
         if self.opens {
-            for way in ["-i", "-o"] {
-                let rule = ["-w", "-D", "FORWARD", way, device, "-j", "ACCEPT"];
-                done.push(run("iptables", &rule, ""));
-            }
+            done.extend(iptables::remove(device));
         }
         if is_there {
-            done.push(run("ip", &["link", "delete", device], ""));
+            done.push(run("ip", &["link", "delete", device], "").map(drop));
         }
         for why in done.into_iter().filter_map(Result::err) {
             tracing::warn!(why, "the bridge of tasks is not removed as a whole");
         }
     }
 
-    fn subnet(&self) -> Subnet {
+    /// The addresses of the bridge.
+    pub fn subnet(&self) -> Subnet {
         Subnet::around(self.gateway, self.prefix)
     }
 
@@ -216,17 +235,9 @@ impl Bridge {
         run("ip", &["-n", space, "-batch", "-"], &orders).map(drop)
     }
 
-    /// Has these ports of the machine, and no others, lead to tasks.
-    ///
-    /// # Errors
-    /// For people.
-    pub fn lead(&self, ports: &[(PortMapping, Ipv4Addr)]) -> Result<(), String> {
-        run("nft", &["-f", "-"], &self.rules(ports)).map(drop)
-    }
-
     /// All that the firewall has to do, in one piece: whatever it had of this before is gone with it.
-    fn rules(&self, ports: &[(PortMapping, Ipv4Addr)]) -> String {
-        let (device, subnet) = (&self.device, self.subnet());
+    pub fn rules(&self, ports: &[(PortMapping, Ipv4Addr)], dns: Option<&Forwarder>) -> String {
+        let (device, gateway, subnet) = (&self.device, self.gateway, self.subnet());
         let mut rules = cleared(device);
         let _infallible = write!(
             rules,
@@ -264,6 +275,14 @@ impl Bridge {
             tcp = elements(ports, Transport::Tcp),
             udp = elements(ports, Transport::Udp),
         );
+        let redirects = dns.map(|dns| [("udp", dns.udp_port), ("tcp", dns.tcp_port)]);
+        for (protocol, port) in redirects.into_iter().flatten() {
+            let _infallible = writeln!(
+                rules,
+                "add rule ip {device} incoming iifname \"{device}\" ip daddr {gateway} {protocol} dport 53 \
+                 dnat to {gateway}:{port}"
+            );
+        }
         rules
     }
 }
@@ -307,12 +326,6 @@ fn elements(ports: &[(PortMapping, Ipv4Addr)], transport: Transport) -> String {
 
 fn is_device(name: &str) -> bool {
     Path::new(DEVICES).join(name).exists()
-}
-
-/// Whether another firewall forwards nothing that it was not told to, as Docker's does.
-fn is_closed() -> bool {
-    let rules = run("iptables", &["-w", "-S", "FORWARD"], "");
-    rules.is_ok_and(|rules| rules.lines().any(|rule| rule == "-P FORWARD DROP"))
 }
 
 /// The bytes of the largest packet of a device.
@@ -365,6 +378,7 @@ mod tests {
             gateway: Ipv4Addr::new(10, 0, 0, 1),
             prefix: 29,
             opens: false,
+            forwards_dns: false,
             last: 1,
         }
     }
@@ -417,10 +431,11 @@ mod tests {
             transport,
         };
         let to = Ipv4Addr::new(10, 0, 0, 2);
-        let rules = bridge().rules(&[
+        let ports = [
             (port(31000, 80, Transport::Tcp), to),
             (port(31001, 81, Transport::Tcp), to),
-        ]);
+        ];
+        let rules = bridge().rules(&ports, None);
         let expected = "elements = { 31000 : 10.0.0.2 . 80, 31001 : 10.0.0.2 . 81 }";
         assert!(rules.contains(expected), "{rules}");
         assert_eq!(rules.matches("elements").count(), 1);

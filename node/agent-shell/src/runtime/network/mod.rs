@@ -7,15 +7,20 @@
 //! What deliberately does not live here: who may have which ports, which is the ledger's to say.
 
 mod bridge;
+mod conntrack;
+mod firewall;
+mod forwarder;
+mod iptables;
 mod names;
 mod plugins;
+mod resolver;
 mod space;
 mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
 use std::{fs, io};
 
 use serde::de::DeserializeOwned;
@@ -28,9 +33,12 @@ use shoal_disk::atomic_write;
 use shoal_keeper::protocol::OwnNetwork;
 
 use super::isolators::has_right;
+use crate::limits;
 use crate::settings::network::Networking;
 use bridge::Bridge;
+use firewall::{Firewall, Repair};
 use plugins::{End, Plan};
+use resolver::ResolvConf;
 
 pub use names::{NameFile, fixtures};
 pub use tools::missing;
@@ -56,6 +64,8 @@ struct Leases {
     all: Mutex<BTreeMap<ContainerId, Lease>>,
     /// There while a task is in it.
     bridge: Mutex<Option<Bridge>>,
+    /// Locked after `bridge`.
+    firewall: Mutex<Firewall>,
 }
 
 /// The networks of a task, or of the tasks of one executor.
@@ -143,7 +153,7 @@ impl Networks {
                     lease.tasks.push(task.key.clone());
                     self.leases.keep(&lease)?;
                 }
-                return Ok(Some(lease.place()));
+                return Ok(Some(lease.place(self.leases.forwarder())));
             }
             // It was being made when the agent was killed, or the machine started anew.
             self.leases.remove(&lease)?;
@@ -163,7 +173,7 @@ impl Networks {
             }
             return Err(format!("its network cannot be made: {why}"));
         }
-        Ok(Some(lease.place()))
+        Ok(Some(lease.place(self.leases.forwarder())))
     }
 
     fn make(&self, lease: &mut Lease, wanted: &[Network]) -> Result<(), String> {
@@ -195,13 +205,23 @@ impl Networks {
         let (bridge, address) = {
             let mut held = lock(&self.leases.bridge);
             let known = held.take().filter(Bridge::is_there);
-            let mut bridge = match known {
+            let note = |bridge: &Bridge| self.leases.note(bridge);
+            let is_new = known.is_none();
+            let bridge = held.insert(match known {
                 Some(bridge) => bridge,
                 None => {
-                    let note = |bridge: &Bridge| self.leases.note(bridge);
+                    *lock(&self.leases.firewall) = Firewall::default();
                     Bridge::make(self.told.subnet, &self.hardware, note)?
                 }
-            };
+            });
+            let starts_dns = !bridge.forwards_dns && ResolvConf::of_host().needs_forwarder();
+            if starts_dns {
+                bridge.forwards_dns = true;
+                note(bridge).inspect_err(|_| bridge.forwards_dns = false)?;
+            }
+            if is_new || starts_dns {
+                bridge.open(note)?;
+            }
             let address = bridge.give(&self.leases.addresses());
             if let Some(address) = address {
                 lease.parts.push(Part::Bridge {
@@ -210,11 +230,10 @@ impl Networks {
                     ports: network.ports.clone(),
                 });
             }
-            *held = Some(bridge.clone());
             // Before anybody else looks for an address.
             self.leases.take_over(&network.ports);
             self.leases.keep(lease)?;
-            (bridge, address)
+            (bridge.clone(), address)
         };
         let address = address.ok_or("all addresses of the agent's bridge are in use")?;
         bridge.join(&lease.space, interface, address, is_way_out)?;
@@ -298,7 +317,7 @@ impl Networks {
             .collect()
     }
 
-    /// Removes what is left of tasks that are over, and mends what somebody took away from the firewall.
+    /// Removes what is left of tasks that are over.
     pub fn sweep(&self, over: &[TaskKey]) {
         let _turn = match self.sweep.try_lock() {
             // A plugin that hangs takes its time for each of many. What is left is swept the next time.
@@ -318,9 +337,6 @@ impl Networks {
                 tracing::warn!(%container, why, "a network is not removed as a whole");
             }
         }
-        if let Err(why) = self.leases.lead() {
-            tracing::warn!(why, "ports of the machine do not lead to tasks");
-        }
     }
 
     fn turn(&self, container: ContainerId) -> Arc<Mutex<()>> {
@@ -333,6 +349,30 @@ impl Networks {
         turns.retain(|container, turn| {
             Arc::strong_count(turn) > 1 || self.leases.get(*container).is_some()
         });
+    }
+}
+
+/// Restores the bridge's firewall settings whenever they are removed, until the networks are dropped.
+pub async fn watch_firewall(networks: Weak<Networks>) {
+    Repair::register();
+    let mut failure = None;
+    loop {
+        tokio::time::sleep(limits::FIREWALL_CHECK).await;
+        let Some(networks) = networks.upgrade() else {
+            return;
+        };
+        if lock(&networks.leases.all).is_empty() {
+            continue;
+        }
+        let repaired = tokio::task::spawn_blocking(move || networks.leases.repair()).await;
+        let latest = repaired.ok().and_then(Result::err);
+        if let Some(why) = latest.as_ref().filter(|_| latest != failure) {
+            tracing::error!(
+                why,
+                "cannot restore the bridge's firewall settings; retrying"
+            );
+        }
+        failure = latest;
     }
 }
 
@@ -394,6 +434,7 @@ impl Leases {
             folder: folder.to_owned(),
             all: Mutex::new(all),
             bridge: Mutex::new(bridge),
+            firewall: Mutex::default(),
         };
         // The agent may have been killed between the last task's end and that of the bridge.
         leases.settle();
@@ -467,9 +508,35 @@ impl Leases {
     /// Has the ports of the machine lead to tasks, if there is a bridge.
     fn lead(&self) -> Result<(), String> {
         let bridge = lock(&self.bridge);
-        let Some(bridge) = bridge.as_ref() else {
+        bridge
+            .as_ref()
+            .map_or(Ok(()), |bridge| self.reconcile(bridge))
+    }
+
+    /// Restores what a firewall reload has removed.
+    fn repair(&self) -> Result<(), String> {
+        let mut bridge = lock(&self.bridge);
+        let Some(bridge) = bridge.as_mut().filter(|bridge| bridge.is_there()) else {
             return Ok(());
         };
+        self.reconcile(bridge)?;
+        if bridge.open(|bridge| self.note(bridge))? {
+            Repair::Iptables.report(bridge);
+        }
+        if bridge.enable_routing()? {
+            Repair::Sysctl.report(bridge);
+        }
+        Ok(())
+    }
+
+    /// The address at which tasks on the bridge reach the DNS forwarder, if it runs.
+    fn forwarder(&self) -> Option<Ipv4Addr> {
+        let bridge = lock(&self.bridge);
+        let bridge = bridge.as_ref().filter(|bridge| bridge.forwards_dns);
+        bridge.map(|bridge| bridge.gateway)
+    }
+
+    fn reconcile(&self, bridge: &Bridge) -> Result<(), String> {
         // After a crash one may be known of two tasks for a moment, of which one has ended.
         let mut ports = BTreeMap::new();
         for part in lock(&self.all).values().flat_map(|lease| &lease.parts) {
@@ -486,7 +553,7 @@ impl Leases {
             }
         }
         let ports: Vec<(PortMapping, Ipv4Addr)> = ports.into_values().collect();
-        bridge.lead(&ports)
+        lock(&self.firewall).reconcile(bridge, &ports)
     }
 
     /// Removes a lease with all that it is of.
@@ -536,6 +603,7 @@ impl Leases {
         if self.addresses().is_empty() {
             if let Some(bridge) = held.take() {
                 bridge.remove();
+                lock(&self.firewall).release(&bridge);
             }
             let _gone = fs::remove_file(self.folder.join(BRIDGE));
             return;
@@ -554,7 +622,7 @@ fn parse<T: DeserializeOwned>(file: &Path) -> io::Result<T> {
 }
 
 impl Lease {
-    fn place(&self) -> Place {
+    fn place(&self, forwarder: Option<Ipv4Addr>) -> Place {
         let joined = self.joined();
         let addresses: Vec<IpAddr> = joined
             .iter()
@@ -563,6 +631,12 @@ impl Lease {
         let resolver = self.parts.iter().find_map(|part| match part {
             Part::Bridge { .. } => None,
             Part::Plugins { result, .. } => plugins::resolver(result),
+        });
+        let forwarder = forwarder.filter(|_| joined.iter().any(|network| network.is_local));
+        let resolver = resolver.or_else(|| {
+            let gateway = forwarder?;
+            let fallback = ResolvConf::read(resolver::UPSTREAM_FILE);
+            Some(ResolvConf::of_host().for_bridge(gateway, &fallback))
         });
         Place {
             network: OwnNetwork {

@@ -10,10 +10,8 @@ use std::path::Path;
 
 use shoal_keeper::protocol::Fixture;
 
+use super::resolver::UPSTREAM_FILE;
 use crate::runtime::private;
-
-/// What a name server on the machine itself writes for others, as its own address means nothing to them.
-const OTHERS: &str = "/run/systemd/resolve/resolv.conf";
 
 /// A file of names: where programs look for it, and what is in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,10 +30,18 @@ pub fn files(hostname: &str, addresses: &[IpAddr], resolver: Option<String>) -> 
     }
     let read = |path: &str| fs::read_to_string(path).ok();
     let resolver = resolver.or_else(|| {
-        let known = [read("/etc/resolv.conf"), read(OTHERS)];
+        let known = [read("/etc/resolv.conf"), read(UPSTREAM_FILE)];
         let known: Vec<String> = known.into_iter().flatten().collect();
         reachable(&known)
     });
+    if resolver.is_none() {
+        let hint = "set `dns` in the network's CNI configuration";
+        tracing::warn!(
+            hostname,
+            hint,
+            "a task has an empty resolv.conf: the host's name servers are on loopback"
+        );
+    }
     let file = |path, text| NameFile { path, text };
     vec![
         file("/etc/hosts", hosts),

@@ -23,13 +23,15 @@ const PACKAGES: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
 
 /// The programs that are missing, each with the package that has it.
 pub fn missing() -> Vec<(&'static str, &'static str)> {
-    let path = path();
-    let is_there =
-        |program: &str| std::env::split_paths(&path).any(|folder| folder.join(program).is_file());
     let missing = PACKAGES
         .into_iter()
-        .filter(|(program, _)| !is_there(program));
+        .filter(|(program, _)| !is_installed(program));
     missing.collect()
+}
+
+/// Whether a program is on the search path.
+pub fn is_installed(program: &str) -> bool {
+    std::env::split_paths(&path()).any(|folder| folder.join(program).is_file())
 }
 
 /// Where the agent looks, and where such programs are.

@@ -1,0 +1,269 @@
+//! Relays the DNS queries of bridge tasks to the host's name servers, over UDP and TCP.
+//!
+//! NAT alone cannot do this: systemd-resolved and dnsmasq ignore queries from other interfaces, and `::1` is another
+//! address family. The firewall redirects port 53 of the gateway here, so that a resolver can bind `0.0.0.0:53`.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use shoal_api::network::Transport;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+use super::resolver::ResolvConf;
+use crate::limits;
+use crate::settings::network::Subnet;
+
+const HEADER_BYTES: usize = 12;
+/// The QR flag, in the third byte of a header.
+const RESPONSE: u8 = 0x80;
+const SERVFAIL: u8 = 2;
+/// SERVFAIL, NOTIMP and REFUSED, after which libc also asks the next server.
+const TRY_NEXT: [u8; 3] = [SERVFAIL, 4, 5];
+
+/// A running forwarder, which stops when it is dropped.
+#[derive(Debug)]
+pub struct Forwarder {
+    pub udp_port: u16,
+    pub tcp_port: u16,
+    _stop: oneshot::Sender<()>,
+}
+
+struct Relay {
+    /// Queries from other addresses are dropped.
+    clients: Subnet,
+    servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
+}
+
+impl Forwarder {
+    /// Listens on free ports of the gateway. Each query goes to the servers that the host has at that time.
+    pub fn start(gateway: Ipv4Addr, clients: Subnet) -> io::Result<Forwarder> {
+        let servers = Box::new(move || {
+            let mut servers = ResolvConf::of_host().servers();
+            servers.retain(|server| server.ip() != gateway);
+            servers
+        });
+        Forwarder::spawn(gateway, Relay { clients, servers })
+    }
+
+    fn spawn(address: Ipv4Addr, relay: Relay) -> io::Result<Forwarder> {
+        let udp = std::net::UdpSocket::bind((address, 0))?;
+        let tcp = std::net::TcpListener::bind((address, 0))?;
+        udp.set_nonblocking(true)?;
+        tcp.set_nonblocking(true)?;
+        let (stop, stopped) = oneshot::channel();
+        let forwarder = Forwarder {
+            udp_port: udp.local_addr()?.port(),
+            tcp_port: tcp.local_addr()?.port(),
+            _stop: stop,
+        };
+        let relay = Arc::new(relay);
+        let serve = async move {
+            let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+            tokio::select! {
+                () = Arc::clone(&relay).serve_udp(udp) => {}
+                () = relay.serve_tcp(tcp) => {}
+                _ = stopped => {}
+            }
+            Ok(())
+        };
+        // A thread of its own keeps a flood of queries away from the agent.
+        let thread = std::thread::Builder::new().name("dns-forwarder".to_owned());
+        thread.spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build();
+            if let Err(error) = runtime.and_then(|runtime| runtime.block_on(serve)) {
+                tracing::error!(%error, "cannot run the DNS forwarder; restart the agent");
+            }
+        })?;
+        Ok(forwarder)
+    }
+}
+
+impl Relay {
+    fn serves(&self, client: SocketAddr) -> bool {
+        matches!(client.ip(), IpAddr::V4(ip) if self.clients.contains(ip))
+    }
+
+    async fn serve_udp(self: Arc<Self>, socket: UdpSocket) {
+        let socket = Arc::new(socket);
+        let slots = Arc::new(Semaphore::new(limits::FORWARDED_QUERIES));
+        let mut buffer = vec![0; usize::from(u16::MAX)];
+        loop {
+            let received = socket.recv_from(&mut buffer).await.ok();
+            let Some((length, client)) = received.filter(|(_, client)| self.serves(*client)) else {
+                continue;
+            };
+            let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+                continue;
+            };
+            let (relay, socket) = (Arc::clone(&self), Arc::clone(&socket));
+            let query = buffer[..length].to_vec();
+            tokio::spawn(async move {
+                if let Some(response) = relay.resolve(query, Transport::Udp).await {
+                    // The client retries.
+                    let _lost = socket.send_to(&response, client).await;
+                }
+                drop(slot);
+            });
+        }
+    }
+
+    async fn serve_tcp(self: Arc<Self>, listener: TcpListener) {
+        let slots = Arc::new(Semaphore::new(limits::FORWARDED_CONNECTIONS));
+        loop {
+            let slot = Arc::clone(&slots).acquire_owned().await;
+            match listener.accept().await {
+                Ok((stream, client)) if self.serves(client) => {
+                    let relay = Arc::clone(&self);
+                    tokio::spawn(async move {
+                        let _closed = relay.converse(stream).await;
+                        drop(slot);
+                    });
+                }
+                Ok(_) => {}
+                Err(_) => tokio::time::sleep(shoal_host::limits::ACCEPT_PAUSE).await,
+            }
+        }
+    }
+
+    async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
+        loop {
+            let query = timeout(limits::FORWARDED_IDLE, read_frame(&mut stream)).await??;
+            let Some(response) = self.resolve(query, Transport::Tcp).await else {
+                return Ok(());
+            };
+            timeout(limits::FORWARDED_IDLE, write_frame(&mut stream, &response)).await??;
+        }
+    }
+
+    /// The first usable response of the servers, or else a failure. `None` if the message is not a query.
+    async fn resolve(&self, query: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
+        if query.len() < HEADER_BYTES || query[2] & RESPONSE != 0 {
+            return None;
+        }
+        let mut failure = query.clone();
+        (failure[2], failure[3]) = (query[2] | RESPONSE, SERVFAIL);
+        let servers = (self.servers)();
+        for (at, server) in servers.iter().enumerate() {
+            let limit = match at + 1 == servers.len() {
+                true => limits::FORWARDED_LAST_WAIT,
+                false => limits::FORWARDED_WAIT,
+            };
+            let response = timeout(limit, exchange(*server, &query, transport)).await;
+            match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                Ok(response) if TRY_NEXT.contains(&(response[3] & 0xf)) => failure = response,
+                Ok(response) => return Some(response),
+                Err(error) => tracing::debug!(%server, %error, "a name server did not respond"),
+            }
+        }
+        Some(failure)
+    }
+}
+
+/// Sends a query from a new socket, and returns a response that has the query's id.
+async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
+    let response = match transport {
+        Transport::Tcp => {
+            let mut stream = TcpStream::connect(server).await?;
+            write_frame(&mut stream, query).await?;
+            read_frame(&mut stream).await?
+        }
+        Transport::Udp => {
+            let any = match server {
+                SocketAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
+                SocketAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
+            };
+            let socket = UdpSocket::bind((any, 0)).await?;
+            socket.connect(server).await?;
+            socket.send(query).await?;
+            let mut buffer = vec![0; usize::from(u16::MAX)];
+            let length = socket.recv(&mut buffer).await?;
+            buffer.truncate(length);
+            buffer
+        }
+    };
+    match response.len() >= HEADER_BYTES && response[..2] == query[..2] {
+        true => Ok(response),
+        false => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+async fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut message = vec![0; usize::from(stream.read_u16().await?)];
+    stream.read_exact(&mut message).await?;
+    Ok(message)
+}
+
+async fn write_frame(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
+    let length = u16::try_from(message.len()).map_err(io::Error::other)?;
+    stream
+        .write_all(&[&length.to_be_bytes(), message].concat())
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
+    const QUERY: &[u8] = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01";
+
+    fn response(code: u8) -> Vec<u8> {
+        [&QUERY[..2], &[0x81, code], &QUERY[4..]].concat()
+    }
+
+    /// A name server that responds once with this code.
+    async fn server(transport: Transport, code: u8) -> SocketAddr {
+        if transport == Transport::Udp {
+            let socket = UdpSocket::bind((HOST, 0)).await.unwrap();
+            let address = socket.local_addr().unwrap();
+            tokio::spawn(async move {
+                let (_, client) = socket.recv_from(&mut [0; 64]).await.unwrap();
+                socket.send_to(&response(code), client).await.unwrap();
+            });
+            return address;
+        }
+        let listener = TcpListener::bind((HOST, 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert_eq!(read_frame(&mut stream).await.unwrap(), QUERY);
+            write_frame(&mut stream, &response(code)).await.unwrap();
+        });
+        address
+    }
+
+    async fn ask(client: Ipv4Addr, servers: Vec<SocketAddr>, by: Transport) -> io::Result<Vec<u8>> {
+        let relay = Relay {
+            clients: Subnet::around(client, 24),
+            servers: Box::new(move || servers.clone()),
+        };
+        let forwarder = Forwarder::spawn(HOST, relay).unwrap();
+        let port = match by {
+            Transport::Tcp => forwarder.tcp_port,
+            Transport::Udp => forwarder.udp_port,
+        };
+        exchange((HOST, port).into(), QUERY, by).await
+    }
+
+    #[tokio::test]
+    async fn a_refused_query_goes_to_the_next_server() {
+        for by in Transport::ALL {
+            let (refused, no_name) = (5, 3);
+            let servers = vec![server(by, refused).await, server(by, no_name).await];
+            assert_eq!(ask(HOST, servers, by).await.unwrap(), response(no_name));
+            assert_eq!(ask(HOST, Vec::new(), by).await.unwrap(), response(SERVFAIL));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_outside_the_bridge_is_not_served() {
+        let bridge = Ipv4Addr::new(10, 9, 0, 2);
+        assert!(ask(bridge, Vec::new(), Transport::Tcp).await.is_err());
+    }
+}
