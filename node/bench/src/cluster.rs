@@ -11,6 +11,7 @@ use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use rustix::process::{Pid, Signal, kill_process};
 use shoal_api::ClusterId;
 use shoal_api::agent::HostPort;
+use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::client::{self, Client, Options, Proxies, Response};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -334,10 +335,7 @@ fn node_of(line: &str) -> Option<Node> {
         let at = words.iter().position(|word| *word == name)?;
         words.get(at + 1).copied()
     };
-    let address = |name: &str| {
-        let (host, port) = named(name)?.rsplit_once(':')?;
-        Some(HostPort::new(host, port.parse().ok()?))
-    };
+    let address = |name: &str| parse_host_port(named(name)?).ok();
     let roles = named("roles")?;
     let (_, data) = line.split_once(" data ")?;
     Some(Node {
@@ -369,9 +367,8 @@ async fn ask_leader(master: &HostPort) -> Option<Leader> {
         let response = get(master, "/shoal/v1/leader").await.ok()?;
         let body = client::body(response.error_for_status().ok()?, 64 * 1024);
         let document: serde_json::Value = serde_json::from_slice(&body.await.ok()?).ok()?;
-        let (host, port) = document["peer"].as_str()?.rsplit_once(':')?;
         Some(Leader {
-            peer: HostPort::new(host, port.parse().ok()?),
+            peer: parse_host_port(document["peer"].as_str()?).ok()?,
             pid: i32::try_from(document["pid"].as_i64()?).ok()?,
             term: document["term"].as_u64()?,
         })

@@ -1,7 +1,7 @@
 //! Where the tasks of an app listen, line by line for scripts: so Marathon answers until 1.9 who accepts plain text only.
 //! Source: 2.
 
-use shoal_api::{ServiceId, TaskState};
+use shoal_api::{HostPort, ServiceId, TaskState};
 use shoal_builtin::Services;
 use shoal_builtin::services::{Placed, ServiceRow};
 
@@ -20,7 +20,7 @@ pub fn lines(services: &Services, id: &ServiceId, row: &ServiceRow) -> String {
         let tasks = running.iter().map(|placed| {
             let (address, port) = placed.place(&row.spec, at);
             let host = address.map_or_else(|| placed.host.to_string(), |own| own.to_string());
-            format!("{host}:{}\t", port.unwrap_or_default())
+            format!("{}\t", HostPort::new(&host, port.unwrap_or_default()))
         });
         format!("{name}\t{}\t{}\n", port.port, tasks.collect::<String>())
     });

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use shoal_api::HostPort;
 use shoal_builtin::jobs::arguments::quote;
 use shoal_cli::{print_text, say};
 use shoal_client::client::Client;
@@ -85,8 +86,9 @@ fn healthy_urls(client: &Client) -> Result<Vec<String>, Failure> {
     let document = client.get("/v2/apps/web/tasks")?;
     let tasks = document["tasks"].as_array().into_iter().flatten();
     let url = |task: &Value| {
-        let port = task["ports"][0].as_u64()?;
-        Some(format!("http://{}:{port}/", task["host"].as_str()?))
+        let port = u16::try_from(task["ports"][0].as_u64()?).ok()?;
+        let address = HostPort::new(task["host"].as_str()?, port);
+        Some(format!("http://{address}/"))
     };
     let healthy = tasks.filter(|task| task["healthCheckResults"][0]["alive"] == true);
     Ok(healthy.filter_map(url).collect())

@@ -3,8 +3,8 @@
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
-use shoal_api::TaskState;
 use shoal_api::member::MemberStatus;
+use shoal_api::{HostPort, TaskState};
 use shoal_gossip_shell::tags;
 use shoal_http::reply;
 use shoal_marathon::stored;
@@ -59,7 +59,7 @@ impl Call<'_> {
                     }
                     let host =
                         address.map_or_else(|| placed.host.to_string(), |own| own.to_string());
-                    let target = format!("{host}:{port}");
+                    let target = HostPort::new(&host, port).to_string();
                     targets.push(json!({ "targets": [target], "labels": labels }));
                 }
             }
