@@ -210,7 +210,7 @@ impl Node {
             true => Some(bind("--peer", config.peer.bind)?),
             false => None,
         };
-        let http = bind("--http", config.http.bind)?;
+        let http = bind_api(&config)?;
         let agent_http = match config.roles.agent {
             true => Some(bind("--agent-http", config.agent_http.bind)?),
             false => None,
@@ -514,13 +514,13 @@ impl Node {
 }
 
 /// Answers on the node's address and, on an agent, on the agent's, until what it gives says stop.
-fn serve(http: TcpListener, agent_http: Option<TcpListener>, api: &Arc<Api>) -> Stopper {
+fn serve(http: Vec<TcpListener>, agent_http: Option<TcpListener>, api: &Arc<Api>) -> Stopper {
     let (listeners, stopped) = stop::pair();
-    let agent = agent_http.map(|listener| (listener, Door::Agent));
-    for (listener, door) in std::iter::once((http, Door::Node)).chain(agent) {
+    let agent = agent_http.map(|listener| (vec![listener], Door::Agent));
+    for (sockets, door) in std::iter::once((http, Door::Node)).chain(agent) {
         let api = Arc::clone(api);
         let handler = move |from, request| dispatch::handle(Arc::clone(&api), door, from, request);
-        tokio::spawn(server::serve(listener, handler, stopped.clone()));
+        tokio::spawn(server::serve_all(sockets, handler, stopped.clone()));
     }
     listeners
 }
@@ -766,6 +766,11 @@ fn answer_names(names: Option<dns::Sockets>, config: &NodeConfig, api: &Arc<Api>
         let domain = config.dns_domain.clone();
         tokio::spawn(dns::serve(names, domain, Arc::clone(api)));
     }
+}
+
+fn bind_api(config: &NodeConfig) -> Result<Vec<TcpListener>, Failure> {
+    let addresses = std::iter::once(&config.http.bind).chain(&config.other_http);
+    addresses.map(|address| bind("--http", *address)).collect()
 }
 
 fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {

@@ -139,6 +139,7 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
         let (advertise, unset) = match *key {
             "gossip" => ("advertise_gossip", settings.advertise_gossip.is_none()),
             "peer" => ("advertise_peer", settings.advertise_peer.is_none()),
+            "http" if *address != settings.http.primary => continue,
             "http" => ("advertise_http", settings.advertise_http.is_none()),
             _ => (
                 "advertise_agent_http",
@@ -168,7 +169,7 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
 pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
     let roles = NodeRoles::of(&settings.roles);
     let mut list = vec![("gossip", settings.gossip), ("peer", settings.peer)];
-    list.push(("http", settings.http));
+    list.extend(settings.http.all().map(|address| ("http", address)));
     if roles.agent {
         list.push(("agent_http", settings.agent_http));
     }
@@ -177,6 +178,10 @@ pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
 
 /// Whether one process cannot listen on both. Port 0 is any free one.
 fn clash(one: SocketAddr, other: SocketAddr) -> bool {
-    let everywhere = one.ip().is_unspecified() || other.ip().is_unspecified();
+    // `[::]` also takes the port on IPv4, but `0.0.0.0` leaves IPv6 alone.
+    let covers = |wide: SocketAddr, narrow: SocketAddr| {
+        wide.ip().is_unspecified() && (wide.is_ipv6() || narrow.is_ipv4())
+    };
+    let everywhere = covers(one, other) || covers(other, one);
     one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || everywhere)
 }

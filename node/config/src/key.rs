@@ -86,6 +86,8 @@ pub enum Shape {
     Switch,
     /// A list of texts, or one text with commas.
     List,
+    /// Like a list, but a single value is a string in JSON, and each flag takes one argument.
+    OneOrMore,
 }
 
 impl fmt::Display for Shape {
@@ -95,6 +97,7 @@ impl fmt::Display for Shape {
             Shape::Number => "a whole number",
             Shape::Switch => "true or false",
             Shape::List => "a list of texts",
+            Shape::OneOrMore => "a string or a list of strings",
         })
     }
 }
@@ -123,7 +126,8 @@ pub trait Setting: Sized {
 /// A value as JSON, from its texts: a list as such, `null` if nothing is set.
 pub fn json(shape: Shape, texts: &[String]) -> serde_json::Value {
     match (shape, texts) {
-        (Shape::List, texts) => texts.into(),
+        (Shape::OneOrMore, [text]) => text.as_str().into(),
+        (Shape::List | Shape::OneOrMore, texts) => texts.into(),
         (Shape::Text | Shape::Number | Shape::Switch, []) => serde_json::Value::Null,
         (Shape::Text, texts) => texts.join(",").into(),
         (Shape::Number, texts) => texts[0]

@@ -6,6 +6,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod api_addresses;
 pub mod attributes;
 pub mod check;
 pub mod docker;

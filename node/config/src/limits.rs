@@ -9,6 +9,8 @@ pub const CONFIG_FILE_BYTES: u64 = 1024 * 1024;
 /// else. Ours.
 pub const CONFIG_PROBLEMS: usize = 50;
 
+/// Addresses in `http`. More: the node refuses to start. Ours.
+pub const API_ADDRESSES: usize = 16;
 /// Interfaces on which a node looks for others. More: refused at its start.
 pub const INTERFACES: usize = 16;
 /// Names of resources in one value of the configuration; more are refused. Ours: as many as shares count.

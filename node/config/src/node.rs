@@ -68,6 +68,8 @@ pub struct NodeConfig {
     pub peer: Listen,
     /// The API.
     pub http: Listen,
+    /// Further addresses of the API, which are not advertised.
+    pub other_http: Vec<SocketAddr>,
     /// The agent's API; bound on agents only.
     pub agent_http: Listen,
     /// Where DNS is answered, if it is.
@@ -205,7 +207,8 @@ impl NodeConfig {
             gossip: settings.gossip,
             gossip_advertise: settings.advertise_gossip.unwrap_or(settings.gossip),
             peer: listen(settings.peer, settings.advertise_peer),
-            http: listen(settings.http, settings.advertise_http),
+            http: listen(settings.http.primary, settings.advertise_http),
+            other_http: settings.http.others,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             dns: settings.dns,
             dns_domain: settings.dns_domain,

@@ -23,7 +23,9 @@ pub fn page() -> String {
         };
         let value = match key.shape {
             Shape::Switch => key.range.to_owned(),
-            Shape::Text | Shape::Number | Shape::List => format!("{}: {}", key.shape, key.range),
+            Shape::Text | Shape::Number | Shape::List | Shape::OneOrMore => {
+                format!("{}: {}", key.shape, key.range)
+            }
         };
         page.push_str(&format!(
             "| `{}` | `--{}` | `{}` | {value} | {default} | {reload} | {} |\n",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub(crate) use shoal_host::limits::{ACCEPT_PAUSE, TCP_UNREAD};
 
-/// HTTP connections of one listener. Full: those that have waited longest for their clients are closed,
+/// HTTP connections to all `http` addresses together, and to `agent_http`. Full: those that have waited longest for their clients are closed,
 /// one in 64; where all are being answered, the new one gets 503.
 pub const HTTP_CONNECTIONS: usize = 4096;
 /// Connections that wait to be accepted, as far as the system allows. Full: the kernel lets a client try

@@ -129,7 +129,7 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             join: joins(&seeds, at as usize),
             gossip: SocketAddr::new(*ip, ports.gossip),
             peer: SocketAddr::new(*ip, ports.peer),
-            http: SocketAddr::new(*ip, ports.http),
+            http: SocketAddr::new(*ip, ports.http).into(),
             agent_http: SocketAddr::new(*ip, ports.agent_http),
             bootstrap_expect: master.then_some(QuorumSize(flags.masters)),
             resources: agent.map_or_else(|| Some(Resources::new()), |at| Some(resources(at))),
@@ -243,7 +243,7 @@ mod tests {
             .map(|n| n.name.as_ref().unwrap().as_str())
             .collect();
         assert_eq!(names, ["master1", "master2", "master3", "agent1", "agent2"]);
-        assert_eq!(list[4].http, "127.0.0.9:6000".parse().unwrap());
+        assert_eq!(list[4].http.primary, "127.0.0.9:6000".parse().unwrap());
         assert_eq!(list[0].join.len(), 2);
         assert_eq!(list[4].join.len(), 3);
         assert_eq!(list[3].bootstrap_expect, None);

@@ -123,7 +123,7 @@ fn system(what: &str, error: &std::io::Error) -> Failure {
 
 /// A port that somebody listens on would only show as a node that dies again and again.
 fn refuse_taken_ports(node: &Settings) -> Result<(), Failure> {
-    for address in [node.http, node.agent_http, node.peer, node.gossip] {
+    for address in [node.http.primary, node.agent_http, node.peer, node.gossip] {
         std::net::TcpListener::bind(address).map_err(|error| {
             Failure::new(
                 Exit::Failed,
@@ -147,7 +147,7 @@ fn announce(node: &Settings, pid: u32) -> Result<(), Failure> {
     print_text(&format!(
         "node {name} pid {pid} roles {roles} http {} agent-http {agent_http} gossip {} peer {} \
          data {}\n",
-        node.http,
+        node.http.primary,
         node.gossip,
         node.peer,
         node.data.display()
@@ -162,7 +162,7 @@ async fn run_here(
     signals: &mut Signals,
 ) -> Result<(), Failure> {
     announce(&settings, std::process::id())?;
-    let api = settings.http.to_string();
+    let api = settings.http.primary.to_string();
     let lifeline = Lifeline::new().map_err(|error| system("make a socket pair", &error))?;
     let keeper = lifeline
         .far_end()
@@ -205,7 +205,7 @@ async fn run_children(
     let api: Vec<String> = nodes
         .iter()
         .filter(|node| NodeRoles::of(&node.roles).master)
-        .map(|node| node.http.to_string())
+        .map(|node| node.http.primary.to_string())
         .collect();
     let (end, ended) = stop::pair();
     let mut lives = JoinSet::new();

@@ -42,6 +42,10 @@ pub fn look(
             }
             "peer" if !config.roles.master => continue,
             "peer" => &config.peer.advertise,
+            "http" if *address != config.http.bind => {
+                findings.push(look(format!("{check} {address}"), Protocol::Tcp, None));
+                continue;
+            }
             "http" => &config.http.advertise,
             _ => &config.agent_http.advertise,
         };

@@ -3,6 +3,7 @@
 //! What deliberately does not live here: clusters, which `dev.rs` and `chaos-tests` start.
 
 mod acls;
+mod addresses;
 mod config;
 mod copies;
 mod credentials;

@@ -127,7 +127,7 @@ fn texts(shape: Shape, value: &DeValue<'_>) -> Option<Vec<String>> {
         Shape::Text => value.as_str().map(|text| vec![text.to_owned()]),
         Shape::Number => value.as_integer().map(|number| vec![number.to_string()]),
         Shape::Switch => value.as_bool().map(|set| vec![set.to_string()]),
-        Shape::List => match value.as_str() {
+        Shape::List | Shape::OneOrMore => match value.as_str() {
             Some(text) => Some(split(text)),
             None => {
                 let items = value.as_array()?.iter();
@@ -166,7 +166,7 @@ fn example(key: &Key) -> String {
         Shape::Text => "\"…\"",
         Shape::Number => "3",
         Shape::Switch => "true",
-        Shape::List => "[\"…\", \"…\"]",
+        Shape::List | Shape::OneOrMore => "[\"…\", \"…\"]",
     };
     format!(
         "write {} = {value}, where a value is {}",
@@ -226,7 +226,7 @@ mod tests {
         for (text, column, word) in [
             ("insecure = \"yes\"", 12, "true or false, not a text"),
             ("bootstrap_expect = \"3\"", 20, "a whole number, not a text"),
-            ("http = 5050", 8, "a text in quotes, not a whole number"),
+            ("peer = 7947", 8, "a text in quotes, not a whole number"),
             ("join = [1]", 8, "list of texts"),
             ("name = 1979-05-27", 8, "not a date"),
         ] {

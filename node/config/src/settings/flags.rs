@@ -70,6 +70,7 @@ fn arg(key: &'static Key, flag: &'static str) -> Arg {
         ));
     match key.shape {
         Shape::List => arg.num_args(1..).action(ArgAction::Append),
+        Shape::OneOrMore => arg.action(ArgAction::Append),
         Shape::Switch => arg
             .num_args(0..=1)
             .require_equals(true)

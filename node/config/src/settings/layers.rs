@@ -68,7 +68,9 @@ impl Layers {
             let key = KEYS.iter().find(|key| key.name == *name);
             let key = key.expect("a flag is made of a key");
             let texts = match key.shape {
-                Shape::List => texts.iter().flat_map(|text| split(text)).collect(),
+                Shape::List | Shape::OneOrMore => {
+                    texts.iter().flat_map(|text| split(text)).collect()
+                }
                 Shape::Text | Shape::Number | Shape::Switch => texts.clone(),
             };
             layers.say(key, texts, Origin::Flag(key.flag()));
@@ -140,7 +142,7 @@ impl Layers {
 
 fn text_of(key: &Key, text: &str) -> Vec<String> {
     match key.shape {
-        Shape::List => split(text),
+        Shape::List | Shape::OneOrMore => split(text),
         Shape::Text | Shape::Number | Shape::Switch => vec![text.to_owned()],
     }
 }
@@ -193,7 +195,7 @@ mod tests {
         let text = "http = \"127.0.0.3:1\"\npeer = \"127.0.0.3:2\"\ngossip = \"127.0.0.3:3\"\n";
         let variables = [("SHOAL_HTTP", "127.0.0.2:1"), ("SHOAL_PEER", "127.0.0.2:2")];
         let (layers, settings) = gather(&["--http", "127.0.0.1:1"], &variables, text).unwrap();
-        assert_eq!(settings.http.to_string(), "127.0.0.1:1");
+        assert_eq!(settings.http.primary.to_string(), "127.0.0.1:1");
         assert_eq!(settings.peer.to_string(), "127.0.0.2:2");
         assert_eq!(settings.gossip.to_string(), "127.0.0.3:3");
         assert_eq!(settings.agent_http.to_string(), "127.0.0.1:5051");
@@ -290,7 +292,7 @@ mod tests {
         assert_eq!(known, names());
         for (key, (name, value)) in KEYS.iter().zip(SAMPLES) {
             let line = match key.shape {
-                Shape::Text | Shape::List => format!("{name} = \"{value}\"\n"),
+                Shape::Text | Shape::List | Shape::OneOrMore => format!("{name} = \"{value}\"\n"),
                 Shape::Number | Shape::Switch => format!("{name} = {value}\n"),
             };
             let flag = format!("--{}={value}", key.flag());
@@ -329,7 +331,7 @@ mod tests {
         );
         let (_, settings) = gather(&[], &[("SHOAL_HTTP", "")], "").unwrap();
         assert_eq!(
-            settings.http.to_string(),
+            settings.http.primary.to_string(),
             "127.0.0.1:5050",
             "an empty variable says nothing"
         );

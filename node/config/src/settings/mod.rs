@@ -26,6 +26,7 @@ use shoal_membership::Label;
 use shoal_serve_native::dns::zone::Zone;
 use shoal_telemetry::log::{LogFilter, LogFormat};
 
+use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
 use crate::given_tags::GivenTags;
 use crate::gossip::{Few, GossipProfile, Millis};
@@ -97,8 +98,8 @@ settings! {
         "where to gossip, UDP and TCP";
     peer: SocketAddr, Value("127.0.0.1:7947"), Restart,
         "where masters and agents talk to this node";
-    http: SocketAddr, Value("127.0.0.1:5050"), Restart,
-        "where to serve the API";
+    http: ApiAddresses, Value("127.0.0.1:5050"), Restart,
+        "where to serve the API; every address serves all routes, and the first is advertised";
     agent_http: SocketAddr, Value("127.0.0.1:5051"), Restart,
         "where to serve the agent's API, on an agent";
     dns: Option<SocketAddr>, Unset("no names are served"), Restart,
@@ -109,7 +110,7 @@ settings! {
         "how others reach the gossip address";
     advertise_peer: Option<HostPort>, Unset("`peer`"), Restart,
         "how others reach the peer address";
-    advertise_http: Option<HostPort>, Unset("`http`"), Restart,
+    advertise_http: Option<HostPort>, Unset("the first address of `http`"), Restart,
         "how others reach the API";
     advertise_agent_http: Option<HostPort>, Unset("`agent_http`"), Restart,
         "how others reach the agent's API";

@@ -53,11 +53,20 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(limits::BACKLOG)
 }
 
+/// [`serve_all`] for one listener.
+pub async fn serve<H, F>(listener: TcpListener, handler: H, stop: Stop)
+where
+    H: Fn(SocketAddr, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Reply> + Send + 'static,
+{
+    serve_all(vec![listener], handler, stop).await;
+}
+
 /// Accepts until `stop` is set; open connections end with the runtime.
 ///
-/// A quarter of the file descriptors at most goes to one listener, whatever the limit of connections:
+/// The listeners share one limit of connections, which is at most a quarter of the file descriptors:
 /// disks, peers and tasks need the rest.
-pub async fn serve<H, F>(listener: TcpListener, handler: H, mut stop: Stop)
+pub async fn serve_all<H, F>(mut listeners: Vec<TcpListener>, handler: H, mut stop: Stop)
 where
     H: Fn(SocketAddr, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
@@ -67,7 +76,7 @@ where
     let seats = Seats::new(limits::HTTP_CONNECTIONS.min(descriptors::limit() / 4));
     loop {
         let (stream, from) = tokio::select! {
-            accepted = listener.accept() => match accepted {
+            accepted = accept(&mut listeners) => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     // Out of descriptors, most likely: what is open has to end first.
@@ -95,6 +104,20 @@ where
             drop((open, seat));
         });
     }
+}
+
+/// Accepts from any listener. They take turns, so that a busy one cannot starve the others.
+async fn accept(listeners: &mut [TcpListener]) -> io::Result<(TcpStream, SocketAddr)> {
+    std::future::poll_fn(|context| {
+        for _ in 0..listeners.len() {
+            listeners.rotate_left(1);
+            if let ready @ Poll::Ready(_) = listeners[0].poll_accept(context) {
+                return ready;
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// What happens, and is counted, when all places are taken.

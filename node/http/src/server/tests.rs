@@ -261,3 +261,16 @@ async fn a_request_that_cannot_be_read_is_told_why() {
     assert!(head.ends_with(&length), "{said}");
     assert!(body.contains("percent escapes"), "{body}");
 }
+
+#[tokio::test]
+async fn listeners_take_turns() {
+    let mut listeners = [(); 2].map(|()| bind(([127, 0, 0, 1], 0).into()).unwrap());
+    let [busy, quiet] = listeners.each_ref().map(|one| one.local_addr().unwrap());
+    let _clients = [busy, busy, busy, quiet].map(|to| std::net::TcpStream::connect(to).unwrap());
+    let mut accepted = Vec::new();
+    for _ in 0..2 {
+        let (stream, _) = accept(&mut listeners).await.unwrap();
+        accepted.push(stream.local_addr().unwrap());
+    }
+    assert!(accepted.contains(&busy) && accepted.contains(&quiet));
+}
