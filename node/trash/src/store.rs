@@ -2,13 +2,17 @@
 //!
 //! An entry exists exactly while its `data` exists. Data enters and leaves by one rename, so after a
 //! crash it is whole, in the trash or in its volume. A sweep removes directories without `data`.
+//!
+//! The contents of a volume on a PATH or MOUNT disk stay on that disk. The entry then has a link, `disk`, to the
+//! directory that holds its `data`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::Duration;
 
 use shoal_client::trash::Entry;
@@ -16,10 +20,12 @@ use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
 use shoal_telemetry::metrics::{catalogue, counter, gauge};
 
-use crate::limits;
+use crate::{archive, limits};
 
 const RECORD: &str = "entry.json";
 const DATA: &str = "data";
+/// A link to the directory on another disk that holds [`DATA`] and [`SCRATCH`].
+const DISK: &str = "disk";
 /// Contents that are being deleted or received.
 const SCRATCH: &str = "scratch";
 /// Hexadecimal digits in an entry's id.
@@ -65,6 +71,8 @@ impl Purge {
 #[derive(Clone, Debug)]
 pub struct Trash {
     root: PathBuf,
+    /// Where new entries keep their contents, if not in `root`.
+    disk: Option<PathBuf>,
     retention: Duration,
     /// The ids that have a [`Claim`].
     claimed: Arc<Mutex<BTreeSet<String>>>,
@@ -90,10 +98,20 @@ impl Trash {
         counter(&catalogue::TRASH_RESTORED, &[]).increment(0);
         Trash {
             root,
+            disk: None,
             retention,
             claimed: Arc::default(),
             sizes: Arc::default(),
             adding: Arc::default(),
+        }
+    }
+
+    /// The same trash, whose new entries keep their contents in `disk`, a directory on another file system.
+    #[must_use]
+    pub fn on_disk(&self, disk: Option<PathBuf>) -> Trash {
+        Trash {
+            disk,
+            ..self.clone()
         }
     }
 
@@ -130,6 +148,15 @@ impl Trash {
         builder.create(self.root.join(&id))?;
         sync_parent(&self.root)?;
         sync_parent(&self.root.join(&id))?;
+        if let Some(disk) = &self.disk {
+            builder.recursive(true).create(disk)?;
+            sync_parent(disk)?;
+            // The link comes first, so that a sweep finds whatever a crash leaves.
+            symlink(disk.join(&id), claim.path(DISK))?;
+            sync_parent(&claim.path(DISK))?;
+            builder.recursive(false).create(disk.join(&id))?;
+            sync_parent(&disk.join(&id))?;
+        }
         Ok(claim)
     }
 
@@ -174,6 +201,16 @@ impl Trash {
         Ok(entries)
     }
 
+    /// The directory on another disk that holds the contents of an entry, if there is one.
+    fn remote(&self, id: &str) -> Option<PathBuf> {
+        fs::read_link(self.root.join(id).join(DISK)).ok()
+    }
+
+    /// The directory that holds the contents of an entry.
+    fn contents(&self, id: &str) -> PathBuf {
+        self.remote(id).unwrap_or_else(|| self.root.join(id))
+    }
+
     fn ids(&self) -> io::Result<BTreeSet<String>> {
         let names = match fs::read_dir(&self.root) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
@@ -186,7 +223,7 @@ impl Trash {
     /// An entry, and the time of its directory, which orders the entries of one second.
     fn entry(&self, id: &str) -> Option<(Entry, (i64, i64))> {
         let directory = self.root.join(id);
-        let data = Some(directory.join(DATA)).filter(|data| data.is_dir())?;
+        let data = Some(self.contents(id).join(DATA)).filter(|data| data.is_dir())?;
         let about = fs::metadata(&directory).ok()?;
         let record = fs::read(directory.join(RECORD)).unwrap_or_default();
         // Data with a damaged record stays restorable.
@@ -213,7 +250,7 @@ impl Trash {
     /// The trash cannot be listed.
     pub fn sweep(&self, is_short_of_space: impl Fn() -> bool) -> io::Result<()> {
         for id in self.ids()? {
-            if !self.root.join(&id).join(DATA).exists() {
+            if !self.contents(&id).join(DATA).exists() {
                 // Dropping a claim removes what a crash left.
                 drop(self.claim_directory(&id));
             }
@@ -221,9 +258,10 @@ impl Trash {
         let entries = self.list()?;
         for (position, entry) in entries.iter().enumerate() {
             let is_surplus = entries.len() - position > limits::TRASH_ENTRIES;
+            let frees_space = || self.remote(&entry.id).is_none() && is_short_of_space();
             let why = match entry.expires <= now() {
                 true => Purge::Expired,
-                false if is_surplus || is_short_of_space() => Purge::Pressure,
+                false if is_surplus || frees_space() => Purge::Pressure,
                 false => continue,
             };
             let (id, service, bytes) = (&entry.id, &entry.service, entry.size_bytes);
@@ -250,12 +288,32 @@ impl Trash {
 impl Claim {
     /// The contents of the entry.
     pub fn data(&self) -> PathBuf {
-        self.path(DATA)
+        self.trash.contents(&self.id).join(DATA)
+    }
+
+    /// Whether the contents are on the disk that the claim's trash was [chosen for](Trash::on_disk).
+    pub fn is_on_disk(&self) -> bool {
+        self.trash.remote(&self.id) == self.trash.disk.as_ref().map(|disk| disk.join(&self.id))
+    }
+
+    /// Copies the contents to a new claim on that disk.
+    ///
+    /// # Errors
+    /// Either disk fails or is full. The entry is unchanged.
+    pub fn copy_to_disk(&self) -> io::Result<Claim> {
+        let copy = self.trash.create()?;
+        let (reader, writer) = io::pipe()?;
+        thread::scope(|scope| {
+            // An error truncates the archive, so unpacking fails.
+            scope.spawn(|| archive::pack(&self.data(), writer));
+            archive::unpack(reader, &copy.scratch())
+        })?;
+        Ok(copy)
     }
 
     /// A path for contents that are not an entry. They are removed with the claim.
     pub fn scratch(&self) -> PathBuf {
-        self.path(SCRATCH)
+        self.trash.contents(&self.id).join(SCRATCH)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -298,13 +356,27 @@ impl Claim {
         counter(&catalogue::TRASH_RESTORED, &[]).increment(1);
         Ok(replaced)
     }
+
+    /// Removes an entry that has no data.
+    fn remove_remains(&self) -> io::Result<()> {
+        if let Some(remote) = self.trash.remote(&self.id) {
+            // The data of a disk that is not mounted returns with it.
+            if !remote.parent().is_some_and(Path::is_dir) {
+                return Ok(());
+            }
+            if remote.try_exists()? {
+                remove_tree(&remote)?;
+            }
+        }
+        remove_tree(&self.trash.root.join(&self.id))
+    }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
         let data = fs::symlink_metadata(self.data());
         if data.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-            && let Err(error) = remove_tree(&self.trash.root.join(&self.id))
+            && let Err(error) = self.remove_remains()
         {
             tracing::warn!(id = self.id, %error, "cannot remove the remains of a trash entry");
         }
@@ -465,5 +537,35 @@ mod tests {
         }
         assert!(outside.join("file").exists());
         assert_eq!(disk.services(), ["a"]);
+    }
+
+    #[test]
+    fn contents_on_another_disk_stay_there() {
+        let disk = Disk::new();
+        let (other, away) = (disk.home.path().join("mnt"), disk.home.path().join("away"));
+        let there = disk.trash.on_disk(Some(other.join("trash")));
+        let id = there.put(&disk.volume("db"), of("db")).unwrap();
+        let file = other.join("trash").join(&id).join("data/file");
+        assert_eq!(fs::read(file).unwrap(), b"db");
+        // Neither an unmounted disk nor a full root disk loses the entry.
+        fs::rename(&other, &away).unwrap();
+        disk.trash.sweep(|| true).unwrap();
+        fs::rename(&away, &other).unwrap();
+        disk.trash.sweep(|| true).unwrap();
+        assert_eq!(disk.services(), ["db"]);
+
+        assert!(there.claim(&id).unwrap().is_on_disk());
+        let claim = disk.trash.claim(&id).unwrap();
+        assert!(!claim.is_on_disk());
+        let volume = disk.home.path().join("new");
+        claim
+            .copy_to_disk()
+            .unwrap()
+            .install(&volume, of("new"))
+            .unwrap();
+        assert_eq!(fs::read(volume.join("file")).unwrap(), b"db");
+        claim.purge().unwrap();
+        assert!(disk.trash.ids().unwrap().is_empty());
+        assert_eq!(fs::read_dir(other.join("trash")).unwrap().count(), 0);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -12,6 +12,9 @@ use shoal_client::trash::{Entry, Reason};
 use shoal_trash::{Claim, Trash, TrashError, archive};
 
 use super::sandbox::Sandboxes;
+
+/// The trash, relative to the agent's data directory or to the root of a disk.
+const TRASH: &str = "volumes/trash";
 
 /// The trash, joined to the volumes of an agent. All methods block on the disk.
 #[derive(Clone, Debug)]
@@ -33,7 +36,7 @@ pub enum Source<R> {
 impl VolumeTrash {
     pub(super) fn new(sandboxes: &Sandboxes, retention: Duration) -> VolumeTrash {
         // Beside the volumes, so that a rename also works if `volumes` is a mount point.
-        let root = sandboxes.root.join("volumes/trash");
+        let root = sandboxes.root.join(TRASH);
         VolumeTrash {
             store: Trash::new(root, retention),
             sandboxes: sandboxes.clone(),
@@ -49,7 +52,9 @@ impl VolumeTrash {
         let folders = self.sandboxes.folders.lock();
         let held = folders.unwrap_or_else(PoisonError::into_inner);
         if directory.try_exists()? {
-            let id = self.store.put(&directory, entry(volume, Reason::Removed))?;
+            let id = self
+                .store_for(volume)
+                .put(&directory, entry(volume, Reason::Removed))?;
             tracing::info!(id, service, "moved a volume to the trash");
         }
         if let Some(parent) = directory.parent() {
@@ -74,7 +79,11 @@ impl VolumeTrash {
     ) -> Result<Option<String>, TrashError> {
         let directory = self.directory(target)?;
         let existed = directory.exists();
-        let claim = self.claim(source)?;
+        let claim = self.claim(source, target)?;
+        let (claim, original) = match claim.is_on_disk() {
+            true => (claim, None),
+            false => (claim.copy_to_disk()?, Some(claim)),
+        };
         // A task starts only after `make_volume`, which takes this lock. So a task that the view lacks
         // finds the restored data.
         let folders = self.sandboxes.folders.lock();
@@ -85,6 +94,9 @@ impl VolumeTrash {
         }
         let replaced = claim.install(&directory, entry(target, Reason::Replaced))?;
         drop(held);
+        if let Some(Err(error)) = original.map(Claim::purge) {
+            tracing::warn!(%error, "cannot purge a trash entry after copying it to another disk");
+        }
         let service = &target.owner.service;
         tracing::info!(service, replaced, "restored a volume from the trash");
         self.refresh();
@@ -102,11 +114,24 @@ impl VolumeTrash {
         Ok(())
     }
 
-    fn claim(&self, source: Source<impl Read>) -> Result<Claim, TrashError> {
+    /// The trash, set to keep contents on the disk of a volume, where they can be renamed.
+    fn store_for(&self, volume: &OwnedVolume) -> Trash {
+        let source = volume
+            .terms
+            .disk
+            .as_ref()
+            .and_then(|disk| disk.source.as_ref());
+        let root = source.and_then(|source| source.root.as_deref());
+        self.store
+            .on_disk(root.map(|root| Path::new(root).join(TRASH)))
+    }
+
+    fn claim(&self, source: Source<impl Read>, target: &OwnedVolume) -> Result<Claim, TrashError> {
+        let store = self.store_for(target);
         match source {
-            Source::Entry(id) => self.store.claim(&id),
+            Source::Entry(id) => store.claim(&id),
             Source::Archive(stream) => {
-                let claim = self.store.create()?;
+                let claim = store.create()?;
                 archive::unpack(stream, &claim.scratch())?;
                 Ok(claim)
             }
