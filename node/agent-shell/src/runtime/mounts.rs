@@ -10,13 +10,14 @@ use std::{fs, io};
 
 use rustix::fs::{CWD, FileType, Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
-use shoal_api::TaskSpec;
 use shoal_api::isolation::{Mount, Mounted};
+use shoal_api::{Resources, TaskSpec};
 use shoal_keeper::protocol::{Fixture, Identity, Place};
 
 use super::isolation::Isolation;
 use super::isolators::has_right;
 use super::private::{self, View};
+use super::sandbox::Sandboxes;
 use super::volumes::inside;
 use super::weigh::bytes_of;
 use crate::settings::isolation::HostPath;
@@ -93,9 +94,9 @@ impl Isolation {
                 (source.path, target)
             }
             Mount::Sandbox(path) => {
-                let path = inside(path).map_err(|error| error.to_string())?;
-                make(view.sandbox, &path, true, owner)?;
-                (view.sandbox.join(path), place(true)?)
+                let source = sandbox_source(path, &spec.resources, view, owner)?;
+                let target = place(source.is_folder)?;
+                (source.path, target)
             }
             Mount::Memory(bytes) => {
                 let target = place(true)?;
@@ -154,6 +155,41 @@ fn text(path: &Path) -> Result<String, String> {
 fn find(path: &Path) -> io::Result<Found> {
     let path = fs::canonicalize(path)?;
     let is_folder = fs::metadata(&path)?.is_dir();
+    Ok(Found { path, is_folder })
+}
+
+/// Resolves a path relative to the sandbox: a fetched file, a directory, or a path in a persistent volume. A missing
+/// path is created as a directory. Symbolic links are refused.
+fn sandbox_source(
+    path: &str,
+    resources: &Resources,
+    view: &View<'_>,
+    owner: Option<&Identity>,
+) -> Result<Found, String> {
+    let relative = match path {
+        "." => PathBuf::new(),
+        path => inside(path).map_err(|error| error.to_string())?,
+    };
+    // On the host, a volume's place in the sandbox is only a link or an empty mount point.
+    let mut all = resources.iter().filter_map(|one| one.terms.as_deref());
+    let volume = all.find_map(|terms| {
+        let at = inside(&terms.volume()?.container_path).ok()?;
+        let rest = relative.strip_prefix(at).ok()?;
+        Some((Sandboxes::new(view.data).volume(terms)?, rest))
+    });
+    let (base, rest) = match volume {
+        Some((directory, rest)) => {
+            let found = find(&directory).map_err(|error| format!("persistent volume: {error}"))?;
+            (found.path, rest)
+        }
+        None => (view.sandbox.to_owned(), relative.as_path()),
+    };
+    make(&base, rest.parent().unwrap_or(rest), true, owner)?;
+    let path: PathBuf = base.iter().chain(rest).collect();
+    let is_folder = !fs::symlink_metadata(&path).is_ok_and(|found| found.is_file());
+    if is_folder {
+        make(&base, rest, true, owner)?;
+    }
     Ok(Found { path, is_folder })
 }
 
@@ -304,6 +340,35 @@ mod tests {
             ("none", true),
         ] {
             assert!(!may(name, read_only), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_sandbox_path_is_a_file_a_directory_or_in_a_persistent_volume() {
+        let data = tempfile::tempdir().unwrap();
+        let data = fs::canonicalize(data.path()).unwrap();
+        let (sandbox, volume) = (data.join("task"), data.join("volumes/roles/a b/v/7"));
+        fs::create_dir_all(&volume).unwrap();
+        fs::create_dir_all(sandbox.join("db")).unwrap();
+        fs::write(sandbox.join("app.conf"), "").unwrap();
+        std::os::unix::fs::symlink(&data, volume.join("link")).unwrap();
+        let view = View {
+            data: &data,
+            sandbox: &sandbox,
+            volumes: Vec::new(),
+        };
+        let resources = super::super::volumes::tests::volume("db", 7);
+        let source = |path: &str| {
+            sandbox_source(path, &resources, &view, None).map(|it| (it.path, it.is_folder))
+        };
+        assert_eq!(source("db"), Ok((volume.clone(), true)));
+        assert_eq!(source("db/wal"), Ok((volume.join("wal"), true)));
+        assert_eq!(source("dbx/logs"), Ok((sandbox.join("dbx/logs"), true)));
+        assert_eq!(source("app.conf"), Ok((sandbox.join("app.conf"), false)));
+        assert_eq!(source("."), Ok((sandbox.clone(), true)));
+        assert!(volume.join("wal").is_dir());
+        for outside in ["db/link", "db/link/task/app.conf", "../task"] {
+            assert!(source(outside).is_err(), "{outside}");
         }
     }
 }

@@ -469,6 +469,10 @@ impl Workshop {
         let sandbox = make()?;
         link(&sandbox)?;
         let mut volumes = self.sandboxes.volumes(&assignment.spec.resources);
+        for volume in &volumes {
+            let made = self.sandboxes.make_volume(volume, identity.as_ref());
+            made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
+        }
         volumes.extend(shared.into_iter().map(|shared| shared.folder));
         if identity.is_some() || spawn.task.task.is_executor() {
             let mut targets = volumes.iter().chain([&sandbox]);
