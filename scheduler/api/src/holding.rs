@@ -5,7 +5,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::Role;
+use crate::isolation::{Mount, Mounted};
+use crate::level::FormatLevel;
 use crate::resource::Amount;
+use crate::service::ServiceSpec;
+use crate::task::Demand;
+use crate::terms::DiskKind;
 
 /// On what terms the instances of a service have what they use. The default is what anybody may use, and keeps nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +33,32 @@ impl Default for Holding {
     }
 }
 
+impl Holding {
+    /// The disk of each volume, in the order of the volumes. Empty if all are on the root disk.
+    pub fn disk_selectors(&self) -> &[Option<DiskSelector>] {
+        match &self.accepts {
+            Accepts::Disks(selectors) => selectors,
+            Accepts::Both | Accepts::Unreserved | Accepts::Reserved => &[],
+        }
+    }
+}
+
+impl ServiceSpec {
+    /// The format level that an agent needs for the volumes of an instance. For a sandbox path that names a persistent
+    /// volume, an agent of release 0.1 can mount an empty directory, and the data would be lost with the sandbox.
+    pub fn volume_level(&self) -> FormatLevel {
+        let is_relative = |mounted: &Mounted| matches!(mounted.what, Mount::Sandbox(_));
+        let has_relative =
+            |demand: &Demand| matches!(demand, Demand::Mounts(all) if all.iter().any(is_relative));
+        match self.is_resident() && self.demands.iter().any(has_relative) {
+            true => FormatLevel(2),
+            false => FormatLevel::FIRST,
+        }
+    }
+}
+
 /// Which resources instances with a role take. Source: Marathon, `acceptedResourceRoles`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Accepts {
     /// Those that are reserved for their role, and others once these are used up.
     Both,
@@ -37,9 +66,33 @@ pub enum Accepts {
     Unreserved,
     /// Those that are reserved for their role.
     Reserved,
+    /// Unreserved resources, with one selector for each volume; `None` is the root disk. Requires format level 2.
+    Disks(Vec<Option<DiskSelector>>),
 }
 
-/// A volume on the disk of an agent's own that each instance has.
+/// Selects the PATH or MOUNT disk of a persistent volume. Source: Marathon, `PersistentVolumeInfo`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskSelector {
+    /// The type of the disk.
+    pub kind: DiskKind,
+    /// The largest MOUNT disk that the volume may take, in MB.
+    pub max_size: Option<Amount>,
+    /// The storage profile of the disk. `None` matches only disks without a profile.
+    pub profile: Option<Arc<str>>,
+    /// The root directory of the disk must satisfy all of these.
+    pub paths: Vec<PathRule>,
+}
+
+/// A LIKE or UNLIKE constraint on the root directory of a disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathRule {
+    /// A regular expression for the whole path.
+    pub pattern: Arc<str>,
+    /// True for LIKE, false for UNLIKE.
+    pub must_match: bool,
+}
+
+/// A persistent volume that each instance has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptVolume {
     /// In the sandbox; of a pod in that of its executor, whose folders its containers share.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, AgentInfo, InstanceId, ServiceSpec};
+use shoal_api::{AgentId, AgentInfo, FormatLevel, InstanceId, ServiceSpec};
 
 use super::index::IdentityRow;
 use super::settle::is_inactive;
@@ -29,6 +29,12 @@ pub(super) struct Eligibility<'a> {
     is_pinned: bool,
     /// The agents that hold an instance of a system service.
     occupied: BTreeSet<AgentId>,
+    volume_level: FormatLevel,
+}
+
+/// Whether an agent is new enough for volumes of this [level](ServiceSpec::volume_level).
+pub(super) fn supports_volumes(info: &AgentInfo, level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST || FormatLevel::of_agent(&info.version) >= level
 }
 
 impl<'a> Eligibility<'a> {
@@ -45,6 +51,7 @@ impl<'a> Eligibility<'a> {
             is_system,
             is_pinned: is_system && services.indexes_of(row.number).next().is_some(),
             occupied: BTreeSet::new(),
+            volume_level: spec.volume_level(),
         };
         rules.find_affinities(services, row.number);
         if is_system {
@@ -130,6 +137,9 @@ impl<'a> Eligibility<'a> {
     }
 
     pub(super) fn allows(&self, instance: InstanceId, agent: AgentId, info: &AgentInfo) -> bool {
+        if !supports_volumes(info, self.volume_level) {
+            return false;
+        }
         let is_allowed = match self.affinity(instance) {
             // A rebalance has chosen the group, and its moves may run in any order.
             Some(Affinity::Only(own)) if !self.is_system => {

@@ -17,7 +17,8 @@ use shoal_api::{
 };
 use shoal_ledger::Row;
 
-use super::eligible::Eligibility;
+use super::disks::{self, Allocation};
+use super::eligible::{Eligibility, supports_volumes};
 use super::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
 use super::row::Due;
 use super::{Consequence, Context, Moment, ServiceRow, Services};
@@ -108,7 +109,7 @@ struct Plot {
 }
 
 impl Plot {
-    fn of(home: InstanceId, spec: &ServiceSpec) -> Option<Plot> {
+    fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<Plot> {
         let label = (Arc::from(LABEL), Some(Arc::from(name_of(home))));
         let terms = Terms {
             reservations: vec![Reservation {
@@ -119,10 +120,13 @@ impl Plot {
             }],
             ..Terms::default()
         };
-        let volumes = spec.holding.volumes.iter().enumerate();
-        let volumes = volumes.map(|(at, volume)| {
+        let volumes = spec.holding.volumes.iter();
+        let volumes = volumes
+            .zip(disks::allocate(&spec.holding, free)?)
+            .enumerate();
+        let volumes = volumes.map(|(at, (volume, Allocation { source, size }))| {
             let disk = Disk {
-                source: None,
+                source,
                 volume: Some(Volume {
                     id: Arc::from(volume_id(home, at)),
                     principal: None,
@@ -134,24 +138,34 @@ impl Plot {
                 disk: Some(disk),
                 ..terms.clone()
             };
-            Resource::on(Arc::from("disk"), Value::Scalar(volume.size), terms)
+            Resource::on(Arc::from("disk"), Value::Scalar(size), terms)
         });
         let volumes = Resources::from_list(volumes).ok()?;
         let own = &spec.task.resources;
         let mut whole = own.on_terms(|_| terms.clone()).ok()?;
         whole.add(&volumes).ok()?;
+        let before = |all: &Resources, undo: fn(&Terms) -> Terms| {
+            all.on_terms(|one| one.terms.as_deref().map(undo).unwrap_or_default())
+                .ok()
+        };
+        let reserved = before(&whole, Terms::without_volume)?;
         Some(Plot {
-            reserved: whole.on_terms(|_| terms.clone()).ok()?,
-            plain: whole.on_terms(|_| Terms::default()).ok()?,
+            plain: before(&reserved, Terms::without_top)?,
+            reserved,
             volumes,
             whole,
         })
     }
 }
 
-/// What an instance takes where nothing is kept for it, its volumes included.
-pub(super) fn needs(instance: InstanceId, spec: &ServiceSpec) -> Option<Resources> {
-    Plot::of(instance, spec).map(|plot| plot.plain)
+/// What a new instance needs of `free`, apart from volumes on PATH and MOUNT disks. `None` if those disks are missing.
+pub(super) fn needs(
+    instance: InstanceId,
+    spec: &ServiceSpec,
+    free: &Resources,
+) -> Option<Resources> {
+    let plot = Plot::of(instance, spec, free)?;
+    Some(plot.plain.filter(|one| one.terms.is_none()))
 }
 
 /// Places at most `most` pending instances of a service with volumes, and returns how many it placed. An instance
@@ -262,6 +276,9 @@ fn come_back<'a>(
     home: InstanceId,
     open: &mut Open<'a>,
 ) -> Option<&'a AgentInfo> {
+    if !supports_volumes(open.agent, definition.spec.volume_level()) {
+        return None;
+    }
     let (ports, taken) = choose_ports(&open.free, definition.spec, instance)?;
     let wanted = with_ports(&kept(&open.free, home), &taken)?;
     let place = (open.offer.agent, open.agent);
@@ -281,7 +298,7 @@ fn settle_in<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     open: &mut Open<'a>,
 ) -> Option<&'a AgentInfo> {
-    let plot = Plot::of(instance, definition.spec)?;
+    let plot = Plot::of(instance, definition.spec, &open.free)?;
     if !open.free.contains(&plot.plain) {
         return None;
     }
@@ -426,11 +443,14 @@ impl Services {
 #[cfg(test)]
 mod tests {
     use shoal_api::call::Launch;
-    use shoal_api::holding::{Holding, KeptVolume};
+    use shoal_api::holding::{Accepts, Holding, KeptVolume};
+    use shoal_api::isolation::{Mount, Mounted};
     use shoal_api::offer::Offer;
     use shoal_api::service::Unreachable;
+    use shoal_api::task::Demand;
     use shoal_api::{
-        Amount, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role, TaskState,
+        Amount, DiskKind, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role,
+        TaskState,
     };
     use shoal_ledger::Module as _;
 
@@ -493,7 +513,10 @@ mod tests {
         };
         for change in &placement.changes {
             let (before, after) = match change {
-                Change::Reserve(all) => (all.on_terms(|_| Terms::default()), all),
+                Change::Reserve(all) => {
+                    let free = |r: &Resource| r.terms.as_ref().unwrap().without_top();
+                    (all.on_terms(free), all)
+                }
                 Change::Create(all) => {
                     let bare = |r: &Resource| r.terms.as_ref().unwrap().without_volume();
                     (all.on_terms(bare), all)
@@ -643,5 +666,53 @@ mod tests {
             let wipes = |one: &Consequence| matches!(one, Consequence::Wipe(..));
             assert_eq!(out.iter().any(wipes), wants);
         }
+    }
+
+    /// How many placements the plan has for one offer of the machine, and the obstacle that `shoal why` reports.
+    fn attempt(world: &World, machine: &(AgentId, AgentInfo)) -> (usize, Option<plan::Obstacle>) {
+        let (offer, fleet) = (all_of(machine), vec![machine.clone()]);
+        let now = world.now.with(&fleet);
+        let plan = plan::place(&world.services, now, [&offer]);
+        let free = [(machine.0, &machine.1.resources)];
+        let found = plan::obstacles(&world.services, &id("/db"), free, now);
+        (plan.placements.len(), found[0])
+    }
+
+    #[test]
+    fn a_mount_volume_waits_for_a_mount_disk_and_returns_to_it() {
+        let (mut world, mut machine, mut spec) = (World::new(0), machine(), database(1));
+        spec.holding.volumes[0].size = Amount(10_000);
+        spec.holding.accepts = Accepts::Disks(vec![Some(disks::tests::any(DiskKind::Mount))]);
+        world.set(&[("/db", spec)]).unwrap();
+        assert_eq!(
+            attempt(&world, &machine),
+            (0, Some(plan::Obstacle::Scarce("disk")))
+        );
+        let disk = Resources::from_list([disks::tests::disk(DiskKind::Mount, "/mnt/a", 64)]);
+        machine.1.resources.add(&disk.unwrap()).unwrap();
+        let first = run(&mut world, &mut machine);
+        let reserved = kept(&machine.1.resources, first.instance).to_string();
+        assert!(reserved.contains("[MOUNT:/mnt/a,"), "{reserved}");
+        let task = first.instance.task_id(&id("/db")).unwrap();
+        world.hear(&Arc::from(task.as_str()), TaskState::Failed);
+        world.pass(Duration::from_secs(2));
+        assert_eq!(run(&mut world, &mut machine).home, first.home);
+    }
+
+    #[test]
+    fn a_volume_at_a_second_path_avoids_agents_of_the_first_release() {
+        let (mut world, mut machine, mut spec) = (World::new(0), machine(), database(1));
+        spec.demands = vec![Demand::Mounts(vec![Mounted {
+            at: Arc::from("/var/lib/db"),
+            read_only: false,
+            what: Mount::Sandbox(Arc::from("data")),
+        }])];
+        world.set(&[("/db", spec)]).unwrap();
+        assert_eq!(
+            attempt(&world, &machine),
+            (0, Some(plan::Obstacle::Constraint))
+        );
+        machine.1.version = Arc::from("0.2.0");
+        assert_eq!(attempt(&world, &machine), (1, None));
     }
 }

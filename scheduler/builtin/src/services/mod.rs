@@ -11,6 +11,7 @@ mod change;
 mod check_target;
 mod containers;
 mod context;
+mod disks;
 mod eligible;
 mod events;
 mod forecast;

@@ -301,7 +301,8 @@ pub(super) fn choose_ports(
         Outside::Number(port) => Some(port),
         Outside::Any | Outside::Nothing => None,
     });
-    let mut taken: Vec<u16> = fixed.collect();
+    // A TCP and a UDP mapping can share one host port.
+    let mut taken = Vec::from_iter(fixed.collect::<BTreeSet<u16>>());
     let is_free = |port: u16| {
         let port = u64::from(port);
         ranges
@@ -566,7 +567,6 @@ pub fn obstacles<'a>(
     let homes = homes::waiting_homes(services, row, now.fleet).into_iter();
     let homes = homes.filter(|(home, _)| services.index_of_home(*home) == services.index_of(next));
     let homes: Vec<AgentId> = homes.map(|(_, agent)| agent).collect();
-    let wanted = homes::needs(next, spec).unwrap_or_default();
     let looked = free.into_iter().map(|(agent, free)| {
         if !homes.is_empty() {
             return (!homes.contains(&agent)).then_some(Obstacle::Scarce("volumes"));
@@ -576,6 +576,9 @@ pub fn obstacles<'a>(
         if !info.is_some_and(|info| rules.allows(instance, agent, info)) {
             return Some(Obstacle::Constraint);
         }
+        let Some(wanted) = homes::needs(next, spec, free) else {
+            return Some(Obstacle::Scarce("disk"));
+        };
         let scarce = ["cpus", "mem", "disk", "gpus"];
         let mut scarce = scarce.into_iter();
         let scarce = scarce.find(|name| reserved::amount(free, name, spec) < wanted.scalar(name));
