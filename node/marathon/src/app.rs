@@ -14,6 +14,7 @@ use shoal_api::service::{
 use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
 
+use crate::enums::{OF_APPS, canonical};
 use crate::fields::{Fields, Mistakes, number};
 use crate::limits::{INSTANCES, PORTS, URIS};
 use crate::mappings::leave_networks;
@@ -46,17 +47,19 @@ pub fn merge(old: &ServiceSpec, given: &Map<String, Value>) -> Map<String, Value
     let mut merged = stored(old);
     merged.insert("instances".to_owned(), json!(old.instances));
     leave_networks(&mut merged, given);
-    for (key, value) in given.iter().filter(|(_, value)| !value.is_null()) {
-        // Who switches from one to the other means that.
+    let given = given.iter().filter(|(_, value)| !value.is_null());
+    // A field replaces its stored alternative. Alternatives that are sent together are validated together.
+    for (key, value) in given.clone() {
+        let is_empty = value == "" || *value == json!([]);
         match key.as_str() {
-            "cmd" => drop(merged.remove("args")),
-            "args" => drop(merged.remove("cmd")),
+            "cmd" if !is_empty => drop(merged.remove("args")),
+            "args" if !is_empty => drop(merged.remove("cmd")),
             "uris" => drop(merged.remove("fetch")),
             "ports" => drop(merged.remove("portDefinitions")),
             _ => {}
         }
-        merged.insert(key.clone(), value.clone());
     }
+    merged.extend(given.map(|(key, value)| (key.clone(), value.clone())));
     merged
 }
 
@@ -115,7 +118,7 @@ impl App {
     /// Everything that is wrong with it, at once.
     pub fn read(id: ServiceId, given: &Map<String, Value>, path: &str) -> Result<App, Problem> {
         let mut mistakes = Mistakes::default();
-        let given = into_labels(given);
+        let given = canonical(into_labels(given), OF_APPS);
         let fields = Fields::new(&given, path);
         let last = id.as_str().rsplit('/').next().unwrap_or_default();
         if RESERVED.contains(&last) {
@@ -309,6 +312,7 @@ impl Reader<'_> {
     }
 
     fn ports_in(&mut self, networks: &[Network]) -> Vec<ServicePort> {
+        self.check_legacy_ports(networks);
         match networks {
             [] => self.ports(),
             own => self.mappings(own),
@@ -322,10 +326,6 @@ impl Reader<'_> {
             .unwrap_or(false);
         self.put("requirePorts", json!(fixed));
         let given = self.fields.get("portDefinitions");
-        if given.is_some() && self.fields.get("ports").is_some() {
-            let why = "cannot specify both ports and port definitions";
-            self.mistakes.of_rule(&self.fields.at("ports"), why);
-        }
         let (mut ports, mut shown) = (Vec::new(), Vec::new());
         let mut push = |port: u64, name: Option<&str>, protocol: &str, labels: Value| {
             ports.push(ServicePort {
@@ -422,7 +422,7 @@ impl Reader<'_> {
     pub(crate) fn uris(&mut self, name: &str) -> Vec<Uri> {
         let (mut uris, mut shown) = (Vec::new(), Vec::new());
         let legacy = self.fields.texts("uris", self.mistakes);
-        if !legacy.is_empty() && self.fields.get(name).is_some() {
+        if !legacy.is_empty() && self.fields.get(name).is_some_and(|all| *all != json!([])) {
             let why = "cannot specify both uris and fetch fields";
             self.mistakes.of_rule(&self.fields.at("uris"), why);
         }
@@ -840,5 +840,54 @@ mod tests {
         assert_eq!(absolute("/a/b", "../c"), "/a/c");
         assert_eq!(absolute("", "/x//y/"), "/x/y");
         assert_eq!(absolute("/a", "../../.."), "/");
+    }
+
+    #[test]
+    fn an_update_loses_no_field_to_its_alternative() {
+        let (ports, fetch) = (
+            json!([{ "port": 7001, "protocol": "udp" }]),
+            json!([{ "uri": "/a" }]),
+        );
+        let app =
+            read(json!({ "id": "/web", "cmd": "a", "portDefinitions": ports, "fetch": fetch }));
+        let app = app.unwrap();
+        let update = |given: Value| {
+            let merged = merge(&app.spec, given.as_object().unwrap());
+            App::read(app.id.clone(), &merged, "").map_err(|problem| problem.to_json().to_string())
+        };
+        for unchanged in [
+            json!({ "ports": [7001], "portDefinitions": ports }),
+            json!({ "uris": [], "fetch": fetch }),
+            json!({ "args": [] }),
+            json!({ "networks": [{ "mode": "HOST" }], "ipAddress": {} }),
+        ] {
+            assert_eq!(update(unchanged.clone()).as_ref(), Ok(&app), "{unchanged}");
+        }
+        let args = update(json!({ "cmd": "", "args": ["b"] })).unwrap();
+        assert_eq!(stored(&args.spec)["args"], json!(["b"]));
+        assert_eq!(
+            update(json!({ "ports": [7002] })).unwrap().spec.ports[0].port,
+            7002
+        );
+        let legacy = update(json!({ "uris": ["/b"], "fetch": [] })).unwrap();
+        assert_eq!(&*legacy.spec.task.uris[0].value, "/b");
+        for (given, why) in [
+            (
+                json!({ "ports": [], "portDefinitions": ports }),
+                "both ports",
+            ),
+            (
+                json!({ "ports": [7002], "portDefinitions": ports }),
+                "both ports",
+            ),
+            (json!({ "uris": ["/b"], "fetch": fetch }), "both uris"),
+            (
+                json!({ "cmd": "a", "args": ["b"] }),
+                "one of 'cmd' or 'args'",
+            ),
+        ] {
+            let refusal = update(given).unwrap_err();
+            assert!(refusal.contains(why), "{refusal}");
+        }
     }
 }

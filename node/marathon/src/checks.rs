@@ -66,10 +66,7 @@ impl Reader<'_> {
         let protocol = fields.text("protocol", self.mistakes).unwrap_or("HTTP");
         let index = fields.whole("portIndex", PORTS as u64, self.mistakes);
         let number = fields.whole("port", u16::MAX.into(), self.mistakes);
-        let port = match number {
-            Some(number) => ProbePort::Number(number as u16),
-            None => ProbePort::Index(index.unwrap_or(0) as u16),
-        };
+        let port = probe_port(number, index);
         let probe = self.probe(fields, protocol, port);
         self.check_port(&probe, ports, path);
         let mut pace = self.pace(fields, (15, 60, 20));
@@ -173,15 +170,16 @@ impl Reader<'_> {
         let how = Fields::new(object, &inner);
         let number = how.whole("port", u16::MAX.into(), self.mistakes);
         let index = how.whole("portIndex", PORTS as u64, self.mistakes);
-        let port = match number {
-            Some(number) => ProbePort::Number(number as u16),
-            None => ProbePort::Index(index.unwrap_or(0) as u16),
-        };
+        let port = probe_port(number, index);
         let probe = match kind {
             "exec" => ServiceProbe::Command(self.words(how)?),
             "tcp" => ServiceProbe::Tcp { port },
             _ => {
                 let scheme = how.text("scheme", self.mistakes).unwrap_or("HTTP");
+                if scheme != "HTTPS" && !scheme.eq_ignore_ascii_case("HTTP") {
+                    self.mistakes
+                        .of_type(&how.at("scheme"), "error.unknown.enum.literal");
+                }
                 let path = how.text("path", self.mistakes).unwrap_or("/");
                 by_http(scheme, port, path)
             }
@@ -239,9 +237,17 @@ impl Reader<'_> {
             let why = format!("No port definition reference for portName {name}");
             self.mistakes.of_rule(&fields.at("portName"), why);
         }
-        let statuses = fields.list("httpStatusCodesForReady", self.mistakes).iter();
-        let statuses = statuses.filter_map(|status| u16::try_from(status.as_u64()?).ok());
+        let given = fields.list("httpStatusCodesForReady", self.mistakes);
+        let statuses = given
+            .iter()
+            .filter_map(|status| u16::try_from(status.as_u64()?).ok());
         let mut statuses: Vec<u16> = statuses.collect();
+        if statuses.len() < given.len() {
+            self.mistakes.of_type(
+                &fields.at("httpStatusCodesForReady"),
+                "error.expected.jsnumber",
+            );
+        }
         if statuses.is_empty() {
             statuses.push(200);
         }
@@ -260,6 +266,14 @@ impl Reader<'_> {
         };
         self.put("readinessChecks", json!([object]));
         Some(readiness)
+    }
+}
+
+/// Port 0 counts as absent: nothing can listen on it.
+fn probe_port(number: Option<u64>, index: Option<u64>) -> ProbePort {
+    match number {
+        None | Some(0) => ProbePort::Index(index.unwrap_or(0) as u16),
+        Some(number) => ProbePort::Number(number as u16),
     }
 }
 
@@ -344,5 +358,27 @@ mod tests {
         let spec = App::read_named(app.as_object().unwrap()).unwrap().spec;
         let hosts = spec.health.iter().map(|check| check.host.to_string());
         assert_eq!(hosts.collect::<Vec<_>>(), ["::1", "127.0.0.1"]);
+    }
+
+    #[test]
+    fn no_value_of_a_check_is_replaced_by_a_default() {
+        let read = |name: &str, value: Value| {
+            let app = json!({ "id": "/a", "cmd": "x", name: value });
+            App::read_named(app.as_object().unwrap()).map(|app| app.spec)
+        };
+        assert!(read("check", json!({ "http": { "scheme": "TLS" } })).is_err());
+        let ready = json!([{ "portName": "default", "httpStatusCodesForReady": ["204"] }]);
+        assert!(read("readinessChecks", ready).is_err());
+        let spec = read(
+            "healthChecks",
+            json!([{ "protocol": "TCP", "port": 0, "portIndex": 0 }]),
+        )
+        .unwrap();
+        assert_eq!(
+            spec.health[0].probe,
+            ServiceProbe::Tcp {
+                port: ProbePort::Index(0)
+            }
+        );
     }
 }

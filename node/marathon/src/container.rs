@@ -21,6 +21,7 @@ use crate::app::{Reader, TASK, of_labels};
 use crate::checks::{by_http, seconds};
 use crate::fields::{Fields, Mistakes};
 use crate::secrets::{Sources, demand};
+use crate::volumes::mount_point;
 
 /// What a container has of its pod.
 pub(crate) struct Around<'a> {
@@ -44,8 +45,8 @@ pub(crate) struct Around<'a> {
 pub(crate) enum Volume {
     /// A folder that its containers share. It is there as long as they are, unless the pod keeps it.
     Shared,
-    /// What is at this path of the machine.
-    Host(Arc<str>),
+    /// A path on the host, or in the sandbox of the container.
+    Host(Mount),
     /// A secret of this source.
     Secret(Arc<str>),
 }
@@ -114,7 +115,11 @@ impl Reader<'_> {
     }
 
     fn container_name(&mut self) -> Arc<str> {
-        let name = name_of(self.fields, self.mistakes).unwrap_or_default();
+        // Published definitions use upper-case letters here, which a task id can hold.
+        let given = self.fields.get("name").and_then(Value::as_str);
+        let given = given.filter(|name| is_name(&name.to_ascii_lowercase()));
+        let name = given.or_else(|| name_of(self.fields, self.mistakes));
+        let name = name.unwrap_or_default();
         let any = InstanceId {
             service: 0,
             number: 0,
@@ -277,11 +282,15 @@ impl Reader<'_> {
             };
             let at = fields.text("mountPath", self.mistakes).unwrap_or_default();
             let read_only = fields.flag("readOnly", self.mistakes).unwrap_or(false);
-            let inside = at.strip_prefix('/').unwrap_or(at);
-            let is_plain = |part: &str| !matches!(part, "" | "." | "..");
+            let at = match mount_point(at) {
+                Ok(at) => at,
+                Err(why) => {
+                    self.mistakes.of_rule(&fields.at("mountPath"), why);
+                    continue;
+                }
+            };
             let why = match volume {
-                _ if !inside.split('/').all(is_plain) => "must be a path without '.' and '..'",
-                Volume::Shared if inside != at && !has_image => {
+                Volume::Shared if at.starts_with('/') && !has_image => {
                     "must be relative without an image: what is shared is a folder in the sandbox of each container"
                 }
                 Volume::Shared if read_only => {
@@ -299,11 +308,11 @@ impl Reader<'_> {
                     });
                     continue;
                 }
-                Volume::Host(path) => {
+                Volume::Host(what) => {
                     mounted.push(Mounted {
                         at: Arc::from(at),
                         read_only,
-                        what: Mount::Host(Arc::clone(path)),
+                        what: what.clone(),
                     });
                     continue;
                 }

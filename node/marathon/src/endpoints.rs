@@ -1,5 +1,6 @@
 //! Where the containers of a pod listen: on ports of their machine, or in networks that are their pod's own. Source: 5.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -19,7 +20,7 @@ impl Reader<'_> {
         for (object, path) in self.fields.objects("endpoints", self.mistakes) {
             let fields = Fields::new(object, &path);
             let name = name_of(fields, self.mistakes).unwrap_or_default();
-            let transports = self.transports(fields);
+            let transports = self.transports(fields, !networks.is_empty());
             let port = match networks {
                 [] => self.machine_port(fields),
                 own => self.network_port(fields, own, transports),
@@ -100,26 +101,34 @@ impl Reader<'_> {
         }
     }
 
-    /// By which protocols an endpoint is reached; by TCP if it does not say.
-    fn transports(&mut self, fields: Fields<'_, '_>) -> Vec<Transport> {
+    /// The transports of an endpoint. Any name is a valid protocol; one such as `http` runs over TCP, the default.
+    fn transports(&mut self, fields: Fields<'_, '_>, is_mapped: bool) -> Vec<Transport> {
+        const OTHER_TRANSPORTS: [&str; 4] = ["dccp", "icmp", "sctp", "udplite"];
         let (words, at) = (
             fields.texts("protocol", self.mistakes),
             fields.at("protocol"),
         );
-        let named = words.iter().flat_map(|words| words.split(','));
-        let named: Vec<Option<Transport>> = named.map(Transport::named).collect();
-        if named.contains(&None) {
-            self.mistakes.of_type(&at, "error.unknown.enum.literal");
-        }
-        let mut all: Vec<Transport> = named.into_iter().flatten().collect();
-        all.sort_unstable();
-        if all.windows(2).any(|pair| pair[0] == pair[1]) {
+        let names = words.iter().flat_map(|words| words.split(','));
+        let names: Vec<String> = names.map(|name| name.trim().to_ascii_lowercase()).collect();
+        if has_twins(names.iter()) {
             let why = "Duplicate protocols within the same endpoint are not allowed";
             self.mistakes.of_rule(&at, why);
         }
+        if is_mapped
+            && names
+                .iter()
+                .any(|name| OTHER_TRANSPORTS.contains(&name.as_str()))
+        {
+            let why = "only TCP and UDP ports can be mapped; use host networking";
+            self.mistakes.of_rule(&at, why);
+        }
+        let all = names
+            .iter()
+            .map(|name| Transport::named(name).unwrap_or(Transport::Tcp));
+        let all: BTreeSet<Transport> = all.collect();
         match all.is_empty() {
             true => vec![Transport::Tcp],
-            false => all,
+            false => all.into_iter().collect(),
         }
     }
 
@@ -198,7 +207,7 @@ mod tests {
     #[test]
     fn containers_listen_in_the_networks_of_their_pod() {
         let bridge = json!({ "mode": "container/bridge" });
-        let http = json!({ "name": "http", "containerPort": 80 });
+        let http = json!({ "name": "http", "containerPort": 80, "protocol": ["http", "grpc"] });
         let dns = json!({ "name": "dns", "containerPort": 53, "hostPort": 5353, "protocol": ["udp", "tcp"] });
         let app = read(bridge, [http.clone(), dns.clone()]).unwrap();
         assert_eq!(app.spec.networks, [Network::default()]);
@@ -254,7 +263,7 @@ mod tests {
             (
                 &far,
                 json!({ "name": "a", "containerPort": 1, "protocol": ["icmp"] }),
-                "enum.literal",
+                "only TCP and UDP",
             ),
             (
                 &far,

@@ -120,7 +120,9 @@ fn read<'a>(
     let needs = match update.list(given, "dependencies", at)? {
         None => None,
         Some(needs) => {
-            let needs = needs.into_iter().filter_map(Unparsed::string);
+            let needs: Option<Vec<_>> = needs.into_iter().map(Unparsed::string).collect();
+            let not_strings = || types(&format!("{at}/dependencies"), "error.expected.jsstring");
+            let needs = needs.ok_or_else(not_strings)?.into_iter();
             // Source: Marathon: a sibling is `../sibling`.
             let needs = needs.map(|need| needed(path, &need).map(Arc::from));
             let needs: Result<Vec<Arc<str>>, String> = needs.collect();

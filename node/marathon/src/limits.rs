@@ -18,6 +18,8 @@ pub const QUERY_BYTES: usize = 4096;
 pub const VOLUMES: usize = 20;
 /// Size of one persistent volume, in MB.
 pub const SIZE: u64 = 1 << 40;
+/// Constraints on the disk of one persistent volume.
+pub const DISK_CONSTRAINTS: usize = 8;
 /// Levels of nested groups in one request.
 pub const DEPTH: usize = 32;
 /// Validation errors that one refusal lists; the rest are omitted.

@@ -7,25 +7,50 @@ use shoal_api::network::{Mapping, Network, Outside, Transport};
 use shoal_api::service::ServicePort;
 
 use crate::app::Reader;
+use crate::endpoints::has_twins;
 use crate::fields::Fields;
 use crate::limits::PORTS;
 
-/// What a client that names other networks does not mean any more: the ports that an app had in those before.
+/// Prepares an update that names networks: removes the stored networks, and the stored ports that do not apply to the
+/// new ones.
 pub(crate) fn leave_networks(merged: &mut Map<String, Value>, given: &Map<String, Value>) {
-    let is_given = |name: &str| given.get(name).is_some_and(|value| !value.is_null());
-    let older = given.get("container");
-    let older = older.is_some_and(|container| container["docker"]["network"].is_string());
-    let is_named = is_given("networks") && given.get("networks") != merged.get("networks");
-    if !(is_named || is_given("ipAddress") || older) {
-        return;
-    }
+    let field = |name: &str| given.get(name).unwrap_or(&Value::Null);
+    let is_host = |mode: &Value| {
+        mode.as_str()
+            .is_some_and(|mode| mode.eq_ignore_ascii_case("host"))
+    };
+    let docker = &field("container")["docker"]["network"];
+    let has_address = field("ipAddress")
+        .as_object()
+        .is_some_and(|address| !address.is_empty());
+    let networks = field("networks").as_array();
+    let joins_host = match networks.and_then(|all| all.first()) {
+        Some(first) => is_host(&first["mode"]),
+        None if docker.as_str().is_some_and(|mode| !mode.is_empty()) => is_host(docker),
+        None if has_address => false,
+        None if networks.is_some() => true,
+        None => return,
+    };
     merged.remove("networks");
-    merged.remove("portDefinitions");
-    let container = merged.get_mut("container");
-    if let Some(container) = container.and_then(Value::as_object_mut) {
+    if !joins_host {
+        merged.remove("portDefinitions");
+    }
+    let has_discovery = discovery_ports(field("ipAddress")).is_some();
+    if (joins_host || has_discovery)
+        && let Some(Value::Object(container)) = merged.get_mut("container")
+    {
         container.remove("portMappings");
     }
 }
+
+/// The ports in the legacy `ipAddress.discovery`, if there are any.
+fn discovery_ports(address: &Value) -> Option<&Value> {
+    let ports = &address["discovery"]["ports"];
+    (!ports.is_null() && *ports != json!([])).then_some(ports)
+}
+
+/// A port mapping as it was written, and its path in the document.
+type Written = (Map<String, Value>, String);
 
 impl Reader<'_> {
     /// An app in the network of its machine has ports of that only.
@@ -39,39 +64,74 @@ impl Reader<'_> {
         }
     }
 
+    /// The legacy `ports` may accompany `portDefinitions` only with the same numbers.
+    pub(crate) fn check_legacy_ports(&mut self, networks: &[Network]) {
+        let list = |name: &str| self.fields.get(name).and_then(Value::as_array);
+        let (Some(ports), Some(definitions)) = (list("ports"), list("portDefinitions")) else {
+            return;
+        };
+        let numbers = definitions
+            .iter()
+            .map(|one| one["port"].as_f64().or(Some(0.0)));
+        let is_unused = definitions.is_empty() && !networks.is_empty();
+        if !is_unused && !numbers.eq(ports.iter().map(Value::as_f64)) {
+            let why = "cannot specify both ports and port definitions";
+            self.mistakes.of_rule(&self.fields.at("ports"), why);
+        }
+    }
+
+    /// The port mappings, from whichever of the current and the two legacy fields has them.
+    fn written_mappings(&mut self, container: Fields<'_, '_>) -> Vec<Written> {
+        let (nothing, inner) = (Map::new(), container.at("docker"));
+        let docker = container.object("docker", self.mistakes);
+        let docker = Fields::new(docker.unwrap_or(&nothing), &inner);
+        let mut all = cloned(container.objects("portMappings", self.mistakes));
+        let older = cloned(docker.objects("portMappings", self.mistakes));
+        if !all.is_empty() && !older.is_empty() {
+            let why = "cannot specify both portMappings and docker.portMappings";
+            self.mistakes.of_rule(&self.fields.at("container"), why);
+        }
+        all.extend(older);
+        if let Some(ports) = self.fields.get("ipAddress").and_then(discovery_ports) {
+            let at = self.fields.at("ipAddress/discovery");
+            if !all.is_empty() {
+                let why =
+                    "container.portMappings and ipAddress.discovery.ports must not both be set";
+                self.mistakes.of_rule(&at, why);
+            }
+            let discovery = Map::from_iter([("ports".to_owned(), ports.clone())]);
+            all = cloned(Fields::new(&discovery, &at).objects("ports", self.mistakes));
+            for (port, _) in &mut all {
+                let number = port.remove("number").unwrap_or_default();
+                port.insert("containerPort".to_owned(), number);
+            }
+        }
+        let path = |at: usize| container.at(&format!("portMappings({at})"));
+        let has_list = container
+            .get("portMappings")
+            .or(docker.get("portMappings"))
+            .is_some();
+        if all.is_empty() && !has_list {
+            all.push((
+                Map::from_iter([("name".to_owned(), json!("default"))]),
+                path(0),
+            ));
+        }
+        // As in Marathon, port definitions only set the minimum number of mappings.
+        let counts =
+            ["portDefinitions", "ports"].map(|name| self.fields.list(name, self.mistakes).len());
+        let least = counts[0].max(counts[1]).min(PORTS + 1);
+        all.extend((all.len()..least).map(|at| (Map::new(), path(at))));
+        all
+    }
+
     /// The ports of an app in these networks.
     pub(crate) fn mappings(&mut self, networks: &[Network]) -> Vec<ServicePort> {
-        // Service ports of an older form stand here, too, and are those of the mappings.
-        if self
-            .fields
-            .get("portDefinitions")
-            .is_some_and(|ports| *ports != json!([]))
-        {
-            let why = "portDefinitions are only allowed with host-networking";
-            self.mistakes
-                .of_rule(&self.fields.at("portDefinitions"), why);
-        }
         let is_bridge = networks.iter().any(|network| network.name.is_none());
         let (nothing, path) = (Map::new(), self.fields.at("container"));
         let container = self.fields.object("container", self.mistakes);
         let container = Fields::new(container.unwrap_or(&nothing), &path);
-        let docker = container.object("docker", self.mistakes);
-        let inner = container.at("docker");
-        let docker = Fields::new(docker.unwrap_or(&nothing), &inner);
-        let (own, older) = (container.get("portMappings"), docker.get("portMappings"));
-        if own.is_some() && older.is_some() {
-            let why = "cannot specify both portMappings and docker.portMappings";
-            self.mistakes.of_rule(&path, why);
-        }
-        let given = match (own, older) {
-            (None, None) => {
-                let one = json!({ "name": "default" });
-                let one = one.as_object().cloned().unwrap_or_default();
-                vec![(one, container.at("portMappings(0)"))]
-            }
-            (Some(_), _) => cloned(container.objects("portMappings", self.mistakes)),
-            (None, Some(_)) => cloned(docker.objects("portMappings", self.mistakes)),
-        };
+        let given = self.written_mappings(container);
         let (mut ports, mut shown) = (Vec::new(), Vec::new());
         for (object, path) in &given {
             let (port, text) = self.mapping(Fields::new(object, path), networks, is_bridge);
@@ -180,13 +240,16 @@ impl Reader<'_> {
             self.mistakes.of_rule(at, "Port names must be unique.");
         }
         let outside = ports.iter().filter_map(|port| match port.outside() {
-            Outside::Number(port) => Some(port),
+            Outside::Number(number) => Some((number, port.mapping.as_ref()?)),
             Outside::Any | Outside::Nothing => None,
         });
-        let mut outside: Vec<u16> = outside.collect();
-        outside.sort_unstable();
-        if outside.windows(2).any(|pair| pair[0] == pair[1]) {
-            let why = "a port of the machine leads to one place: hostPort must be unique";
+        let outside = outside.flat_map(|(number, mapping)| {
+            let transports = Transport::ALL.into_iter();
+            let used = transports.filter(move |one| mapping.transports.contains(one));
+            used.map(move |transport| (number, transport))
+        });
+        if has_twins(outside) {
+            let why = "hostPort must be unique for each protocol";
             self.mistakes.of_rule(at, why);
         }
         if ports.len() > PORTS {
@@ -206,7 +269,7 @@ pub(crate) fn of_host_port(port: Option<u16>) -> Outside {
 }
 
 /// Objects with their paths, as one that stands for nothing has to be among them.
-fn cloned(objects: Vec<(&Map<String, Value>, String)>) -> Vec<(Map<String, Value>, String)> {
+fn cloned(objects: Vec<(&Map<String, Value>, String)>) -> Vec<Written> {
     let objects = objects.into_iter();
     objects
         .map(|(object, path)| (object.clone(), path))
@@ -296,12 +359,66 @@ mod tests {
                 "not allowed with host-networking",
             ),
             (
-                json!({ "networks": two, "portDefinitions": [{}] }),
-                "only allowed with host-networking",
+                bridged(
+                    json!([{ "hostPort": 1, "protocol": "udp,tcp" }, { "hostPort": 1, "protocol": "UDP" }]),
+                ),
+                "hostPort must be unique",
             ),
         ] {
             let told = read(app.clone()).unwrap_err();
             assert!(told.contains(why), "{app}: {told}");
         }
+    }
+
+    #[test]
+    fn legacy_fields_become_mappings() {
+        let inside = |app: &App| -> Vec<u16> {
+            let mappings = app
+                .spec
+                .ports
+                .iter()
+                .filter_map(|port| port.mapping.as_ref());
+            mappings.map(|mapping| mapping.inside).collect()
+        };
+        let plain = bridged(json!([{ "containerPort": 80 }]));
+        let mut given = plain.clone();
+        given["portDefinitions"] = json!([{ "port": 10_004 }]);
+        assert_eq!(read(given.clone()), read(plain));
+        given["portDefinitions"] = json!([{}, {}]);
+        assert_eq!(inside(&read(given).unwrap()), [80, 0]);
+        let discovery = json!({ "ports": [{ "name": "rpc", "number": 9090 }] });
+        let app =
+            read(json!({ "ipAddress": { "networkName": "far", "discovery": discovery } })).unwrap();
+        assert_eq!(
+            (inside(&app), outside(&app)),
+            (vec![9090], vec![Outside::Nothing])
+        );
+        assert_eq!(app.spec.ports[0].name.as_deref(), Some("rpc"));
+    }
+
+    #[test]
+    fn tcp_and_udp_share_a_host_port() {
+        let both = json!([{ "hostPort": 5300 }, { "hostPort": 5300, "protocol": "udp" }]);
+        assert_eq!(
+            outside(&read(bridged(both)).unwrap()),
+            [Outside::Number(5300); 2]
+        );
+    }
+
+    #[test]
+    fn an_update_keeps_the_ports_that_apply_to_its_network() {
+        let update = |app: Value, given: Value| {
+            let app = read(app).unwrap();
+            let merged = merge(&app.spec, given.as_object().unwrap());
+            App::read(app.id, &merged, "").unwrap().spec.ports[0].port
+        };
+        let host = json!({ "portDefinitions": [{ "port": 10_200 }] });
+        let image = json!({ "container": { "docker": { "image": "b", "network": "HOST" } } });
+        assert_eq!(update(host, image), 10_200);
+        let bridge = bridged(json!([{ "servicePort": 10_300 }]));
+        assert_eq!(
+            update(bridge, json!({ "networks": [{ "name": "far" }] })),
+            10_300
+        );
     }
 }

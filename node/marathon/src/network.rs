@@ -9,8 +9,9 @@ use shoal_api::network::Network;
 use crate::app::Reader;
 use crate::fields::Fields;
 
-/// Source: Marathon.
-const NAMELESS: &str = "Network name must be specified when container network is selected.";
+/// The container network of a definition that names none, like Marathon's `--default_network_name`. It is the default
+/// name of an agent's own bridge.
+const DEFAULT_NETWORK: &str = "mesos-bridge";
 
 fn network(name: Option<&str>, labels: &[(&str, &str)]) -> Network {
     let labels = labels.iter();
@@ -43,12 +44,22 @@ fn show(asked: &Asked) -> Value {
 /// A network as it was written; that of the machine has no [`Network`].
 type Asked = Option<Network>;
 
+/// The supported values of `container.docker.network`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DockerNetwork {
+    Host,
+    Bridge,
+    User,
+}
+
 impl Reader<'_> {
     /// Those that instances have for themselves; none if that of their machine will do.
     pub(crate) fn networks(&mut self) -> Vec<Network> {
         let mut asked = self.asked_networks();
-        if asked.is_empty() {
-            asked = self.older_networks();
+        let docker = self.docker_network();
+        match asked.is_empty() {
+            true => asked = self.older_networks(docker),
+            false => self.check_older_networks(docker, &asked),
         }
         let own = self.joined_networks(asked);
         if own.is_empty() {
@@ -114,12 +125,7 @@ impl Reader<'_> {
                     }
                     asked.push(Some(network(None, &labels)));
                 }
-                "container" => {
-                    if name.is_none() {
-                        self.mistakes.of_rule(&at, NAMELESS);
-                    }
-                    asked.push(Some(network(Some(name.unwrap_or_default()), &labels)));
-                }
+                "container" => asked.push(Some(network(name.or(Some(DEFAULT_NETWORK)), &labels))),
                 _ => self
                     .mistakes
                     .of_type(&fields.at("mode"), "error.unknown.enum.literal"),
@@ -128,46 +134,85 @@ impl Reader<'_> {
         asked
     }
 
-    /// The same in older words: how a Docker container is connected, and that a task has an address.
-    fn older_networks(&mut self) -> Vec<Asked> {
-        let container = self.fields.get("container");
-        let mode = container.and_then(|container| container["docker"]["network"].as_str());
-        let address = self.fields.object("ipAddress", self.mistakes);
-        let address = address.filter(|address| !address.is_empty());
-        match mode {
-            Some("BRIDGE") => return vec![Some(Network::default())],
+    /// The legacy `container.docker.network`.
+    fn docker_network(&mut self) -> Option<DockerNetwork> {
+        let at = self.fields.at("container/docker/network");
+        let given = &self.fields.get("container")?["docker"]["network"];
+        match given.as_str() {
+            Some("HOST") => return Some(DockerNetwork::Host),
+            Some("BRIDGE") => return Some(DockerNetwork::Bridge),
+            Some("USER") => return Some(DockerNetwork::User),
             Some("NONE") => {
-                let at = self.fields.at("container/docker/network");
                 let why =
                     "NONE is not supported here: set CONTAINER_ISOLATION to network/none in env";
                 self.mistakes.of_rule(&at, why);
-                return Vec::new();
             }
-            Some("USER") => {}
-            Some(_) | None if address.is_none() => return Vec::new(),
-            Some(_) | None => {}
+            None if given.is_null() => {}
+            Some("") => {}
+            Some(_) => self.mistakes.of_type(&at, "error.unknown.enum.literal"),
+            None => self.mistakes.of_type(&at, "error.expected.jsstring"),
+        }
+        None
+    }
+
+    /// The legacy fields may accompany `networks` only if they name the same network.
+    fn check_older_networks(&mut self, docker: Option<DockerNetwork>, asked: &[Asked]) {
+        let current = match asked.iter().flatten().next() {
+            None => DockerNetwork::Host,
+            Some(network) if network.name.is_none() => DockerNetwork::Bridge,
+            Some(_) => DockerNetwork::User,
+        };
+        if docker.is_some_and(|docker| docker != current) {
+            let why = "must not specify both container.docker.network and networks";
+            self.mistakes
+                .of_rule(&self.fields.at("container/docker/network"), why);
+        }
+        let name = self
+            .fields
+            .get("ipAddress")
+            .and_then(|address| address["networkName"].as_str());
+        let mut networks = asked.iter().flatten();
+        if name.is_some_and(|name| !name.is_empty())
+            && !networks.any(|one| one.name.as_deref() == name)
+        {
+            let why = "must not specify both networks and ipAddress";
+            self.mistakes.of_rule(&self.fields.at("ipAddress"), why);
+        }
+    }
+
+    /// The networks that the legacy fields `container.docker.network` and `ipAddress` ask for.
+    fn older_networks(&mut self, docker: Option<DockerNetwork>) -> Vec<Asked> {
+        let address = self.fields.object("ipAddress", self.mistakes);
+        let address = address.filter(|address| !address.is_empty());
+        match docker {
+            Some(DockerNetwork::Bridge) => return vec![Some(Network::default())],
+            Some(DockerNetwork::Host) => return Vec::new(),
+            None if address.is_none() => return Vec::new(),
+            Some(DockerNetwork::User) | None => {}
         }
         let (nothing, path) = (Map::new(), self.fields.at("ipAddress"));
         let fields = Fields::new(address.unwrap_or(&nothing), &path);
-        for name in ["groups", "discovery"] {
-            let is_empty = |value: &Value| *value == json!([]) || *value == json!({});
-            if fields.get(name).is_some_and(|value| !is_empty(value)) {
-                let why = "is not supported: ports stand in container.portMappings";
-                self.mistakes.of_rule(&fields.at(name), why);
-            }
-        }
         let labels = fields.table("labels", self.mistakes);
         let name = fields.text("networkName", self.mistakes);
-        if name.is_none() {
-            self.mistakes.of_rule(&path, NAMELESS);
-        }
-        vec![Some(network(Some(name.unwrap_or_default()), &labels))]
+        let name = name.filter(|name| !name.is_empty());
+        vec![Some(network(name.or(Some(DEFAULT_NETWORK)), &labels))]
     }
 
-    /// A container that asks for nothing is a plain process; any other is refused for what it asks.
+    /// Checks the keys of `container`. Like Marathon, it ignores unknown keys unless one could be a misspelled image.
     pub(crate) fn container(&mut self) {
         let given = self.fields.object("container", self.mistakes);
         let nothing = Map::new();
+        let path = self.fields.at("container");
+        let fields = Fields::new(given.unwrap_or(&nothing), &path);
+        let kind = fields
+            .get("type")
+            .and_then(Value::as_str)
+            .unwrap_or("DOCKER");
+        let has_image = fields.get("docker").is_some();
+        if !has_image && !["DOCKER", "MESOS", ""].contains(&kind) {
+            self.mistakes
+                .of_type(&fields.at("type"), "error.unknown.enum.literal");
+        }
         for (key, value) in given.unwrap_or(&nothing) {
             let is_empty = match value {
                 Value::Null => true,
@@ -179,7 +224,14 @@ impl Reader<'_> {
                 _ if is_empty => continue,
                 // They have an image, or none, and networks.
                 "type" | "docker" | "portMappings" | "volumes" => continue,
-                _ => "is not supported so far: apps run as processes of their agent",
+                "linuxInfo" => "is not supported so far: apps run as processes of their agent",
+                "appc" => {
+                    "appc images are not supported; use a Docker or OCI image in container.docker"
+                }
+                _ if has_image || kind == "MESOS" => continue,
+                _ => {
+                    "is an unknown key, and the container has no image; set container.docker.image"
+                }
             };
             let at = format!("{}/{key}", self.fields.at("container"));
             self.mistakes.of_rule(&at, why);
@@ -222,14 +274,11 @@ mod tests {
                 json!([{ "mode": "container/bridge" }, { "name": "x" }]),
                 "single bridge",
             ),
-            (json!([{ "mode": "container" }]), "must be specified"),
         ] {
             let told = told("networks", networks.clone());
             assert!(told.contains(why), "{networks}: {told}");
         }
         assert_eq!(told("ipAddress", json!({})), "");
-        let address = told("ipAddress", json!({ "groups": ["x"] }));
-        assert!(address.contains("/ipAddress/groups"), "{address}");
     }
 
     #[test]
@@ -269,6 +318,60 @@ mod tests {
         ] {
             let told = told("container", container.clone());
             assert!(told.contains(place), "{container}: {told}");
+        }
+    }
+
+    #[test]
+    fn only_the_word_host_selects_the_host_network() {
+        let networks = |network: Value, name: &str, value: Value| {
+            let container = json!({ "docker": { "image": "x", "network": network } });
+            let app = json!({ "id": "/a", "container": container, name: value });
+            let app = App::read_named(app.as_object().unwrap());
+            app.map(|app| app.spec.networks.len()).ok()
+        };
+        let alone = |network: Value| networks(network, "cpus", json!(1));
+        assert_eq!(alone(json!("Bridge")), Some(1));
+        assert_eq!(alone(json!("host")), Some(0));
+        for wrong in [json!("bridged"), json!("none"), json!(["BRIDGE"])] {
+            assert_eq!(alone(wrong.clone()), None, "{wrong}");
+        }
+        let bridge = |mode: &str| networks(json!("BRIDGE"), "networks", json!([{ "mode": mode }]));
+        assert_eq!(
+            (bridge("container/bridge"), bridge("host")),
+            (Some(1), None)
+        );
+        let address = json!({ "networkName": "far" });
+        assert_eq!(networks(json!("HOST"), "ipAddress", address), Some(0));
+    }
+
+    #[test]
+    fn an_unknown_container_key_is_ignored_unless_it_could_be_the_image() {
+        let stray = json!({ "docker": { "image": "x" }, "privileged": true });
+        assert_eq!(told("container", stray), "");
+        for (container, why) in [
+            (json!({ "dokcer": { "image": "x" } }), "has no image"),
+            (
+                json!({ "type": "MESOS", "appc": { "image": "x" } }),
+                "appc images",
+            ),
+            (json!({ "type": "LXC" }), "enum.literal"),
+        ] {
+            let refusal = told("container", container);
+            assert!(refusal.contains(why), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_container_network_without_a_name_is_the_default_one() {
+        let docker = json!({ "docker": { "image": "x", "network": "USER" } });
+        for (name, value) in [
+            ("networks", json!([{ "mode": "container" }])),
+            ("ipAddress", json!({ "groups": ["a"] })),
+            ("container", docker),
+        ] {
+            let app = json!({ "id": "/a", "cmd": "x", name: value });
+            let spec = App::read_named(app.as_object().unwrap()).unwrap().spec;
+            assert_eq!(spec.networks, [network(Some("mesos-bridge"), &[])]);
         }
     }
 }

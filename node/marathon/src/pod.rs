@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
-use shoal_api::holding::{Accepts, Holding, KeptVolume};
+use shoal_api::holding::{Accepts, Holding};
 use shoal_api::pod::{Container, Pod};
 use shoal_api::service::{
     Backoff, Constraint, ServicePort, TaskTemplate, Unreachable, Upgrade, Victim,
@@ -15,8 +15,10 @@ use shoal_api::{Command, Resources, Role, ServiceId, ServiceSpec};
 use crate::app::{App, Reader, config_of, constraint, own_id};
 use crate::container::{Around, Volume, name_of};
 use crate::endpoints::has_twins;
+use crate::enums::{OF_PODS, canonical};
 use crate::fields::{Fields, Mistakes};
 use crate::limits::{CONTAINERS, INSTANCES, VARIABLES_BYTES, VOLUMES};
+use crate::persistent::Persistent;
 use crate::policy::{into_labels, told};
 use crate::problem::Problem;
 use crate::secrets::Sources;
@@ -50,7 +52,7 @@ impl App {
     /// Everything that is wrong with it, at once.
     pub fn read_pod(id: ServiceId, given: &Map<String, Value>, path: &str) -> Result<App, Problem> {
         let mut mistakes = Mistakes::default();
-        let given = into_labels(given);
+        let given = canonical(into_labels(given), OF_PODS);
         let spec = Reader {
             id: &id,
             fields: Fields::new(&given, path),
@@ -99,7 +101,12 @@ impl Reader<'_> {
         let (containers, ports) = self.containers(&around);
         let overhead = self.part("executorResources", |own| own.resources(&EXECUTOR));
         self.put("role", json!("*"));
-        let role = self.role(&kept, &kind);
+        let placement = self.fields.get("scheduling").map(|all| &all["placement"]);
+        let role = self.role(
+            &kept,
+            &kind,
+            placement.map(|all| &all["acceptedResourceRoles"]),
+        );
         let scheduling = self.part("scheduling", |own| own.scheduling(&role, &kept));
         let together = together(&containers, user, &overhead);
         ServiceSpec {
@@ -129,7 +136,7 @@ impl Reader<'_> {
             holding: Holding {
                 role,
                 accepts: scheduling.accepts,
-                volumes: kept,
+                volumes: kept.into_iter().map(|one| one.volume).collect(),
             },
             demands: Vec::new(),
             priority,
@@ -190,7 +197,7 @@ impl Reader<'_> {
     }
 
     /// What containers may have at a path of theirs, and which of it outlives them.
-    fn pod_volumes(&mut self, sources: &Sources) -> (BTreeMap<Arc<str>, Volume>, Vec<KeptVolume>) {
+    fn pod_volumes(&mut self, sources: &Sources) -> (BTreeMap<Arc<str>, Volume>, Vec<Persistent>) {
         let (mut volumes, mut kept) = (BTreeMap::new(), Vec::new());
         let containers = self.fields.get("containers").and_then(Value::as_array);
         let mounts = containers.into_iter().flatten();
@@ -208,17 +215,13 @@ impl Reader<'_> {
             kept.extend(self.persistent(fields, name));
             let secret = fields.get("secret");
             let secret = secret.and_then(|name| self.source(Some(name), sources, &path));
-            let host = fields.text("host", self.mistakes);
-            if host.is_some_and(|host| !host.starts_with('/')) {
-                let why = "must be an absolute path: without it a volume is a folder that the containers share";
-                self.mistakes.of_rule(&fields.at("host"), why);
-            }
+            let host = self.host_path(fields, "host");
             if !used.contains(name) {
                 let why = "volume must be referenced by at least one container";
                 self.mistakes.of_rule(&path, why);
             }
             let volume = match (host, secret) {
-                (Some(host), _) => Volume::Host(Arc::from(host)),
+                (Some(host), _) => Volume::Host(host),
                 (None, Some(secret)) => Volume::Secret(secret),
                 (None, None) => Volume::Shared,
             };
@@ -284,7 +287,7 @@ impl Reader<'_> {
         (all, ports)
     }
 
-    fn scheduling(&mut self, role: &Role, kept: &[KeptVolume]) -> Scheduling {
+    fn scheduling(&mut self, role: &Role, kept: &[Persistent]) -> Scheduling {
         let (constraints, accepts) = self.part("placement", |own| own.placement(role, kept));
         let (mut upgrade, mut unreachable) = (self.upgrade("upgrade"), self.unreachable());
         if !kept.is_empty() {
@@ -301,7 +304,7 @@ impl Reader<'_> {
     }
 
     /// Source: 9, where apps have lists in the place of these objects.
-    fn placement(&mut self, role: &Role, kept: &[KeptVolume]) -> (Vec<Constraint>, Accepts) {
+    fn placement(&mut self, role: &Role, kept: &[Persistent]) -> (Vec<Constraint>, Accepts) {
         let mut read = Vec::new();
         for (object, path) in self.fields.objects("constraints", self.mistakes) {
             let word = |name: &str| object.get(name).cloned().unwrap_or_default();
@@ -354,6 +357,7 @@ fn is_nothing(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use shoal_api::Amount;
+    use shoal_api::holding::KeptVolume;
     use shoal_api::service::{ProbePort, ServiceProbe};
     use shoal_api::task::Demand;
 
@@ -473,7 +477,6 @@ mod tests {
     fn a_pod_takes_what_its_role_may() {
         let mut pod = pod();
         assert_eq!(read(&pod).unwrap().spec.holding, Holding::default());
-        pod["role"] = json!("shop");
         pod["scheduling"]["placement"]["acceptedResourceRoles"] = json!(["shop"]);
         let spec = read(&pod).unwrap().spec;
         assert_eq!(spec.holding.role.as_str(), "shop");
@@ -529,7 +532,7 @@ mod tests {
     #[test]
     fn what_a_container_cannot_have_is_told_at_its_place() {
         are_refused([
-            ("/containers/0/name", json!("A"), "/containers(0)/name"),
+            ("/containers/0/name", json!("a.b"), "/containers(0)/name"),
             (
                 "/containers/0/name",
                 json!("server"),
@@ -601,7 +604,7 @@ mod tests {
             ("/role", json!("a b"), "is no role"),
             (
                 "/scheduling/placement/acceptedResourceRoles",
-                json!(["other"]),
+                json!(["one", "other"]),
                 "/scheduling/placement/acceptedResourceRoles",
             ),
             ("/scaling/kind", json!("auto"), "/scaling/kind"),

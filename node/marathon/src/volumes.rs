@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
-use shoal_api::holding::{Accepts, Holding, KeptVolume};
+use shoal_api::Role;
+use shoal_api::holding::{Accepts, Holding};
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{ServiceKind, Unreachable, Upgrade};
 use shoal_api::task::Demand;
-use shoal_api::{Amount, Role};
 
 use crate::app::Reader;
 use crate::fields::Fields;
-use crate::limits::{SIZE, VOLUMES};
+use crate::limits::VOLUMES;
+use crate::persistent::Persistent;
 use crate::secrets::Sources;
 
 /// The role of those with persistent volumes that name none: nothing can be reserved for everybody. Ours.
@@ -25,7 +26,7 @@ impl Reader<'_> {
     pub(crate) fn volumes(
         &mut self,
         sources: &Sources,
-    ) -> (Vec<KeptVolume>, Vec<Mounted>, Vec<Secret>) {
+    ) -> (Vec<Persistent>, Vec<Mounted>, Vec<Secret>) {
         let (mut kept, mut mounted) = (Vec::new(), Vec::new());
         let (mut secrets, mut shown, mut paths) = (Vec::new(), Vec::new(), Vec::new());
         let Some(container) = self.fields.object("container", self.mistakes) else {
@@ -43,9 +44,13 @@ impl Reader<'_> {
             let Some(at) = self.container_path(fields) else {
                 continue;
             };
-            paths.push(at);
-            let kinds = ["persistent", "hostPath", "secret"].into_iter();
-            let kinds: Vec<&str> = kinds.filter(|kind| fields.get(kind).is_some()).collect();
+            paths.push(at.clone());
+            let at = at.as_str();
+            let kinds = ["external", "persistent", "hostPath", "secret"].into_iter();
+            let is_set = |value: &Value| value != "" && *value != json!({});
+            let kinds: Vec<&str> = kinds
+                .filter(|kind| fields.get(kind).is_some_and(is_set))
+                .collect();
             match kinds[..] {
                 ["persistent"] => kept.extend(self.kept_volume(fields, at)),
                 ["hostPath"] => mounted.extend(self.host_volume(fields, at)),
@@ -56,9 +61,13 @@ impl Reader<'_> {
                         place: SecretPlace::File(Arc::from(at)),
                     }));
                 }
+                ["external", ..] => {
+                    let why = "external volumes (DVDI, CSI) are not supported; use 'persistent', or mount the storage \
+                               on the agents and use 'hostPath'";
+                    self.mistakes.of_rule(&fields.at("external"), why);
+                }
                 _ => {
-                    let why = "must have one of 'persistent', 'hostPath' and 'secret': external volumes are not \
-                               supported";
+                    let why = "must have one of 'persistent', 'hostPath' and 'secret'";
                     self.mistakes.of_rule(&path, why);
                 }
             }
@@ -75,32 +84,34 @@ impl Reader<'_> {
         (kept, mounted, secrets)
     }
 
-    fn container_path<'a>(&mut self, fields: Fields<'a, '_>) -> Option<&'a str> {
+    fn container_path(&mut self, fields: Fields<'_, '_>) -> Option<String> {
         let Some(at) = fields.text("containerPath", self.mistakes) else {
             self.mistakes
                 .of_type(&fields.at("containerPath"), "error.path.missing");
             return None;
         };
-        let at = at.strip_suffix('/').unwrap_or(at);
-        let inside = at.strip_prefix('/').unwrap_or(at);
-        if inside
-            .split('/')
-            .any(|part| matches!(part, "" | "." | ".."))
-        {
-            let why = "must be a path without '.' and '..'";
-            self.mistakes.of_rule(&fields.at("containerPath"), why);
-            return None;
+        let at =
+            mount_point(at).map_err(|why| self.mistakes.of_rule(&fields.at("containerPath"), why));
+        at.ok()
+    }
+
+    /// What a host volume mounts. As in Mesos, a relative path is resolved in the sandbox.
+    pub(crate) fn host_path(&mut self, fields: Fields<'_, '_>, name: &str) -> Option<Mount> {
+        let path = fields.text(name, self.mistakes)?;
+        if path.starts_with('/') {
+            return Some(Mount::Host(Arc::from(path)));
         }
-        Some(at)
+        let parts = components(path).filter(|_| !path.is_empty());
+        if parts.is_none() {
+            let why = "must be an absolute path, or a path in the sandbox without '..'";
+            self.mistakes.of_rule(&fields.at(name), why);
+        }
+        let path = parts.filter(|path| !path.is_empty());
+        Some(Mount::Sandbox(Arc::from(path.as_deref().unwrap_or("."))))
     }
 
     fn host_volume(&mut self, fields: Fields<'_, '_>, at: &str) -> Option<Mounted> {
-        let host = fields.text("hostPath", self.mistakes)?;
-        if !host.starts_with('/') {
-            let why =
-                "must be an absolute path: without a slash it would be a folder of the sandbox";
-            self.mistakes.of_rule(&fields.at("hostPath"), why);
-        }
+        let what = self.host_path(fields, "hostPath")?;
         let mode = fields.text("mode", self.mistakes).unwrap_or("RW");
         if !["RW", "RO"].contains(&mode) {
             self.mistakes
@@ -109,11 +120,11 @@ impl Reader<'_> {
         Some(Mounted {
             at: Arc::from(at),
             read_only: mode == "RO",
-            what: Mount::Host(Arc::from(host)),
+            what,
         })
     }
 
-    fn kept_volume(&mut self, outer: Fields<'_, '_>, at: &str) -> Option<KeptVolume> {
+    fn kept_volume(&mut self, outer: Fields<'_, '_>, at: &str) -> Option<Persistent> {
         if at.contains('/') {
             let why = "must not contain \"/\": a persistent volume is a folder in the sandbox";
             self.mistakes.of_rule(&outer.at("containerPath"), why);
@@ -125,48 +136,26 @@ impl Reader<'_> {
         self.persistent(outer, at)
     }
 
-    /// The volume that `persistent` of an object describes, which tasks find at this path.
-    pub(crate) fn persistent(&mut self, outer: Fields<'_, '_>, at: &str) -> Option<KeptVolume> {
-        let given = outer.object("persistent", self.mistakes)?;
-        let path = outer.at("persistent");
-        let fields = Fields::new(given, &path);
-        if fields.text("type", self.mistakes).unwrap_or("root") != "root" {
-            let why = "is not supported: volumes are on the disk of the agent's own (root)";
-            self.mistakes.of_rule(&fields.at("type"), why);
-        }
-        for name in ["maxSize", "profileName", "constraints"] {
-            let is_nothing = |value: &Value| *value == json!([]);
-            if fields.get(name).is_some_and(|value| !is_nothing(value)) {
-                let why = "is for disks other than the agent's own, which are not supported";
-                self.mistakes.of_rule(&fields.at(name), why);
-            }
-        }
-        let size = fields.whole("size", SIZE, self.mistakes).unwrap_or(0);
-        if size == 0 {
-            let why = "must be a number of MB, greater than 0";
-            self.mistakes.of_rule(&fields.at("size"), why);
-            return None;
-        }
-        Some(KeptVolume {
-            path: Arc::from(at),
-            size: Amount(size as i64 * 1000),
-        })
-    }
-
     /// On what terms its instances have what they use.
-    pub(crate) fn holding(&mut self, volumes: Vec<KeptVolume>, kind: &ServiceKind) -> Holding {
+    pub(crate) fn holding(&mut self, volumes: Vec<Persistent>, kind: &ServiceKind) -> Holding {
         self.residency(!volumes.is_empty());
-        let role = self.role(&volumes, kind);
+        let role = self.role(&volumes, kind, self.fields.get("acceptedResourceRoles"));
         let accepts = self.accepts(&role, &volumes);
         Holding {
             role,
             accepts,
-            volumes,
+            volumes: volumes.into_iter().map(|one| one.volume).collect(),
         }
     }
 
-    /// In whose name its instances have what they use.
-    pub(crate) fn role(&mut self, volumes: &[KeptVolume], kind: &ServiceKind) -> Role {
+    /// The role of its instances. Without `role`, it is the one in `accepted`, the value of `acceptedResourceRoles`:
+    /// definitions written before Marathon 1.9 rely on Marathon's own role being that one.
+    pub(crate) fn role(
+        &mut self,
+        volumes: &[Persistent],
+        kind: &ServiceKind,
+        accepted: Option<&Value>,
+    ) -> Role {
         let whole = self.fields.at("");
         let whole = whole.trim_end_matches('/');
         if !volumes.is_empty() && *kind == ServiceKind::Everywhere {
@@ -174,7 +163,9 @@ impl Reader<'_> {
             self.mistakes.of_rule(whole, why);
         }
         let named = self.fields.text("role", self.mistakes);
-        let named = named.filter(|role| !role.is_empty());
+        let accepted = accepted.and_then(Value::as_array).into_iter().flatten();
+        let mut names = named.into_iter().chain(accepted.filter_map(Value::as_str));
+        let named = names.find(|name| !matches!(*name, "" | "*"));
         let name = match named.unwrap_or("*") {
             "*" if !volumes.is_empty() => ROLE,
             name => name,
@@ -191,7 +182,15 @@ impl Reader<'_> {
     }
 
     /// Which resources it takes.
-    pub(crate) fn accepts(&mut self, role: &Role, volumes: &[KeptVolume]) -> Accepts {
+    pub(crate) fn accepts(&mut self, role: &Role, volumes: &[Persistent]) -> Accepts {
+        let accepts = self.accepted_roles(role, volumes);
+        match volumes.iter().any(|one| one.disk.is_some()) {
+            true => Accepts::Disks(volumes.iter().map(|one| one.disk.clone()).collect()),
+            false => accepts,
+        }
+    }
+
+    fn accepted_roles(&mut self, role: &Role, volumes: &[Persistent]) -> Accepts {
         let words = self.fields.texts("acceptedResourceRoles", self.mistakes);
         if words.is_empty() {
             return Accepts::Both;
@@ -199,7 +198,9 @@ impl Reader<'_> {
         self.put("acceptedResourceRoles", json!(words));
         let is_known = |word: &&str| *word == "*" || *word == role.as_str();
         if !words.iter().all(is_known) {
-            let why = format!("must be \"*\", or its own role, which is \"{role}\"");
+            let why = format!(
+                "can only contain \"*\" and the service's own role, \"{role}\"; remove the others or change 'role'"
+            );
             let at = self.fields.at("acceptedResourceRoles");
             self.mistakes.of_rule(&at, why);
         }
@@ -222,10 +223,6 @@ impl Reader<'_> {
         let given = self.fields.object("residency", self.mistakes);
         let path = self.fields.at("residency");
         if !has_volumes {
-            if given.is_some_and(|given| !given.is_empty()) {
-                let why = "is for apps with persistent volumes, and this one has none";
-                self.mistakes.of_rule(&path, why);
-            }
             return;
         }
         let nothing = Map::new();
@@ -233,10 +230,10 @@ impl Reader<'_> {
         let wait = fields.seconds("relaunchEscalationTimeoutSeconds", self.mistakes);
         let wait = wait.unwrap_or(Duration::from_secs(3600)).as_secs();
         let lost = fields.text("taskLostBehavior", self.mistakes);
-        if lost.is_some_and(|lost| lost != "WAIT_FOREVER") {
-            let why = "must be WAIT_FOREVER: an instance waits for its volumes. Kill it with wipe=true to have another \
-                       one begin without them";
-            self.mistakes.of_rule(&fields.at("taskLostBehavior"), why);
+        // Marathon accepts both values, and always waits.
+        if !matches!(lost, None | Some("WAIT_FOREVER" | "RELAUNCH_AFTER_TIMEOUT")) {
+            self.mistakes
+                .of_type(&fields.at("taskLostBehavior"), "error.unknown.enum.literal");
         }
         self.put(
             "residency",
@@ -279,6 +276,21 @@ impl Reader<'_> {
     }
 }
 
+/// The components of a path, without empty ones and `.`, joined by slashes. `None` if it contains `..`.
+fn components(path: &str) -> Option<String> {
+    let parts = path.split('/').filter(|part| !matches!(*part, "" | "."));
+    let parts: Vec<&str> = parts.collect();
+    (!parts.contains(&"..")).then(|| parts.join("/"))
+}
+
+/// Normalizes the path at which a task sees a volume.
+pub(crate) fn mount_point(path: &str) -> Result<String, &'static str> {
+    let inside = components(path).filter(|inside| !inside.is_empty());
+    let inside = inside.ok_or("must be a path below / or the sandbox, without '..'")?;
+    let root = if path.starts_with('/') { "/" } else { "" };
+    Ok(format!("{root}{inside}"))
+}
+
 /// What an app asks of its agent, so that it finds these.
 pub(crate) fn mounts(mounted: Vec<Mounted>) -> Option<Demand> {
     (!mounted.is_empty()).then(|| Demand::Mounts(mounted))
@@ -286,7 +298,7 @@ pub(crate) fn mounts(mounted: Vec<Mounted>) -> Option<Demand> {
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::ServiceSpec;
+    use shoal_api::{Amount, ServiceSpec};
 
     use super::*;
     use crate::app::{merge, stored};
@@ -375,17 +387,19 @@ mod tests {
                 "greater than 0",
             ),
             (
-                kept(json!({ "persistent": { "size": 1, "type": "mount" } })),
-                "(root)",
+                kept(json!({ "external": { "name": "a" } })),
+                "external volumes",
+            ),
+            (kept(json!({ "containerPath": "./" })), "a path below"),
+            (
+                kept(json!({ "persistent": null, "hostPath": "a/../../b" })),
+                "without '..'",
             ),
             (kept(json!({ "hostPath": "/a" })), "must have one of"),
             (twice, "another containerPath"),
             (reserved, "reserved for nobody"),
             (everywhere, "on every agent"),
-            (
-                json!({ "residency": { "taskLostBehavior": "WAIT_FOREVER" } }),
-                "has none",
-            ),
+            (json!({ "acceptedResourceRoles": ["a", "b"] }), "own role"),
             (json!({ "role": "a b" }), "is no role"),
             (
                 json!({ "role": "a", "acceptedResourceRoles": ["b"] }),
@@ -395,5 +409,44 @@ mod tests {
             let told = read(more).unwrap_err().to_json().to_string();
             assert!(told.contains(why), "{told}");
         }
+    }
+
+    #[test]
+    fn an_accepted_role_becomes_the_role() {
+        for (roles, accepts) in [
+            (json!(["edge"]), Accepts::Reserved),
+            (json!(["*", "edge"]), Accepts::Both),
+        ] {
+            let spec = read(json!({ "acceptedResourceRoles": roles })).unwrap();
+            assert_eq!(
+                (spec.holding.role.as_str(), &spec.holding.accepts),
+                ("edge", &accepts)
+            );
+            assert_eq!(stored(&spec)["role"], "edge");
+        }
+    }
+
+    #[test]
+    fn a_relative_host_path_is_in_the_sandbox() {
+        for (host, expected) in [
+            ("data", "data"),
+            ("./conf//a.yml", "conf/a.yml"),
+            ("./", "."),
+        ] {
+            let volume = json!({ "containerPath": "/srv//./in/", "hostPath": host, "mode": "RO" });
+            let spec = read(json!({ "container": { "volumes": [volume] } })).unwrap();
+            let mounted = Mounted {
+                at: Arc::from("/srv/in"),
+                read_only: true,
+                what: Mount::Sandbox(Arc::from(expected)),
+            };
+            assert_eq!(spec.demands, [Demand::Mounts(vec![mounted])]);
+        }
+    }
+
+    #[test]
+    fn residency_without_volumes_has_no_effect() {
+        let residency = json!({ "residency": { "taskLostBehavior": "WAIT_FOREVER" } });
+        assert_eq!(read(residency), read(json!({})));
     }
 }
