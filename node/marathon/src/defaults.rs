@@ -104,7 +104,9 @@ fn container(container: &mut Object) {
 
 fn persistent(volume: &mut Object) {
     keep_only(volume, "constraints maxSize profileName size type");
-    add(volume, json!({ "type": "root", "constraints": [] }));
+    let has_profile = volume.get("profileName").is_some_and(|name| name != "");
+    let kind = if has_profile { "mount" } else { "root" };
+    add(volume, json!({ "type": kind, "constraints": [] }));
 }
 
 fn linux_info(info: &mut Object) {

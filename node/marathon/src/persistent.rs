@@ -198,4 +198,15 @@ mod tests {
             assert!(refusal.contains(why), "{refusal}");
         }
     }
+
+    #[test]
+    fn a_volume_with_a_profile_is_shown_as_a_mount_volume() {
+        let volume = json!({ "persistent": { "size": 5, "profileName": "fast" } });
+        let app = json!({ "container": { "volumes": [volume] } });
+        let shown = crate::with_defaults(app.as_object().unwrap().clone());
+        assert_eq!(
+            shown["container"]["volumes"][0]["persistent"]["type"],
+            "mount"
+        );
+    }
 }
