@@ -203,7 +203,6 @@ impl Executor {
             seed: config.seed,
         };
         let agent = Agent::new(clock::now(), machine, &Recovered { records });
-
         let (events, event_ears) = mpsc::channel(limits::EVENTS);
         let (orders, order_ears) = mpsc::channel(limits::ORDERS);
         let (news, keeper_ears) = mpsc::channel(limits::EVENTS);
