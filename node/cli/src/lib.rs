@@ -22,6 +22,7 @@ pub mod jobs;
 pub mod keyring;
 pub mod limits;
 pub mod list;
+mod log_position;
 pub mod maintenance;
 pub mod members;
 pub mod members_flags;

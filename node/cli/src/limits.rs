@@ -20,3 +20,5 @@ pub const CLIENT_WORD: Duration = Duration::from_secs(3);
 pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);
 /// `--wait` counts the crashes of a service within this time as one round of a crash loop.
 pub const CRASH_ROUND: Duration = Duration::from_millis(800);
+/// Bytes of a log that each poll reads again, to detect that the file was truncated. Ours.
+pub const LOG_OVERLAP_BYTES: usize = 256;

@@ -13,6 +13,7 @@ use shoal_http::query::encode;
 use crate::flags::{KillFlags, LogsFlags};
 use crate::limits;
 use crate::list::confirm;
+use crate::log_position::{Advance, LogPosition};
 use crate::output::OutputForm;
 
 /// Where a task lives in the API: `TASK`, or `FRAMEWORK/TASK` where one id is not enough.
@@ -96,7 +97,7 @@ pub(super) enum Piece {
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     file: &'static str,
-    offset: u64,
+    position: LogPosition,
     /// It begins so long ago; nothing once that place is known.
     since: Option<Duration>,
     sink: Sink,
@@ -120,7 +121,7 @@ impl Log {
         };
         Log {
             file,
-            offset: 0,
+            position: LogPosition::default(),
             since: None,
             sink,
         }
@@ -130,16 +131,26 @@ impl Log {
     pub(super) fn copy(&mut self, client: &Client, task: &str) -> Result<Piece, Failure> {
         let begin = match self.since {
             Some(since) => format!("since={}", since.as_secs_f64()),
-            None => format!("offset={}", self.offset),
+            None => format!("offset={}", self.position.request()),
         };
         let answer = client.get_raw(&logs_path(task, self.file, &begin))?;
-        let complete = answer.header("shoal-file-complete") == Some("true");
-        let begins = answer.header("shoal-file-offset");
-        let begins = begins.and_then(|offset| offset.parse::<u64>().ok());
+        let number = |name| answer.header(name)?.parse::<u64>().ok();
+        let begins = number("shoal-file-offset");
         if self.since.take().is_some() {
-            self.offset = begins.unwrap_or(0);
+            self.position = LogPosition::at(begins.unwrap_or(0));
         }
-        let missing = begins.map_or(0, |begins| begins.saturating_sub(self.offset));
+        let begins = begins.unwrap_or(self.position.request());
+        let size = number("shoal-file-size").unwrap_or(u64::MAX);
+        let advance = self.position.advance(begins, size, &answer.body);
+        let ended = answer.header("shoal-task-ended").or_else(|| {
+            // A master of release 0.1 reports the end only with an empty piece.
+            self.position.skip_overlap();
+            answer.header("shoal-file-complete")
+        });
+        let Advance::Output { missing, bytes } = advance else {
+            let _closed = writeln!(io::stderr(), "shoal: {} was truncated", self.file);
+            return Ok(Piece::More);
+        };
         if missing > 0 {
             // Whoever reads it may be gone.
             let _ = writeln!(
@@ -147,22 +158,21 @@ impl Log {
                 "shoal: {missing} bytes of {} are missing here: the agent keeps only the newest",
                 self.file
             );
-            self.offset += missing;
         }
-        if answer.body.is_empty() {
+        if bytes.is_empty() {
+            let complete = ended == Some("true");
             return Ok(if complete { Piece::End } else { Piece::Waiting });
         }
         let written = match self.sink {
-            Sink::Error => io::stderr().lock().write_all(&answer.body),
+            Sink::Error => io::stderr().lock().write_all(bytes),
             Sink::Output => {
                 let mut out = io::stdout().lock();
-                out.write_all(&answer.body).and_then(|()| out.flush())
+                out.write_all(bytes).and_then(|()| out.flush())
             }
         };
         if let Err(error) = written {
             return Ok(Piece::Unwritable(error));
         }
-        self.offset += answer.body.len() as u64;
         Ok(Piece::More)
     }
 }

@@ -303,6 +303,9 @@ fn piece_reply(piece: FilePiece) -> Reply {
     let headers = reply.headers_mut();
     headers.insert("shoal-file-offset", HeaderValue::from(piece.offset));
     headers.insert("shoal-file-size", HeaderValue::from(piece.size));
+    // Unlike `shoal-file-complete`, this is also true for a piece that has bytes.
+    let ended = if piece.complete { "true" } else { "false" };
+    headers.insert("shoal-task-ended", HeaderValue::from_static(ended));
     let complete = if complete { "true" } else { "false" };
     headers.insert("shoal-file-complete", HeaderValue::from_static(complete));
     reply
