@@ -25,12 +25,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::home::Home;
 use crate::journal::Record;
+use crate::relay::Sources;
 use crate::table::Table;
 use crate::termination::Termination;
-use crate::{limits, spawn};
+use crate::{limits, open_files, spawn};
 
 /// Its last digit is the version of [`State`], whose fields are never changed within one.
 const MAGIC: &[u8; 8] = b"shoalks1";
+/// The same for a state with relays. Release 0.1 must refuse it, because tasks would block on their output.
+const MAGIC_RELAYS: &[u8; 8] = b"shoalkr1";
 
 /// The environment variable with the number of the descriptor of a state. It is no argument, as the keepers of a
 /// folder have the same ones: by these a later one knows a child that a dead one had just cloned.
@@ -54,6 +57,9 @@ pub(crate) struct State {
     /// Terminations in progress. If there are any, they follow the other fields, where release 0.1 ignores them.
     #[serde(skip)]
     pub terminations: BTreeMap<String, Termination>,
+    /// The sources of output relays. If there are any, they precede the other fields.
+    #[serde(skip)]
+    pub relays: Sources,
 }
 
 /// How a process that is to be a keeper begins.
@@ -94,7 +100,11 @@ const SIGN: SealFlags = SealFlags::WRITE;
 
 impl State {
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_extend(self, MAGIC.to_vec());
+        let head = match self.relays.is_empty() {
+            true => Ok(MAGIC.to_vec()),
+            false => postcard::to_extend(&self.relays, MAGIC_RELAYS.to_vec()),
+        };
+        let mut bytes = head.and_then(|head| postcard::to_extend(self, head));
         if !self.terminations.is_empty() {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&self.terminations, bytes));
         }
@@ -103,9 +113,13 @@ impl State {
 
     fn decode(bytes: &[u8]) -> io::Result<State> {
         let other = || io::Error::other("it is of another version");
-        let body = bytes.strip_prefix(MAGIC).ok_or_else(other)?;
         let damaged = |error| io::Error::other(format!("it is damaged: {error}"));
+        let (relays, body) = match bytes.strip_prefix(MAGIC_RELAYS) {
+            Some(rest) => postcard::take_from_bytes(rest).map_err(damaged)?,
+            None => (Sources::new(), bytes.strip_prefix(MAGIC).ok_or_else(other)?),
+        };
         let (mut state, rest) = postcard::take_from_bytes::<State>(body).map_err(damaged)?;
+        state.relays = relays;
         if !rest.is_empty() {
             state.terminations = postcard::from_bytes(rest).map_err(damaged)?;
         }
@@ -140,6 +154,7 @@ pub(crate) fn go_on_as(
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
     // A copy is not marked to be closed, and goes with this function. The lock is held by any of them.
     let (lock, journal, listener) = (dup(home.lock())?, dup(table.journal())?, dup(listener)?);
+    let (_sources, relays) = table.relays.duplicate()?;
     let state = State {
         pid: std::process::id(),
         lock: lock.as_raw_fd(),
@@ -148,6 +163,7 @@ pub(crate) fn go_on_as(
         children: table.children().clone(),
         records: table.records(),
         terminations: table.terminations().clone(),
+        relays,
     };
     let memory = state.leave()?;
     let number = memory.as_raw_fd().to_string();
@@ -167,7 +183,11 @@ pub(crate) fn go_on_as(
             text(variable)
         })
         .collect::<io::Result<Vec<_>>>()?;
-    Err(spawn::exec(&text(program.into())?, &words, &variables))
+    let program = text(program.into())?;
+    open_files::restore();
+    let error = spawn::exec(&program, &words, &variables);
+    open_files::raise();
+    Err(error)
 }
 
 fn text(text: OsString) -> io::Result<CString> {
@@ -219,6 +239,7 @@ mod tests {
                 },
             ],
             terminations: BTreeMap::new(),
+            relays: Sources::new(),
         }
     }
 

@@ -47,6 +47,14 @@ pub const LEFTOVER_ROUNDS: usize = 16;
 /// How long after a change in the tasks' cgroups `memory.low` of their parent is updated. Ours.
 pub const PROTECTION_DELAY: Duration = Duration::from_millis(100);
 
+/// Bytes of one stream of a task that are copied to its log at a time. Source: Linux, the capacity of a pipe.
+pub const RELAY_BYTES: usize = 64 * 1024;
+/// Streams that are copied before the keeper serves its clients again. Ours.
+pub const RELAYS_AT_ONCE: usize = 16;
+/// Batches of one stream that are copied after its task has ended. Ours: more than a pipe or a terminal buffers, and a
+/// bound for a process that has escaped and keeps writing.
+pub const RELAY_LAST_BATCHES: usize = 256;
+
 /// Files of its control groups that are read at the end of a task; a request for more is refused. Ours.
 pub const ACCOUNT_FILES: usize = 32;
 /// Processes of one control group that get a signal at one time: each costs a descriptor. Ours.

@@ -28,6 +28,8 @@ pub const ACCOUNTS: u32 = 6;
 pub const STACKS: u32 = 7;
 /// Since this version there is [`Request::Terminate`].
 pub const TERMINATES: u32 = 8;
+/// Since this version there is [`Request::Launch`].
+pub const LAUNCHES: u32 = 8;
 /// The name of the socket in the keeper's folder.
 pub const SOCKET: &str = "keeper.sock";
 
@@ -114,6 +116,19 @@ pub enum Request {
         /// The grace period, in milliseconds.
         grace_ms: u64,
     },
+    /// The same as [`Request::Seclude`], with a [`Runtime`].
+    Launch {
+        /// The client's name for the task.
+        key: String,
+        /// What to start.
+        spec: Box<Spec>,
+        /// Its cgroups and limits.
+        confinement: Confinement,
+        /// Its sandboxing.
+        seclusion: Box<Seclusion>,
+        /// Its output, stop signal and IPC namespace.
+        runtime: Runtime,
+    },
 }
 
 impl Request {
@@ -139,8 +154,76 @@ impl Request {
             Request::Account { .. } => ACCOUNTS,
             Request::Stack { .. } => STACKS,
             Request::Terminate { .. } => TERMINATES,
+            Request::Launch { .. } => LAUNCHES,
         }
     }
+
+    /// The closest request that a keeper of release 0.1 understands. It still needs a newer one if a terminal or an IPC
+    /// namespace would be lost.
+    #[must_use]
+    pub fn downgraded(self) -> Request {
+        if let Request::Terminate { key, .. } = self {
+            return Request::Signal { key, signal: 15 };
+        }
+        if let Request::Launch { runtime, .. } = &self
+            && (runtime.ipc.is_some() || matches!(runtime.output, Output::Terminal { .. }))
+        {
+            return self;
+        }
+        let Request::Launch {
+            key,
+            spec,
+            confinement,
+            seclusion,
+            ..
+        } = self
+        else {
+            return self;
+        };
+        Request::Seclude {
+            key,
+            spec,
+            confinement,
+            seclusion,
+        }
+    }
+}
+
+/// What a container runtime provides for a process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Runtime {
+    /// How its output reaches [`Spec::stdout`] and [`Spec::stderr`].
+    pub output: Output,
+    /// Replaces TERM in a termination. If the first process handles it, no other process receives it.
+    pub stop_signal: Option<u8>,
+    /// Overrides the IPC namespace that follows from [`Confinement::private`].
+    pub ipc: Option<IpcNamespace>,
+}
+
+/// What the standard output and error of a process are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Output {
+    /// The log files themselves.
+    #[default]
+    Files,
+    /// Two FIFOs, which the keeper copies to the log files.
+    Pipes,
+    /// A pseudo-terminal, which the keeper copies to [`Spec::stdout`]. It is the standard input, too.
+    Terminal {
+        /// Its height.
+        rows: u16,
+        /// Its width.
+        columns: u16,
+    },
+}
+
+/// The IPC namespace of a process.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IpcNamespace {
+    /// A new one.
+    New,
+    /// The one that the keeper finds at this path.
+    At(String),
 }
 
 /// A process to start.

@@ -19,10 +19,11 @@ use crate::journal::Journal;
 use crate::limits;
 use crate::process;
 use crate::protocol::{
-    Account, Body, Confinement, Request, SOCKET, Seclusion, Spec, Task, VERSION,
+    Account, Body, Confinement, Request, Runtime, SOCKET, Seclusion, Spec, Task, VERSION,
 };
+use crate::relay::{Relays, Sources};
 use crate::spawn;
-use crate::table::Table;
+use crate::table::{NotRunning, Table};
 use crate::termination::Termination;
 use crate::{KeeperError, Options, complain};
 
@@ -58,6 +59,7 @@ enum Ending {
 struct Ready {
     signals: bool,
     listener: bool,
+    output: bool,
     lifeline: bool,
     clients: Vec<(usize, PollFlags)>,
     adopted: Vec<String>,
@@ -71,7 +73,10 @@ impl Server {
         let signals = settle()?;
         let (journal, records) = Journal::open(&options.dir.join(JOURNAL))
             .map_err(environment("opening the journal"))?;
-        let table = Table::recover(journal, records).map_err(environment("reading the journal"))?;
+        let relays = Relays::recover(&options.dir, &Sources::new())
+            .map_err(environment("resuming the output of tasks"))?;
+        let table =
+            Table::recover(journal, records, relays).map_err(environment("reading the journal"))?;
         let listener = listen(&options.dir)
             .map_err(|error| KeeperError::Environment("listening", error.into()))?;
         Ok(Server::of(options, home, signals, table, listener))
@@ -85,7 +90,9 @@ impl Server {
         let signals = settle()?;
         let journal = File::from(inherited(state.journal)?);
         let journal = Journal::held(&options.dir.join(JOURNAL), journal).map_err(failed)?;
-        let table = Table::resume(journal, state.records, state.children, state.terminations);
+        let relays = Relays::recover(&options.dir, &state.relays).map_err(failed)?;
+        let (children, terminations) = (state.children, state.terminations);
+        let table = Table::resume(journal, state.records, children, terminations, relays);
         let table = table.map_err(failed)?;
         let listener = inherited(state.listener)?;
         Ok(Server::of(options, home, signals, table, listener))
@@ -116,6 +123,9 @@ impl Server {
             let ready = self.wait()?;
             if ready.signals {
                 self.take_signals();
+            }
+            if ready.output {
+                self.table.relays.pump();
             }
             if ready.lifeline && lifeline_is_cut() {
                 self.lifeline = false;
@@ -164,6 +174,7 @@ impl Server {
         let mut fds = vec![
             PollFd::new(&self.signals, PollFlags::IN),
             PollFd::new(&self.listener, PollFlags::IN),
+            PollFd::new(self.table.relays.descriptor(), PollFlags::IN),
         ];
         let fixed = fds.len();
         for client in &self.clients {
@@ -191,6 +202,7 @@ impl Server {
         Ok(Ready {
             signals: !events[0].is_empty(),
             listener: !events[1].is_empty(),
+            output: !events[2].is_empty(),
             lifeline: events.get(lifeline).is_some_and(|e| !e.is_empty()),
             adopted: adopted
                 .iter()
@@ -287,47 +299,46 @@ impl Server {
         if !client.greeted {
             return Body::Refused("say hello first".into());
         }
+        let (open, plain) = (Seclusion::default(), Runtime::default());
         match request {
             Request::Hello { .. } => unreachable!("answered above"),
             Request::Spawn { key, spec } => {
-                self.spawn(&key, &spec, &Confinement::default(), &Seclusion::default())
+                self.spawn(&key, &spec, &Confinement::default(), &open, &plain)
             }
             Request::Confine {
                 key,
                 spec,
                 confinement,
-            } => self.spawn(&key, &spec, &confinement, &Seclusion::default()),
+            } => self.spawn(&key, &spec, &confinement, &open, &plain),
             Request::Seclude {
                 key,
                 spec,
                 confinement,
                 seclusion,
-            } => self.spawn(&key, &spec, &confinement, &seclusion),
+            } => self.spawn(&key, &spec, &confinement, &seclusion, &plain),
+            Request::Launch {
+                key,
+                spec,
+                confinement,
+                seclusion,
+                runtime,
+            } => self.spawn(&key, &spec, &confinement, &seclusion, &runtime),
             Request::Signal { key, signal } => match signal_of(signal) {
-                Some(signal) => match self.table.signal(&key, signal) {
-                    Ok(()) => Body::Done,
-                    Err(_) => Body::NoSuchTask,
-                },
+                Some(signal) => done(self.table.signal(&key, signal)),
                 None => Body::Refused(format!("there is no signal {signal}")),
             },
             Request::Terminate { key, grace_ms } => {
-                match self.table.terminate(&key, Duration::from_millis(grace_ms)) {
-                    Ok(()) => Body::Done,
-                    Err(_) => Body::NoSuchTask,
-                }
+                done(self.table.terminate(&key, Duration::from_millis(grace_ms)))
             }
             Request::List => Body::Tasks(self.table.list()),
             Request::Subscribe => {
                 client.subscribed = true;
                 Body::Tasks(self.table.list())
             }
-            Request::Forget { key } => {
-                if self.table.forget(&key) {
-                    Body::Done
-                } else {
-                    Body::Refused(format!("task {key} runs"))
-                }
-            }
+            Request::Forget { key } => match self.table.forget(&key) {
+                true => Body::Done,
+                false => Body::Refused(format!("task {key} runs")),
+            },
             Request::Shutdown { grace_ms } => {
                 self.end(Duration::from_millis(grace_ms));
                 Body::Done
@@ -358,11 +369,12 @@ impl Server {
         spec: &Spec,
         confinement: &Confinement,
         seclusion: &Seclusion,
+        runtime: &Runtime,
     ) -> Body {
         if self.ending.is_some() {
             return Body::Ending;
         }
-        match self.table.spawn(key, spec, confinement, seclusion) {
+        match self.table.spawn(key, spec, confinement, seclusion, runtime) {
             Ok(task) => Body::Task(task),
             Err(why) => Body::Refused(why),
         }
@@ -458,6 +470,10 @@ fn settle() -> Result<OwnedFd, KeeperError> {
         KeeperError::Environment("becoming the parent of orphans", error.into())
     })?;
     spawn::signals().map_err(|error| KeeperError::Environment("taking signals", error))
+}
+
+fn done(result: Result<(), NotRunning>) -> Body {
+    result.map_or(Body::NoSuchTask, |()| Body::Done)
 }
 
 fn signal_of(number: u8) -> Option<Signal> {

@@ -16,7 +16,7 @@
 use std::ffi::{CStr, CString, NulError};
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -28,15 +28,19 @@ use rustix::io::Errno;
 use rustix::mount::MountFlags;
 use rustix::net::{AddressFamily, SocketType};
 use rustix::process::{Pid, Signal, WaitOptions, waitpid};
+use rustix::thread::move_into_link_name_space;
 
 use crate::fixtures::{self, Fixtures};
-use crate::limits;
 use crate::network::{Network, Spaces};
 use crate::process::{self, MARKER};
-use crate::protocol::{Confinement, Limit, Mount, Seclusion, Spec, Spent};
+use crate::protocol::{
+    Confinement, IpcNamespace, Limit, Mount, Output, Runtime, Seclusion, Spec, Spent,
+};
 use crate::rights::{Rights, Step};
 use crate::root::Root;
 use crate::tag::Tag;
+use crate::terminal::Terminal;
+use crate::{limits, open_files};
 
 /// What a shell-less script is given to, as `execvp` does it.
 const SHELL: &CStr = c"/bin/sh";
@@ -70,6 +74,10 @@ pub(crate) struct Prepared {
     space: Option<Spaces>,
     root: Option<Root>,
     network: Option<Network>,
+    has_new_ipc: bool,
+    /// The IPC namespace that it joins.
+    ipc: Option<OwnedFd>,
+    pub terminal: Option<Terminal>,
 }
 
 impl Prepared {
@@ -115,7 +123,23 @@ impl Prepared {
             fixtures: Fixtures::new(&seclusion.fixtures)?,
             root: seclusion.root.as_ref().map(Root::new).transpose()?,
             network: seclusion.network.as_ref().map(Network::new).transpose()?,
+            has_new_ipc: false,
+            ipc: None,
+            terminal: None,
         })
+    }
+
+    /// Adds the terminal and the IPC namespace of a runtime.
+    pub fn with(mut self, runtime: &Runtime, spec: &Spec) -> io::Result<Prepared> {
+        if let Output::Terminal { rows, columns } = runtime.output {
+            self.terminal = Some(Terminal::new(rows, columns, spec.identity.as_ref())?);
+        }
+        match &runtime.ipc {
+            Some(IpcNamespace::New) => self.has_new_ipc = true,
+            Some(IpcNamespace::At(path)) => self.ipc = Some(std::fs::File::open(path)?.into()),
+            None => {}
+        }
+        Ok(self)
     }
 
     /// Has a process without a network enter these spaces, in which nobody is; and one with a root these layers.
@@ -141,6 +165,9 @@ impl Prepared {
         }
         if self.network.is_some() {
             namespaces |= libc::CLONE_NEWUTS;
+        }
+        if self.has_new_ipc {
+            namespaces |= libc::CLONE_NEWIPC;
         }
         namespaces
     }
@@ -201,6 +228,8 @@ struct Child<'a> {
     raises_loopback: bool,
     root: Option<&'a Root>,
     network: Option<&'a Network>,
+    ipc: Option<&'a OwnedFd>,
+    terminal: Option<&'a Terminal>,
     /// The [`process::ticks`] of its first step.
     began: u64,
     failed_step: AtomicI32,
@@ -228,6 +257,7 @@ pub(crate) fn spawn(
 ) -> Result<(Pid, u64), SpawnError> {
     let mut script = vec![SHELL.as_ptr(), ptr::null()];
     script.extend(pointers(prepared.arguments.get(1..).unwrap_or_default()));
+    let own_limits = open_files::for_tasks();
     let mut child = Child {
         programs: pointers(&prepared.programs),
         arguments: pointers(&prepared.arguments),
@@ -240,13 +270,19 @@ pub(crate) fn spawn(
         rights: &prepared.rights,
         umask: prepared.umask,
         tag: prepared.tag,
-        limits: prepared.limits.iter().map(limit).collect(),
+        limits: own_limits
+            .iter()
+            .chain(&prepared.limits)
+            .map(limit)
+            .collect(),
         mounts: prepared.private.as_deref().unwrap_or_default(),
         fixtures: &prepared.fixtures,
         space: prepared.space.as_ref(),
         raises_loopback: prepared.namespaces() & libc::CLONE_NEWNET != 0,
         root: prepared.root.as_ref(),
         network: prepared.network.as_ref(),
+        ipc: prepared.ipc.as_ref(),
+        terminal: prepared.terminal.as_ref(),
         began: 0,
         failed_step: AtomicI32::new(0),
         failed_error: AtomicI32::new(0),
@@ -352,14 +388,7 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
             }
         }
         // What is mounted for it may show the network that it is in.
-        if let Some(network) = child.network
-            && let Err(error) = network.enter()
-        {
-            give_up_by(child, Step::Network, error);
-        }
-        if let Some(space) = child.space
-            && let Err(error) = space.enter()
-        {
+        if let Err(error) = join_namespaces(child) {
             give_up_by(child, Step::Network, error);
         }
         if let Err(error) = child.mounts.iter().try_for_each(make_mount) {
@@ -389,6 +418,9 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         {
             give_up_by(child, Step::Root, error);
         }
+        if let Some(Err(error)) = child.terminal.map(Terminal::attach) {
+            give_up_by(child, Step::Output, error);
+        }
         if libc::chdir(child.directory) < 0 {
             give_up(child, Step::Directory);
         }
@@ -406,6 +438,13 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         execute(child);
         give_up(child, Step::Exec)
     }
+}
+
+/// Enters the namespaces that exist before the process does.
+fn join_namespaces(child: &Child<'_>) -> Result<(), Errno> {
+    child.network.map_or(Ok(()), Network::enter)?;
+    child.space.map_or(Ok(()), Spaces::enter)?;
+    (child.ipc).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
 }
 
 /// Mounts one of them. The user of a task owns its sandbox by now, and may have put links into it.
@@ -652,6 +691,14 @@ pub(crate) fn asks_to_end(bytes: &[u8]) -> bool {
         .chunks_exact(size_of::<libc::signalfd_siginfo>())
         .filter_map(|record| record.first_chunk::<4>())
         .any(|number| u32::from_ne_bytes(*number) == libc::SIGTERM as u32)
+}
+
+/// The signal with this number, which may be a real-time signal.
+pub(crate) fn signal(number: u8) -> Option<Signal> {
+    // SAFETY: the number is not zero. The signal is only sent to other processes, so it cannot disturb this one's libc.
+    (1..=64)
+        .contains(&number)
+        .then(|| unsafe { Signal::from_raw_unchecked(number.into()) })
 }
 
 /// A child that has ended and is not reaped: its number stays its own until it is.

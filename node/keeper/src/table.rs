@@ -21,9 +21,13 @@ use crate::census::{Census, Member};
 use crate::groups::{self, Groups};
 use crate::journal::{Journal, Record};
 use crate::leftovers::Leftovers;
+use crate::log_file::open_output;
 use crate::network::Spare;
 use crate::process::{self, BootId};
-use crate::protocol::{Account, Confinement, End, Failure, Seclusion, Spec, Spent, State, Task};
+use crate::protocol::{
+    Account, Confinement, End, Failure, Runtime, Seclusion, Spec, Spent, State, Task,
+};
+use crate::relay::Relays;
 use crate::rights::Step;
 use crate::spawn::{self, Prepared, SpawnError};
 use crate::stack::Ahead;
@@ -70,6 +74,8 @@ pub(crate) struct Table {
     leftovers: Leftovers,
     /// Control groups that may be there, also of tasks that are forgotten.
     pub groups: Groups,
+    /// Copies the output of tasks that do not write to files.
+    pub relays: Relays,
     /// For a process without a network.
     pub spare: Spare,
     /// For a process with a root.
@@ -88,8 +94,8 @@ pub(crate) struct NotRunning;
 
 impl Table {
     /// The table of a journal; what an earlier keeper started is found again.
-    pub fn recover(journal: Journal, records: Vec<Record>) -> io::Result<Table> {
-        let mut table = Table::of(journal, records, BTreeMap::new(), BTreeMap::new())?;
+    pub fn recover(journal: Journal, records: Vec<Record>, relays: Relays) -> io::Result<Table> {
+        let mut table = Table::of(journal, records, BTreeMap::new(), BTreeMap::new(), relays)?;
         table.shorten()?;
         Ok(table)
     }
@@ -100,8 +106,9 @@ impl Table {
         records: Vec<Record>,
         children: BTreeMap<i32, String>,
         terminations: BTreeMap<String, Termination>,
+        relays: Relays,
     ) -> io::Result<Table> {
-        let mut table = Table::of(journal, records, children, terminations)?;
+        let mut table = Table::of(journal, records, children, terminations, relays)?;
         // Nobody is subscribed yet: those that have ended meanwhile are told with the first list.
         table.reap();
         Ok(table)
@@ -112,6 +119,7 @@ impl Table {
         records: Vec<Record>,
         children: BTreeMap<i32, String>,
         terminations: BTreeMap<String, Termination>,
+        relays: Relays,
     ) -> io::Result<Table> {
         let nothing =
             rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
@@ -124,6 +132,7 @@ impl Table {
             terminations,
             leftovers: Leftovers::default(),
             groups: Groups::default(),
+            relays,
             spare: Spare::default(),
             ahead: Ahead::default(),
             accountant: None,
@@ -146,6 +155,7 @@ impl Table {
         let entries = &table.entries;
         let runs = |key: &String| entries.get(key).is_some_and(|e| e.process.is_some());
         table.terminations.retain(|key, _| runs(key));
+        table.relays.retain(runs);
         table.end_groups();
         table.leftovers.kill(&table.children);
         Ok(table)
@@ -277,6 +287,7 @@ impl Table {
         spec: &Spec,
         confinement: &Confinement,
         seclusion: &Seclusion,
+        runtime: &Runtime,
     ) -> Result<Task, String> {
         if let Some(task) = self.get(key) {
             return Ok(task);
@@ -289,7 +300,7 @@ impl Table {
         self.journal.append(&intended).map_err(journal)?;
         pass(Point::KeeperIntended);
         self.note_groups(key, confinement).map_err(journal)?;
-        let record = match self.start(key, spec, confinement, seclusion) {
+        let record = match self.start(key, spec, confinement, seclusion, runtime) {
             Ok((pid, started)) => {
                 let since = now();
                 let record = Record::Started {
@@ -306,6 +317,7 @@ impl Table {
             Err(failure) => {
                 let at = now();
                 self.groups.end(key, End::Unknown);
+                self.relays.finish(key);
                 let state = State::NotStarted {
                     failure: failure.clone(),
                     at,
@@ -349,6 +361,7 @@ impl Table {
         spec: &Spec,
         confinement: &Confinement,
         seclusion: &Seclusion,
+        runtime: &Runtime,
     ) -> Result<(Pid, u64), Failure> {
         let size: usize = spec.arguments.iter().map(String::len).sum::<usize>()
             + spec
@@ -374,13 +387,23 @@ impl Table {
         };
         let root = seclusion.root.as_ref();
         let stack = root.and_then(|root| self.ahead.take(&root.folder, root.layers));
-        let prepared = prepared.entering(space, stack);
+        let failed = |error| Failure::Setup(format!("cannot set up its output or IPC: {error}"));
+        let pipes = self.relays.open(key, spec, runtime).map_err(failed)?;
+        let prepared = prepared.entering(space, stack).with(runtime, spec);
+        let prepared = prepared.map_err(failed)?;
         let output = open_output(&spec.stdout, spec)?;
         let errors = open_output(&spec.stderr, spec)?;
         let groups = self.groups.make(key, &confinement.groups);
         let groups = groups.map_err(Failure::Setup)?;
-        let (pid, started) = spawn::spawn(&prepared, &self.nothing, &output, &errors, &groups)
+        let (stdout, stderr) = pipes
+            .first()
+            .zip(pipes.last())
+            .unwrap_or((&output, &errors));
+        let (pid, started) = spawn::spawn(&prepared, &self.nothing, stdout, stderr, &groups)
             .map_err(|error| describe(spec, &error, &errors))?;
+        if let Some(terminal) = &prepared.terminal {
+            self.relays.attach(key, terminal);
+        }
         process::do_not_spare(number(pid));
         if let Err(why) = groups::settle(&confinement.groups) {
             // The agent has tried that out, so it is the machine that changed.
@@ -423,7 +446,8 @@ impl Table {
             termination.shorten(grace);
             return Ok(());
         }
-        let termination = Termination::new(self.leader(key)?.member(), grace);
+        let leader = self.leader(key)?.member();
+        let termination = Termination::new(leader, grace, self.relays.stop_signal(key));
         self.terminations.insert(key.to_owned(), termination);
         Ok(())
     }
@@ -578,6 +602,7 @@ impl Table {
             }
         }
         let end = self.groups.end(key, end);
+        self.relays.finish(key);
         let at = now();
         entry.state = State::Ended { end, at };
         entry.process = None;
@@ -721,38 +746,6 @@ fn end_of(status: WaitStatus) -> End {
     }
 }
 
-/// Opens a file for a task to append to; it never follows a link that a task may have left.
-fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
-    let failed = |error: rustix::io::Errno| {
-        Failure::Setup(format!("the file {path} cannot be opened: {error}"))
-    };
-    let flags = OFlags::WRONLY
-        | OFlags::APPEND
-        | OFlags::CREATE
-        | OFlags::NOFOLLOW
-        | OFlags::NONBLOCK
-        | OFlags::CLOEXEC;
-    let mode = Mode::from_raw_mode(0o666 & !spec.umask);
-    let file = rustix::fs::open(path, flags, mode).map_err(failed)?;
-    // Nor one of the other kind: the file would be given to the task, whosever it is.
-    let found = rustix::fs::fstat(&file).map_err(failed)?;
-    if found.st_nlink > 1 {
-        return Err(failed(rustix::io::Errno::MLINK));
-    }
-    // The keeper's own mask is stricter than the task's.
-    if Mode::from_raw_mode(found.st_mode) != mode {
-        rustix::fs::fchmod(&file, mode).map_err(failed)?;
-    }
-    if let Some(identity) = &spec.identity {
-        let user = rustix::fs::Uid::from_raw(identity.uid);
-        let group = rustix::fs::Gid::from_raw(identity.gid);
-        rustix::fs::fchown(&file, Some(user), Some(group)).map_err(failed)?;
-    }
-    // It was opened so that a FIFO in its place could not hold the keeper up.
-    rustix::fs::fcntl_setfl(&file, OFlags::APPEND).map_err(failed)?;
-    Ok(file)
-}
-
 /// What went wrong, for people; what a shell would say of it goes to the task's own errors too.
 fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Failure {
     let cause = &error.error;
@@ -824,7 +817,8 @@ mod tests {
         for record in &records {
             journal.append(record).unwrap();
         }
-        let mut table = Table::recover(journal, records).unwrap();
+        let relays = Relays::recover(dir.path(), &BTreeMap::new()).unwrap();
+        let mut table = Table::recover(journal, records, relays).unwrap();
         let found = table.get(&key).unwrap();
         assert!(
             matches!(found.state, State::Running { pid, .. } if pid == process.0.id()),

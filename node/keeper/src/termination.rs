@@ -12,13 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::census::{Census, Family, Member};
 use crate::protocol::{End, Spent};
-use crate::{limits, process};
+use crate::{limits, process, spawn};
 
 /// A termination in progress. Times are on the monotonic clock, so they stay valid across an in-place upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Termination {
     leader: Member,
     state: Leader,
+    /// The number of the signal that replaces TERM.
+    stop_signal: Option<u8>,
     /// Whether TERM was sent.
     signalled: bool,
     deadline: Duration,
@@ -49,9 +51,10 @@ pub(crate) enum Progress {
 }
 
 impl Termination {
-    /// Begins a termination. The next [`Termination::advance`] sends TERM.
-    pub fn new(leader: Member, grace: Duration) -> Termination {
-        let state = match process::takes(leader.pid, Signal::TERM) {
+    /// Begins a termination. The next [`Termination::advance`] sends TERM, or `stop_signal` in its place.
+    pub fn new(leader: Member, grace: Duration, stop_signal: Option<u8>) -> Termination {
+        let signal = stop_signal.and_then(spawn::signal).unwrap_or(Signal::TERM);
+        let state = match process::takes(leader.pid, signal) {
             true => Leader::Running,
             false => {
                 leader.signal(Signal::STOP);
@@ -61,6 +64,7 @@ impl Termination {
         Termination {
             leader,
             state,
+            stop_signal,
             signalled: false,
             deadline: now().saturating_add(grace),
             due: Duration::ZERO,
@@ -113,7 +117,11 @@ impl Termination {
             self.followers = census.followers(family, leaders);
         }
         if !std::mem::replace(&mut self.signalled, true) {
-            self.signal(Signal::TERM);
+            match self.stop_signal.and_then(spawn::signal) {
+                // As under Docker: the signal may mean something else to the other processes.
+                Some(signal) if self.state == Leader::Running => self.leader.signal(signal),
+                signal => self.signal(signal.unwrap_or(Signal::TERM)),
+            }
         }
         let is_over = is_overdue || (self.followers.is_empty() && self.state != Leader::Running);
         if !is_over {

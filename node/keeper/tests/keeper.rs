@@ -2,6 +2,7 @@
 
 mod harness;
 mod old_kernel;
+mod relay;
 mod termination;
 
 use std::fs;
