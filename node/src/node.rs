@@ -139,6 +139,7 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
         let isolation = isolation.dumping(told.core_bytes);
         let isolation = isolation.allowing(told.host_paths.clone());
         let isolation = isolation.knowing(told.secrets.clone());
+        let isolation = isolation.with_seccomp_profiles(told.seccomp_profiles.clone());
         let isolation = isolation.joining(told.networks.clone());
         let isolation = isolation.delegating(told.daemon.clone());
         isolation.providing(told.images.clone())

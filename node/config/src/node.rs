@@ -259,6 +259,7 @@ fn holding(settings: &Settings) -> Holding {
         host_paths: settings.host_paths.clone(),
         gpus: settings.gpu_devices.clone(),
         secrets: settings.secrets_dir.clone(),
+        seccomp_profiles: settings.seccomp_config_dir.clone(),
         networks: Networking {
             bridge: settings.network_bridge_name.clone(),
             subnet: settings.network_bridge_subnet,

@@ -117,6 +117,11 @@ impl Images {
         root.owner(&self.layers)
     }
 
+    /// The home directory of a user in a task's image.
+    pub fn home_of(&self, root: &Root, uid: u32) -> String {
+        root.home(&self.layers, uid)
+    }
+
     /// Has the files of a task ready, and pulls its image if that is not here. `first` is the machine's user that is
     /// root there; the machine's own without it. Blocks; must be called on a thread of the runtime that may.
     ///

@@ -188,6 +188,7 @@ impl Reader<'_> {
         let (priority, restarts) = (self.priority(&labels), self.restarts(&labels, &kind));
         let holding = self.holding(volumes, &kind);
         let limits = self.container_limits(&resources);
+        let linux = self.app_linux();
         let context = context(self.id, &resources, &told(&labels));
         let ports = self.ports_in(&networks);
         let health = self.health(ports.len());
@@ -237,7 +238,7 @@ impl Reader<'_> {
             pod: None,
             networks,
             holding,
-            demands: all([mounts(mounted), limits, demand(secrets)]),
+            demands: [all([mounts(mounted), limits, demand(secrets)]), linux].concat(),
             priority,
             restarts,
         }
@@ -266,10 +267,7 @@ impl Reader<'_> {
             let is_command = value == "" || value == "//cmd";
             name == "executor" && is_command
         };
-        let names = [
-            ("executor", "only the command executor is supported"),
-            ("tty", "terminals are not supported so far"),
-        ];
+        let names = [("executor", "only the command executor is supported")];
         for (name, why) in names {
             if let Some(value) = self.fields.get(name)
                 && !is_plain(name, value)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use shoal_api::image::Rules;
 use shoal_api::isolation::{Ceiling, Mount, Mounted, ResourceLimits};
+use shoal_api::linux::Ipc;
 use shoal_api::network::Network;
 use shoal_api::pod::Container;
 use shoal_api::secret::{Secret, SecretPlace};
@@ -39,6 +40,8 @@ pub(crate) struct Around<'a> {
     pub(crate) volumes: &'a BTreeMap<Arc<str>, Volume>,
     /// Those that all containers are in; that of their machine if there are none.
     pub(crate) networks: &'a [Network],
+    /// The pod's IPC mode.
+    pub(crate) ipc: Option<Ipc>,
 }
 
 /// A volume of a pod.
@@ -51,12 +54,6 @@ pub(crate) enum Volume {
     Secret(Arc<str>),
 }
 
-/// What a container cannot ask for.
-const REFUSED: [(&str, &str); 2] = [
-    ("linuxInfo", "is not supported so far"),
-    ("tty", "terminals are not supported so far"),
-];
-
 impl Reader<'_> {
     /// One container; its ports come behind those of the ones before it.
     pub(crate) fn pod_container(
@@ -64,7 +61,6 @@ impl Reader<'_> {
         around: &Around<'_>,
         ports: &mut Vec<ServicePort>,
     ) -> Container {
-        self.refuse(&REFUSED);
         let name = self.container_name();
         let image = self.pod_image();
         let has_image = image.is_some();
@@ -79,6 +75,7 @@ impl Reader<'_> {
         let mut demands = self.container_mounts(around, has_image);
         demands.extend(self.container_limits(&resources));
         demands.extend(self.kept_uris());
+        demands.extend(self.container_linux(around.ipc));
         let own = self.table("labels");
         let said: BTreeSet<&str> = own.iter().map(|(name, _)| &**name).collect();
         let labels = around.labels.iter();

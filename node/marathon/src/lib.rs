@@ -18,6 +18,7 @@ mod image;
 mod indexes;
 pub mod limits;
 mod lines;
+mod linux;
 mod mappings;
 mod network;
 mod offers;

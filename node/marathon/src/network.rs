@@ -223,8 +223,7 @@ impl Reader<'_> {
             let why = match key.as_str() {
                 _ if is_empty => continue,
                 // They have an image, or none, and networks.
-                "type" | "docker" | "portMappings" | "volumes" => continue,
-                "linuxInfo" => "is not supported so far: apps run as processes of their agent",
+                "type" | "docker" | "portMappings" | "volumes" | "linuxInfo" => continue,
                 "appc" => {
                     "appc images are not supported; use a Docker or OCI image in container.docker"
                 }

@@ -27,13 +27,10 @@ use crate::secrets::Sources;
 const EXECUTOR: [(&str, f64, f64); 3] =
     [("cpus", 0.1, 0.0), ("mem", 32.0, 0.0), ("disk", 10.0, 0.0)];
 /// What a pod cannot ask for.
-const REFUSED: [(&str, &str); 2] = [
-    ("linuxInfo", "is not supported so far"),
-    (
-        "legacySharedCgroups",
-        "is not supported: each container has control groups of its own",
-    ),
-];
+const REFUSED: [(&str, &str); 1] = [(
+    "legacySharedCgroups",
+    "is not supported: each container has control groups of its own",
+)];
 
 /// How the instances of a pod are placed, replaced and kept.
 struct Scheduling {
@@ -97,6 +94,7 @@ impl Reader<'_> {
             labels: &known,
             volumes: &volumes,
             networks: &networks,
+            ipc: self.pod_ipc(),
         };
         let (containers, ports) = self.containers(&around);
         let overhead = self.part("executorResources", |own| own.resources(&EXECUTOR));
@@ -538,7 +536,7 @@ mod tests {
                 json!("server"),
                 "names must be unique",
             ),
-            ("/containers/0/tty", json!(true), "/containers(0)/tty"),
+            ("/containers/0/tty", json!("yes"), "/containers(0)/tty"),
             ("/containers/0/exec", Value::Null, "/containers(0)/exec"),
             (
                 "/containers/1/endpoints/0/containerPort",

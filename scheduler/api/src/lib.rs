@@ -51,6 +51,7 @@ pub mod isolation;
 pub mod job;
 pub mod level;
 pub mod limits;
+pub mod linux;
 mod list;
 pub mod local;
 pub mod maintenance;

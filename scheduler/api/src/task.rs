@@ -12,6 +12,7 @@ use crate::executor::Host;
 use crate::id::{AgentId, ContainerId, FrameworkId, Role, TaskId, TaskKey, UpdateId};
 use crate::image::Image;
 use crate::isolation::{Capabilities, Mounted, ResourceLimits, SystemCalls};
+use crate::linux::{Ipc, Terminal};
 use crate::local::{LocalJob, LocalRun};
 use crate::network::Network;
 use crate::notice::Within;
@@ -120,6 +121,12 @@ pub enum Demand {
     Apart,
     /// Start its process again if that ends while no master hears of it.
     Restart(Arc<RestartPolicy>),
+    /// Connect its standard streams to a pseudo-terminal.
+    Terminal(Terminal),
+    /// Give it this IPC namespace and `/dev/shm`.
+    Ipc(Ipc),
+    /// Filter its system calls with this file from the agent's `seccomp_config_dir`.
+    SeccompProfile(Arc<str>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

@@ -23,6 +23,7 @@ mod guests;
 mod hashes;
 mod homes;
 pub mod input;
+mod launch_level;
 mod lazy;
 mod lead;
 mod leases;

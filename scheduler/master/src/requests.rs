@@ -159,7 +159,7 @@ impl Master {
                 framework,
                 stream,
                 offers,
-                launches,
+                launches: crate::launch_level::reject_undecodable(&self.state, launches),
                 filters,
                 claim: None,
             },

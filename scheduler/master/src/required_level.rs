@@ -106,14 +106,14 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         let verdict = change.wanted.spec().map(|spec| spec.trial.verdict);
         matches!(verdict, Some(Verdict::Guarded { .. }))
     };
-    let has_new_volumes = |change: &ServiceChange| {
+    let has_new_fields = |change: &ServiceChange| {
         change.wanted.spec().is_some_and(|spec| {
-            !spec.holding.disk_selectors().is_empty() || spec.volume_level() > FormatLevel::FIRST
+            !spec.holding.disk_selectors().is_empty() || spec.task_level() > FormatLevel::FIRST
         })
     };
     match command {
         ServicesCommand::Change { changes, .. } if changes.iter().any(is_guarded) => FormatLevel(2),
-        ServicesCommand::Change { changes, .. } if changes.iter().any(has_new_volumes) => {
+        ServicesCommand::Change { changes, .. } if changes.iter().any(has_new_fields) => {
             FormatLevel(2)
         }
         ServicesCommand::Change { .. }

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use rustix::mount::MountAttrFlags;
+use shoal_agent::image::signal_number;
 use shoal_agent::{Spawn, Start};
 use shoal_api::Image;
 use shoal_api::image::DaemonOptions;
@@ -17,9 +18,9 @@ use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusi
 
 use super::isolators::Means;
 use super::prepare::{Surroundings, Workshop};
-use super::private::{self, View};
+use super::private::View;
 use super::volumes::inside;
-use super::{docker, mounts};
+use super::{docker, image_files, mounts};
 use crate::exec::enter::Entry;
 use crate::settings::isolation::Isolator;
 
@@ -143,19 +144,27 @@ pub fn enter(
         spec.program = words.first().cloned().unwrap_or_default();
         spec.arguments = words;
     }
-    complete(&mut spec.environment, assignment, root);
+    let first = seclusion.users.unwrap_or(0);
+    let uid = spec.identity.as_ref().map_or(0, |own| own.uid - first);
+    complete(
+        &mut spec.environment,
+        assignment,
+        &workshop.around,
+        root,
+        uid,
+    );
     spec.directory = folder(root);
     // It has all of these, and its own mounts instead of what others see of the machine.
     confinement.private = Some(Vec::new());
     seclusion.writes = None;
-    let first = seclusion.users.unwrap_or(0);
     let mut parts = system(first);
-    let names = names(view, seclusion.network.is_some());
+    let names = image_files::name_files(view.sandbox, seclusion.network.is_some(), first);
+    let names = names.map_err(|error| format!("cannot create its /etc/hosts: {error}"))?;
     parts.extend(names.iter().map(|(target, source)| Part::Bind {
         source: source.clone(),
         target: target.clone(),
         is_folder: false,
-        read_only: true,
+        read_only: false,
     }));
     parts.push(Part::Bind {
         source: text(view.sandbox)?,
@@ -167,6 +176,7 @@ pub fn enter(
         path: spec.directory.clone(),
         mode: 0o755,
     });
+    let before_mounts = parts.len();
     // What is in the sandbox comes along with that; what is elsewhere is elsewhere in the image.
     let mut fixtures = std::mem::take(&mut seclusion.fixtures);
     // Where the machine has its names is nothing to an image.
@@ -174,22 +184,16 @@ pub fn enter(
         Fixture::Bind { source, .. } => !names.iter().any(|(_, own)| own == source),
         Fixture::Memory { .. } | Fixture::File { .. } => true,
     });
+    let owner = spec.identity.as_ref();
+    volumes(workshop, spawn, view, owner, |volume| fixtures.push(volume))?;
     for fixture in fixtures {
         match part(fixture, view.sandbox) {
             Ok(part) => parts.push(part),
             Err(within) => seclusion.fixtures.push(within),
         }
     }
-    volumes(
-        workshop,
-        spawn,
-        view,
-        spec.identity.as_ref(),
-        |volume| match part(volume, view.sandbox) {
-            Ok(part) => parts.push(part),
-            Err(within) => seclusion.fixtures.push(within),
-        },
-    )?;
+    let directories = image_files::volume_directories(&root.process, &parts, uid == 0);
+    parts.splice(before_mounts..before_mounts, directories);
     seclusion.root = Some(Root {
         folder: text(&workshop.around.images.folder(spawn.container))?,
         layers: root.stacked,
@@ -215,11 +219,24 @@ pub fn visit(
     }
     let root = around.images.root(task.container());
     let root = root.ok_or("the files of its image are gone")?;
-    complete(&mut entry.environment, task, &root);
+    let user = identity(own, task, around, Some(&root))?;
+    let uid = user.as_ref().map_or(0, |user| user.uid);
+    complete(&mut entry.environment, task, around, &root, uid);
     entry.folder = folder(&root);
-    entry.identity = means.owner(identity(own, task, around, Some(&root))?)?;
+    entry.identity = means.owner(user)?;
     entry.seclusion.writes = None;
     Ok(())
+}
+
+/// The image's `STOPSIGNAL`, unless that is TERM.
+pub fn stop_signal(root: &shoal_images::Root) -> Option<u8> {
+    let name = root.process.stop_signal.as_deref();
+    let name = name.filter(|name| !name.is_empty())?;
+    let number = signal_number(name);
+    if number.is_none() {
+        tracing::warn!(name, "the STOPSIGNAL of an image is unknown, using SIGTERM");
+    }
+    number.filter(|number| i32::from(*number) != libc::SIGTERM)
 }
 
 /// Where it begins.
@@ -227,10 +244,27 @@ fn folder(root: &shoal_images::Root) -> String {
     root.process.folder().unwrap_or(SANDBOX).to_owned()
 }
 
-/// Adds what its image says to its environment, and where it finds its sandbox.
-fn complete(environment: &mut Vec<(String, String)>, task: &Assignment, root: &shoal_images::Root) {
+/// Adds what its image says to its environment, where it finds its sandbox, and Docker's defaults for user `uid`.
+fn complete(
+    environment: &mut Vec<(String, String)>,
+    task: &Assignment,
+    around: &Surroundings,
+    root: &shoal_images::Root,
+    uid: u32,
+) {
     let own = &task.spec.environment;
     root.process.join(environment, own);
+    environment.retain(|(name, value)| name != "HOME" || !value.is_empty());
+    let hostname = around.networks.hostname(&task.key);
+    let defaults = [
+        ("HOME", around.images.home_of(root, uid)),
+        ("HOSTNAME", hostname.unwrap_or_else(image_files::host_name)),
+    ];
+    for (name, value) in defaults {
+        if environment.iter().all(|(known, _)| known != name) {
+            environment.push((name.to_owned(), value));
+        }
+    }
     let is_own = |name: &str| own.iter().any(|(known, _)| **known == *name);
     for (name, value) in environment {
         if name == "MESOS_SANDBOX" && !is_own(name) {
@@ -315,21 +349,6 @@ fn groups() -> Option<Part> {
         is_folder: true,
         read_only: true,
     })
-}
-
-/// Where a program looks for names, and where they are: those of a network of its own are in its sandbox.
-fn names(view: &View<'_>, has_network: bool) -> Vec<(String, String)> {
-    let own = view.sandbox.join(private::FOLDER);
-    let files = ["resolv.conf", "hosts", "hostname"].into_iter();
-    let files = files.filter_map(|name| {
-        let source = match has_network {
-            true => own.join(name),
-            false => Path::new("/etc").join(name),
-        };
-        let source = fs::canonicalize(source).ok()?;
-        Some((format!("etc/{name}"), source.to_str()?.to_owned()))
-    });
-    files.collect()
 }
 
 /// What is mounted outside of the sandbox, as a part of the image's files; gives back what is within.

@@ -46,6 +46,8 @@ pub struct Isolation {
     pub(super) gpus: Vec<Gpu>,
     /// Where the secrets are that they have by name.
     pub(super) secrets: Option<PathBuf>,
+    /// The directory of their seccomp profiles.
+    pub(super) seccomp_profiles: Option<PathBuf>,
     /// In which networks of their own they may be.
     pub(super) networks: Networking,
     /// Where they have images from, if they may have any.
@@ -103,6 +105,13 @@ impl Isolation {
     #[must_use]
     pub fn knowing(mut self, secrets: Option<PathBuf>) -> Isolation {
         self.secrets = secrets;
+        self
+    }
+
+    /// Lets tasks select the seccomp profiles in this directory.
+    #[must_use]
+    pub fn with_seccomp_profiles(mut self, directory: Option<PathBuf>) -> Isolation {
+        self.seccomp_profiles = directory;
         self
     }
 

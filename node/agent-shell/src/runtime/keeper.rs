@@ -434,10 +434,8 @@ impl<'a> Link<'a> {
         if order.life != self.life {
             return Ok(());
         }
-        if self.is_too_old_for(&order)
-            && let Request::Terminate { key, .. } = order.request
-        {
-            order.request = Request::Signal { key, signal: 15 };
+        if self.is_too_old_for(&order) {
+            order.request = order.request.downgraded();
         }
         let is_hint = matches!(order.request, Request::Stack { .. });
         let why = match frame(&order.request) {

@@ -1,7 +1,7 @@
 //! What tasks write to standard output and error, cut where it grows too long.
 //!
-//! A task writes straight to its files, and nobody stands between: so nobody can break it, and its output
-//! goes on while agent and keeper are away. To bound such a file, the disk under its oldest part is given
+//! A task without an image or a terminal writes straight to its files, so its output continues
+//! while the agent and the keeper are down. To bound such a file, the disk under its oldest part is given
 //! back: a hole, as file systems call it. What is left stays where it was, so that whoever reads on by offset
 //! misses nothing and sees nothing twice, and no line is lost between two steps, as by copying and truncating.
 //!
@@ -12,6 +12,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, OFlags, SeekFrom};
 use rustix::io::Errno;
@@ -19,6 +20,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Timestamp};
 use shoal_mesos::bytes;
 
+use super::log_handles::{Handles, LogHandles};
 use super::sandbox::Sandboxes;
 use super::storage::Running;
 use crate::limits;
@@ -35,6 +37,7 @@ pub struct Logs {
     /// Bytes that are kept of each file, unless the task says otherwise; all without it.
     most: Option<u64>,
     known: BTreeMap<ContainerId, [Marks; 2]>,
+    handles: Arc<LogHandles>,
 }
 
 /// What is known of a file.
@@ -48,8 +51,9 @@ struct Marks {
 
 impl Logs {
     /// Of tasks of which so much is kept.
-    pub fn new(most: Option<u64>) -> Logs {
+    pub(super) fn new(most: Option<u64>, handles: Arc<LogHandles>) -> Logs {
         Logs {
+            handles,
             most,
             known: BTreeMap::new(),
         }
@@ -58,7 +62,27 @@ impl Logs {
     /// Looks at the output of the tasks that run, and cuts it.
     pub fn look(&mut self, sandboxes: &Sandboxes, now: Timestamp, running: &[Running]) {
         self.cut(sandboxes, now, running);
+        for one in running {
+            let sandbox = sandboxes.path(one.task.agent, &one.task.key, one.container);
+            self.cut_handles(&one.task, &self.handles.get(one.container, &sandbox));
+        }
         self.forget(running);
+    }
+
+    /// Cuts the files that a task started with, wherever they are now.
+    pub(super) fn cut_handles(&self, task: &Assignment, handles: &Handles) {
+        for ((_, variable), file) in FILES.iter().zip(handles.iter()) {
+            let Some((file, most)) = file.as_ref().zip(asked(task, variable).or(self.most)) else {
+                continue;
+            };
+            if file
+                .metadata()
+                .is_ok_and(|found| found.blocks() * 512 > most)
+                && let Err(error) = keep_newest(file, most)
+            {
+                tracing::debug!(task = %task.key, %error, "cannot cut the open log of a task");
+            }
+        }
     }
 
     /// The same of any tasks, such as those that have just ended.
@@ -149,9 +173,12 @@ impl Marks {
 
 /// Leaves the newest part of a file. A bit less than may be kept, so that it is not cut at every look.
 fn cut_at(sandbox: &Path, path: &Path, most: u64) -> io::Result<()> {
-    let file = open(sandbox, path, OpenOptions::new().write(true))?;
+    keep_newest(&open(sandbox, path, OpenOptions::new().write(true))?, most)
+}
+
+fn keep_newest(file: &File, most: u64) -> io::Result<()> {
     let begin = file.metadata()?.size().saturating_sub(most - most / 8);
-    cut(&file, begin / BLOCK * BLOCK)
+    cut(file, begin / BLOCK * BLOCK)
 }
 
 /// Opens a file in a sandbox that belongs to the task.

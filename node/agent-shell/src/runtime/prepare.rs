@@ -15,16 +15,20 @@ use shoal_failpoint::{Point, pass};
 use shoal_fetch::{self as fetch, Cache};
 use shoal_host::cancel::Cancel;
 use shoal_images::{Images, Root};
-use shoal_keeper::protocol::{Confinement, Group, Identity, Request, Seclusion};
+use shoal_keeper::protocol::{
+    Confinement, Group, Identity, Output, Request, Runtime, Seclusion, Spec,
+};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::docker::{self, Docker};
 use super::gpus::Gpus;
+use super::ipc::IpcSpaces;
 use super::isolation::Isolation;
 use super::isolators::Means;
 use super::keeper::{self, Life, Order};
+use super::log_handles::LogHandles;
 use super::network::{self, Networks, Place};
 use super::private::View;
 use super::sandbox::{self, Sandboxes};
@@ -104,6 +108,10 @@ pub struct Surroundings {
     pub gpus: Arc<Gpus>,
     /// Who runs containers of type DOCKER, if the agent does not.
     pub(super) docker: Option<Arc<Docker>>,
+    /// The IPC namespaces of pods.
+    ipc: Arc<IpcSpaces>,
+    /// The open log files of tasks.
+    pub(super) log_handles: Arc<LogHandles>,
 }
 
 impl Surroundings {
@@ -130,6 +138,8 @@ impl Surroundings {
             networks: Arc::new(networks.map_err(|error| folder(data, error))?),
             gpus: Arc::new(Gpus::of(data, config.isolation.gpus.clone())),
             docker: docker.map_err(|error| folder(data, error))?.map(Arc::new),
+            ipc: Arc::new(IpcSpaces::of(config.info.node)),
+            log_handles: Arc::new(LogHandles::new(data)),
         })
     }
 }
@@ -138,6 +148,7 @@ impl Surroundings {
     /// A task is over: others may have the GPUs and processors that were its.
     pub fn free(&self, task: &TaskKey) {
         self.gpus.leave(task);
+        self.ipc.leave(task.launch);
         if let Some(pins) = &self.isolation.pins {
             pins.leave(task.launch);
         }
@@ -149,6 +160,8 @@ impl Surroundings {
     /// All tasks but these are over.
     pub fn free_others(&self, living: &BTreeSet<&TaskKey>) {
         self.gpus.keep(living);
+        self.ipc
+            .retain(|launch| living.iter().any(|task| task.launch == launch));
         if let Some(pins) = &self.isolation.pins {
             pins.keep(self.node, &living.iter().map(|task| task.launch).collect());
         }
@@ -414,6 +427,7 @@ impl Workshop {
         sandbox::take_back(&sandbox).map_err(failed)?;
         let request = self.furnish(spawn, identity.clone(), with)?;
         sandbox::make_output(&sandbox);
+        self.around.log_handles.open(spawn.container, &sandbox);
         if let Some(owner) = identity {
             chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
         }
@@ -551,6 +565,9 @@ impl Workshop {
         if confinement.private.is_some() {
             view.check(&mounts.fixtures)?;
         }
+        let ipc = around
+            .ipc
+            .provide(assignment, means, &mut mounts.fixtures)?;
         let resources = spawn.holds.as_ref().unwrap_or(&assignment.spec.resources);
         let gpus = (around.gpus).give(&spawn.task, resources, root.is_some())?;
         mounts.fixtures.extend(gpus.fixtures);
@@ -575,23 +592,62 @@ impl Workshop {
             let environment = &mut spec.environment;
             (around.tokens).give(&spawn.task, spawn.container, environment);
         }
-        let spec = Box::new(spec);
-        if seclusion != Seclusion::default() {
-            return Ok(Request::Seclude {
-                key,
-                spec,
-                confinement,
-                seclusion: Box::new(seclusion),
-            });
+        let runtime = Runtime {
+            output: output(assignment, &mut spec),
+            stop_signal: root.and_then(image::stop_signal),
+            ipc,
+        };
+        Ok(oldest_request(key, spec, confinement, seclusion, runtime))
+    }
+}
+
+/// How the output of a task reaches its logs. As under Docker, a terminal comes with a default for `TERM`.
+fn output(task: &Assignment, spec: &mut Spec) -> Output {
+    let Some(size) = task.spec.terminal() else {
+        return task.spec.image().map_or(Output::Files, |_| Output::Pipes);
+    };
+    if spec.environment.iter().all(|(name, _)| name != "TERM") {
+        spec.environment
+            .push(("TERM".to_owned(), "xterm".to_owned()));
+    }
+    Output::Terminal {
+        rows: size.rows,
+        columns: size.columns,
+    }
+}
+
+/// The oldest kind of request that can start this process, because the keeper may be older than the agent.
+fn oldest_request(
+    key: String,
+    spec: Spec,
+    confinement: Confinement,
+    seclusion: Seclusion,
+    runtime: Runtime,
+) -> Request {
+    let (spec, seclusion) = (Box::new(spec), Box::new(seclusion));
+    if runtime != Runtime::default() {
+        Request::Launch {
+            key,
+            spec,
+            confinement,
+            seclusion,
+            runtime,
         }
-        Ok(match confinement == Confinement::default() {
-            true => Request::Spawn { key, spec },
-            false => Request::Confine {
-                key,
-                spec,
-                confinement,
-            },
-        })
+    } else if *seclusion != Seclusion::default() {
+        Request::Seclude {
+            key,
+            spec,
+            confinement,
+            seclusion,
+        }
+    } else if confinement != Confinement::default() {
+        Request::Confine {
+            key,
+            spec,
+            confinement,
+        }
+    } else {
+        Request::Spawn { key, spec }
     }
 }
 
@@ -617,6 +673,8 @@ mod tests {
             networks: Arc::new(Networks::of(data, node, isolation.networks.clone()).unwrap()),
             gpus: Arc::new(Gpus::of(data, isolation.gpus.clone())),
             docker: None,
+            ipc: Arc::new(IpcSpaces::of(node)),
+            log_handles: Arc::new(LogHandles::new(data)),
             isolation,
         };
         Preparer::new(data, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop

@@ -11,7 +11,7 @@ use super::isolation::Isolation;
 use super::isolators::{Means, has_right, possible, set_of};
 use super::mounts::Mounts;
 use super::private::View;
-use super::system_calls;
+use super::{seccomp_profile, system_calls};
 use crate::settings::isolation::Isolator;
 
 /// Where every program may write that may write at all.
@@ -45,17 +45,24 @@ impl Isolation {
             }
             None => means.has(Isolator::Seccomp),
         };
+        let capabilities = capabilities(self.grants, spec.capabilities())?;
+        let filter = match spec.seccomp_profile() {
+            Some(name) => {
+                possible(Isolator::Seccomp)?;
+                let granted = CapabilitySet(capabilities.map_or(0, |own| own.bounding));
+                seccomp_profile::load(self.seccomp_profiles.as_deref(), name, granted)?
+            }
+            None if filtered => system_calls::filter(),
+            None => Vec::new(),
+        };
         Ok(Seclusion {
-            capabilities: capabilities(self.grants, spec.capabilities())?,
+            capabilities,
             writes: means.has(Isolator::Landlock).then(|| {
                 let mut places = writes(view);
                 places.extend(mounts.writes);
                 places
             }),
-            filter: match filtered {
-                true => system_calls::filter(),
-                false => Vec::new(),
-            },
+            filter,
             fixtures: mounts.fixtures,
             no_network: means.has(Isolator::NoNetwork),
             users: means.users(),

@@ -20,6 +20,7 @@ use shoal_mesos::bytes;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::forward::Forwarder;
+use super::log_handles::{Handles, LogHandles};
 use super::logs::Logs;
 use super::ports::{self, Watch};
 use super::prepare::Workshop;
@@ -94,10 +95,11 @@ pub struct Caretaker {
     trash: VolumeTrash,
     events: mpsc::Sender<Input>,
     logs: Arc<Mutex<Logs>>,
+    log_handles: Arc<LogHandles>,
     /// Sends on what tasks write, if it is to.
     forwarder: Option<Arc<Mutex<Forwarder>>>,
     /// Tasks that have ended since the last look; at most [`limits::LAST_WORDS`].
-    ended: Arc<Mutex<Vec<Running>>>,
+    ended: Arc<Mutex<Vec<(Running, Handles)>>>,
     /// Hears when tasks lack memory.
     pressures: Arc<Mutex<Pressures>>,
     /// Whether it still does, and should stop once no task runs.
@@ -119,12 +121,15 @@ impl Caretaker {
         let watches = isolators.contains(&Isolator::Ports);
         let log = rules.machine_log.clone();
         let forwarder = log.map(|log| Forwarder::new(log, workshop.sandboxes.clone()));
+        let log_handles = Arc::clone(&workshop.around.log_handles);
+        let logs = Logs::new(rules.log_bytes, Arc::clone(&log_handles));
         Caretaker {
             sandboxes: workshop.sandboxes.clone(),
             images: Arc::clone(&workshop.around.images),
             trash: VolumeTrash::new(&workshop.sandboxes, rules.trash_retention),
             events: workshop.events.clone(),
-            logs: Arc::new(Mutex::new(Logs::new(rules.log_bytes))),
+            logs: Arc::new(Mutex::new(logs)),
+            log_handles,
             rules,
             forwarder: forwarder.map(|forwarder| Arc::new(Mutex::new(forwarder))),
             ended: Arc::default(),
@@ -163,7 +168,7 @@ impl Caretaker {
         self.forwarder.is_some() || self.listens.load(Ordering::Relaxed) || !self.ended().is_empty()
     }
 
-    fn ended(&self) -> MutexGuard<'_, Vec<Running>> {
+    fn ended(&self) -> MutexGuard<'_, Vec<(Running, Handles)>> {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -179,9 +184,10 @@ impl Caretaker {
 
     /// A task ends; what it wrote last is cut and sent on at the next look.
     pub fn leave(&self, task: Running) {
+        let handles = self.log_handles.close(task.container);
         let mut ended = self.ended();
         if ended.len() < limits::LAST_WORDS {
-            ended.push(task);
+            ended.push((task, handles));
         }
     }
 
@@ -202,6 +208,11 @@ impl Caretaker {
             // Whoever says that a task ends does not wait for this look.
             let ended = std::mem::take(&mut *own.ended());
             let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
+            let cut = |(one, handles): (Running, Handles)| {
+                logs.cut_handles(&one.task, &handles);
+                one
+            };
+            let ended: Vec<Running> = ended.into_iter().map(cut).collect();
             logs.cut(&own.sandboxes, clock::calendar(), &ended);
             logs.look(&own.sandboxes, clock::calendar(), &running);
             drop(logs);
@@ -257,6 +268,8 @@ impl Caretaker {
 
     /// Removes old sandboxes of tasks that are not `known`, unless it still does.
     pub fn sweep(&self, known: BTreeSet<ContainerId>) {
+        // Not on another thread: `known` would miss the tasks that start meanwhile.
+        self.log_handles.sweep(&known);
         let Ok(turn) = Arc::clone(&self.sweeping).try_acquire_owned() else {
             return;
         };

@@ -98,7 +98,7 @@ const NAMESPACES: u32 = (libc::CLONE_NEWNS
 const NEXT: c_long = libc::SYS_mseal + 1;
 
 /// The processor as the kernel tells a filter of it. Source: `linux/audit.h`.
-const PROCESSOR: u32 = if cfg!(target_arch = "x86_64") {
+pub(super) const PROCESSOR: u32 = if cfg!(target_arch = "x86_64") {
     0xc000_003e
 } else if cfg!(target_arch = "aarch64") {
     0xc000_00b7
@@ -116,9 +116,9 @@ const _: () = assert!(
 
 /// Where a filter finds the number of a call, the processor, and the lower half of the first argument. Source:
 /// `linux/seccomp.h`.
-const NUMBER: u32 = 0;
-const ARCHITECTURE: u32 = 4;
-const ARGUMENT: u32 = 16;
+pub(super) const NUMBER: u32 = 0;
+pub(super) const ARCHITECTURE: u32 = 4;
+pub(super) const ARGUMENT: u32 = 16;
 
 /// The filter as the keeper takes it.
 pub fn filter() -> Vec<u64> {
@@ -161,8 +161,7 @@ fn program() -> Vec<u64> {
     let number = program.load(NUMBER, first);
     let own = program.test(BPF_JEQ, PROCESSOR, number, killed);
     program.load(ARCHITECTURE, own);
-    program.0.reverse();
-    program.0
+    program.finish()
 }
 
 /// The numbers that this processor has of old, and those that all have in common since.
@@ -173,7 +172,7 @@ fn is_known(call: c_long) -> bool {
 /// A filter while it is made: from its end, as it only jumps forward. Each instruction has its code in the highest 16
 /// bits, then 8 for each of its jumps, and 32 for its operand.
 #[derive(Debug, Default)]
-struct Program(Vec<u64>);
+pub(super) struct Program(Vec<u64>);
 
 impl Program {
     /// Puts an instruction before the others, and says where it is.
@@ -185,18 +184,31 @@ impl Program {
     }
 
     /// Ends with this answer.
-    fn end(&mut self, answer: u32) -> usize {
+    pub fn end(&mut self, answer: u32) -> usize {
         self.add(BPF_RET | BPF_K, [0; 2], answer)
     }
 
     /// Takes a number from there, and goes on with what was added last.
-    fn load(&mut self, from: u32, next: usize) -> usize {
+    pub fn load(&mut self, from: u32, next: usize) -> usize {
         assert_eq!(next + 1, self.0.len(), "it cannot jump");
         self.add(BPF_LD | BPF_W | BPF_ABS, [0; 2], from)
     }
 
+    /// The same, but keeps only the bits of `mask`.
+    pub fn load_masked(&mut self, from: u32, mask: u32, next: usize) -> usize {
+        assert_eq!(next + 1, self.0.len(), "it cannot jump");
+        let masked = self.add(libc::BPF_ALU | libc::BPF_AND | BPF_K, [0; 2], mask);
+        self.load(from, masked)
+    }
+
+    /// The instructions, in the order in which they run.
+    pub fn finish(mut self) -> Vec<u64> {
+        self.0.reverse();
+        self.0
+    }
+
     /// Compares the number that was taken, and goes on with one of two.
-    fn test(&mut self, how: u32, operand: u32, then: usize, or: usize) -> usize {
+    pub fn test(&mut self, how: u32, operand: u32, then: usize, or: usize) -> usize {
         let at = self.0.len();
         let jumps = [then, or].map(|to| {
             let over = at - to - 1;
@@ -217,7 +229,7 @@ impl Program {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::collections::BTreeMap;
 
     use seccompiler::{
@@ -249,7 +261,7 @@ mod tests {
     }
 
     /// What the kernel makes of a call.
-    fn answer(program: &[u64], processor: u32, call: u32, argument: u32) -> u32 {
+    pub fn answer(program: &[u64], processor: u32, call: u32, argument: u32) -> u32 {
         const AND: u32 = libc::BPF_ALU | libc::BPF_AND;
         const GO: u32 = BPF_JMP | libc::BPF_JA;
         let (mut at, mut taken) = (0, 0);
@@ -265,6 +277,7 @@ mod tests {
                         NUMBER => call,
                         ARCHITECTURE => processor,
                         ARGUMENT => argument,
+                        _ if operand == ARGUMENT + 4 => 0,
                         _ => panic!("nothing is to be taken from {operand}"),
                     };
                     continue;
@@ -280,6 +293,7 @@ mod tests {
                 (BPF_JMP, _) => match code & 0xf0 {
                     BPF_JEQ => taken == operand,
                     BPF_JGE => taken >= operand,
+                    libc::BPF_JGT => taken > operand,
                     BPF_JSET => taken & operand != 0,
                     _ => panic!("there is no test {code:#x}"),
                 },

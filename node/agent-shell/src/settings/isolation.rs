@@ -29,6 +29,8 @@ pub struct Holding {
     pub gpus: Vec<Gpu>,
     /// Where the secrets are that they have by name.
     pub secrets: Option<PathBuf>,
+    /// The directory of their seccomp profiles.
+    pub seccomp_profiles: Option<PathBuf>,
     /// Which networks of their own they may have.
     pub networks: Networking,
     /// Where they have images from, if they may have any.

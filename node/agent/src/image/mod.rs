@@ -9,6 +9,7 @@ mod layer;
 mod manifest;
 mod name;
 mod process;
+mod signal;
 mod user;
 
 pub use challenge::Challenge;
@@ -17,4 +18,5 @@ pub use layer::{Mark, mark};
 pub use manifest::{Config, Descriptor, Document, Parts, ZSTD, of_name, of_platform};
 pub use name::{Digest, ImageName, Version};
 pub use process::Process;
-pub use user::{Owner, find_user};
+pub use signal::signal_number;
+pub use user::{Owner, find_home, find_user};

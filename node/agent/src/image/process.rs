@@ -1,5 +1,6 @@
 //! What an image runs, and how that comes together with what a task says.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,15 @@ pub struct Process {
     pub cmd: Option<Vec<String>>,
     /// Where it begins.
     pub working_dir: Option<String>,
+    /// The name or number of the signal that stops it gracefully.
+    pub stop_signal: Option<String>,
+    /// The directories in which it keeps data.
+    pub volumes: Option<BTreeMap<String, Option<Empty>>>,
 }
+
+/// The value of a JSON object that is used as a set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Empty {}
 
 impl Process {
     /// What runs for a task that names no program, the program's own name first.
@@ -61,6 +70,15 @@ impl Process {
                 environment.push((name.to_owned(), value.to_owned()));
             }
         }
+    }
+
+    /// The usable paths of its volumes, relative to the root.
+    pub fn volume_paths(&self) -> impl Iterator<Item = &str> {
+        let paths = self.volumes.iter().flatten();
+        let paths = paths.map(|(path, _)| path.trim_matches('/'));
+        let is_plain =
+            |path: &str| !path.contains('\0') && path.split('/').all(|name| name != "..");
+        paths.filter(move |path| !matches!(*path, "" | ".") && is_plain(path))
     }
 
     /// The folder in which it begins, if the image names one.

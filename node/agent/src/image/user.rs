@@ -58,6 +58,14 @@ pub fn find_user(text: &str, users: &str, groups: &str) -> Result<Owner, String>
     })
 }
 
+/// The home directory of a user in the text of `/etc/passwd`. As under Docker, it is `/` for an unknown user.
+pub fn find_home(uid: u32, users: &str) -> &str {
+    let known = lines(users).find(|fields| number_at(fields, 2) == Some(uid));
+    let home = known.and_then(|fields| fields.get(5).copied());
+    home.filter(|home| !home.is_empty() && !home.contains('\0'))
+        .unwrap_or("/")
+}
+
 /// Groups of one process. Source: Linux, NGROUPS_MAX.
 const GROUPS: usize = 65_536;
 
@@ -86,6 +94,7 @@ mod tests {
             let owner = find_user(text, users, groups);
             owner.map(|owner| (owner.uid, owner.gid, owner.groups))
         };
+        assert_eq!([101, 5].map(|uid| find_home(uid, users)), ["/srv", "/"]);
         assert_eq!(found("web"), Ok((101, 102, vec![102, 7])));
         assert_eq!(found("101"), Ok((101, 102, vec![102, 7])));
         assert_eq!(found("5"), Ok((5, 0, vec![0])));

@@ -177,7 +177,6 @@ fn adapt(app: &mut Map<String, Value>) -> Vec<String> {
             "residency",
             "residency is left out: who has persistent volumes waits for them",
         ),
-        ("tty", "its terminal is left out"),
     ];
     for (key, note) in left_out {
         if app.remove(key).is_some_and(|value| !is_nothing(&value)) {
@@ -275,7 +274,7 @@ mod tests {
         assert_eq!(notes.len(), 1, "{notes:?}");
         assert_eq!(pod["role"], "slave_public");
         assert_eq!(pod["containers"][0]["volumeMounts"][0]["readOnly"], false);
-        let refused = adapted(container(json!({ "volumeMounts": mount, "tty": true })));
+        let refused = adapted(container(json!({ "volumeMounts": mount, "tty": 1 })));
         assert!(refused.unwrap_err().contains("/containers(0)/tty"));
     }
 
@@ -286,7 +285,7 @@ mod tests {
             json!({ "id": "/a", "cmd": "x", "role": "*", "version": "now", "tasksRunning": 1 });
         assert!(adapted(plain).unwrap().1.is_empty());
         let (app, notes) = adapted(json!({
-            "id": "/a", "cmd": "x", "role": "slave_public", "secrets": {}, "tty": true,
+            "id": "/a", "cmd": "x", "role": "slave_public", "secrets": {}, "residency": { "taskLostBehavior": "WAIT_FOREVER" },
             "healthChecks": [{ "protocol": "MESOS_HTTPS", "path": "/" }],
         }))
         .unwrap();

@@ -240,6 +240,7 @@ mod tests {
         ("host_paths", "/srv,/etc/ssl:ro"),
         ("gpu_devices", "/dev/a0+/dev/actl,/dev/a1"),
         ("secrets_dir", "/s"),
+        ("seccomp_config_dir", "/p"),
         ("network_bridge_name", "b"),
         ("network_bridge_subnet", "10.7.0.0/16"),
         ("network_cni_config_dir", "/cni"),

@@ -152,6 +152,8 @@ settings! {
         "the GPUs that the agent offers as `gpus`: a task finds the devices of as many as it has, and nothing at the others";
     secrets_dir: Option<PathBuf>, Unset("tasks have no secrets by name"), Restart,
         "the folder whose files tasks have as secrets, by their names, if their users may read them";
+    seccomp_config_dir: Option<PathBuf>, Unset("only the built-in profile"), Restart,
+        "the directory with the seccomp profiles that tasks can select by file name, in Docker's JSON format";
     network_bridge_name: NetworkName, Value("mesos-bridge"), Restart,
         "what tasks call the agent's own network, a bridge whose addresses only its machine knows";
     network_bridge_subnet: Subnet, Value("172.31.128.0/17"), Restart,

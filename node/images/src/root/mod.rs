@@ -18,7 +18,7 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use rustix::mount::FsOpenFlags;
 use serde::{Deserialize, Serialize};
-use shoal_agent::image::{Owner, Process, find_user};
+use shoal_agent::image::{Owner, Process, find_home, find_user};
 use shoal_api::ContainerId;
 use shoal_keeper::openat2;
 use spare::Spare;
@@ -270,6 +270,11 @@ impl Root {
         }
         let (users, groups) = (self.text(store, "passwd"), self.text(store, "group"));
         find_user(user, &users, &groups).map(Some)
+    }
+
+    /// The home directory of a user of the image.
+    pub fn home(&self, store: &Layers, uid: u32) -> String {
+        find_home(uid, &self.text(store, "passwd")).to_owned()
     }
 
     /// A file below `/etc`, as the layers show it together; empty if there is none.

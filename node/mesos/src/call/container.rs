@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use shoal_api::isolation::{Capabilities, CapabilitySet, SystemCalls};
+use shoal_api::linux::{Ipc, Terminal};
 use shoal_api::task::{Demand, Limited, ProcessLimit, SharedFolder};
 
 use super::{image, network, volume};
 use crate::proto::v1;
 use crate::proto::v1::container_info::Type;
+use crate::proto::v1::linux_info::IpcMode;
 use crate::proto::v1::r_limit_info::r_limit::Type as Limit;
 use crate::proto::v1::volume::source::Type as SourceType;
 use crate::proto::v1::volume::source::sandbox_path::Type as PathType;
@@ -81,9 +83,10 @@ pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
         if capabilities != Capabilities::default() {
             found.push(Demand::Capabilities(capabilities));
         }
-        let calls = linux.seccomp.as_ref().map(system_calls).transpose()?;
-        found.extend(calls.flatten().map(Demand::SystemCalls));
+        found.extend(linux.seccomp.as_ref().map_or(Ok(None), seccomp)?);
+        found.extend(ipc(linux)?.map(Demand::Ipc));
     }
+    found.extend(info.tty_info.as_ref().map(terminal).map(Demand::Terminal));
     Ok(found)
 }
 
@@ -117,18 +120,36 @@ fn set(info: &v1::CapabilityInfo) -> Result<CapabilitySet, String> {
     Ok(set)
 }
 
-/// The name of the one filter that there is.
-const PROFILE: &str = "default";
-
-fn system_calls(info: &v1::SeccompInfo) -> Result<Option<SystemCalls>, String> {
+fn seccomp(info: &v1::SeccompInfo) -> Result<Option<Demand>, String> {
     match (info.unconfined(), &info.profile_name) {
         (true, Some(_)) => {
             Err("'seccomp' has a profile and is 'unconfined' at the same time".to_owned())
         }
-        (true, None) => Ok(Some(SystemCalls::All)),
-        (false, Some(_)) => Ok(Some(SystemCalls::Ordinary)),
+        (true, None) => Ok(Some(Demand::SystemCalls(SystemCalls::All))),
+        (false, Some(name)) => Demand::seccomp_profile(name)
+            .map(Some)
+            .map_err(|why| format!("'seccomp.profile_name' {why}")),
         (false, None) => Ok(None),
     }
+}
+
+fn ipc(info: &v1::LinuxInfo) -> Result<Option<Ipc>, String> {
+    match (info.ipc_mode(), info.shm_size) {
+        (IpcMode::Private, Some(0)) => Err("'shm_size' must be at least 1".to_owned()),
+        (IpcMode::Private, size) => Ok(Some(Ipc::Private(size))),
+        (_, Some(_)) => Err("'shm_size' requires the 'ipc_mode' PRIVATE".to_owned()),
+        (IpcMode::ShareParent, None) => Ok(Some(Ipc::Host)),
+        (IpcMode::Unknown, None) => Ok(None),
+    }
+}
+
+fn terminal(info: &v1::TtyInfo) -> Terminal {
+    let narrow = |size: u32| u16::try_from(size).unwrap_or(u16::MAX);
+    info.window_size
+        .map_or_else(Terminal::default, |size| Terminal {
+            rows: narrow(size.rows()),
+            columns: narrow(size.columns()),
+        })
 }
 
 /// Whether what is in a container shares the control groups of what it is in, if it says.
@@ -287,30 +308,18 @@ pub fn unsupported(info: &v1::ContainerInfo) -> Vec<&'static str> {
             !volume::are_supported(&info.volumes),
             "volumes of plugins or images, or secrets by reference",
         ),
-        (info.tty_info.is_some(), "a terminal"),
+        (
+            info.linux_info
+                .as_ref()
+                .is_some_and(v1::LinuxInfo::share_pid_namespace),
+            "the processes of its agent",
+        ),
     ];
-    let linux = info.linux_info.iter().flat_map(linux);
-    let asked = asked.into_iter().chain(linux);
     asked
+        .into_iter()
         .filter(|(asked, _)| *asked)
         .map(|(_, what)| what)
         .chain(image::unsupported(info))
         .chain(network::unsupported(info))
         .collect()
-}
-
-fn linux(info: &v1::LinuxInfo) -> [(bool, &'static str); 3] {
-    let profile = info.seccomp.as_ref();
-    let profile = profile.and_then(|seccomp| seccomp.profile_name.as_deref());
-    [
-        (
-            profile.is_some_and(|name| name != PROFILE),
-            "a profile of seccomp other than 'default'",
-        ),
-        (info.share_pid_namespace(), "the processes of its agent"),
-        (
-            info.ipc_mode.is_some() || info.shm_size.is_some(),
-            "shared memory of its own",
-        ),
-    ]
 }

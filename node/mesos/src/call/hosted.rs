@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use shoal_api::call::Launch;
 use shoal_api::executor::Hosted;
+use shoal_api::linux::Ipc;
 use shoal_api::resource::{Amount, Resources};
 use shoal_api::task::Demand;
 use shoal_api::{Role, TaskSpec};
@@ -106,6 +107,7 @@ fn together(
     for (task, (mut member, own)) in tasks.iter().zip(members) {
         if !custom {
             network::share(&spec, &mut member).map_err(|why| invalid(task, why))?;
+            Ipc::inherit(&mut member.demands, spec.ipc());
             check_folders(&member, &spec.resources).map_err(|why| invalid(task, why))?;
         }
         role = one_role(role, own)?;

@@ -249,6 +249,10 @@ fn beyond(info: &v1::ContainerInfo) -> Vec<&'static str> {
         (!info.volumes.is_empty(), "volumes of its own"),
         (!info.network_infos.is_empty(), "a network of its own"),
         (apart, "control groups of its own"),
+        (
+            linux.is_some_and(|linux| linux.ipc_mode.is_some() || linux.shm_size.is_some()),
+            "shared memory of its own",
+        ),
     ];
     let own = asked.into_iter().filter(|(asked, _)| *asked);
     let mut found: Vec<&'static str> = own.map(|(_, what)| what).collect();

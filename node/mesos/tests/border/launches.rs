@@ -312,11 +312,17 @@ fn rights_are_read_and_must_agree() {
     let named = spec(&of(json!({"seccomp": {"profile_name": "default"}})));
     assert_eq!(named.system_calls(), Some(SystemCalls::Ordinary));
     let other = spec(&of(json!({"seccomp": {"profile_name": "mine"}})));
-    assert!(
-        other
-            .unsupported
-            .as_deref()
-            .is_some_and(|text| text.contains("'default'"))
+    assert_eq!(
+        (other.seccomp_profile(), &other.unsupported),
+        (Some("mine"), &None)
+    );
+    let mut own = of(json!({"ipc_mode": "PRIVATE", "shm_size": 32}));
+    own["container"]["tty_info"] = json!({"window_size": {"rows": 5, "columns": 90}});
+    let own = spec(&own);
+    assert_eq!(own.ipc(), Some(shoal_api::linux::Ipc::Private(Some(32))));
+    assert_eq!(
+        own.terminal().map(|size| (size.rows, size.columns)),
+        Some((5, 90))
     );
     let apart = json!({"effective_capabilities": set(&["CHOWN"]),
         "bounding_capabilities": set(&["KILL"])});

@@ -29,11 +29,11 @@ pub(super) struct Eligibility<'a> {
     is_pinned: bool,
     /// The agents that hold an instance of a system service.
     occupied: BTreeSet<AgentId>,
-    volume_level: FormatLevel,
+    task_level: FormatLevel,
 }
 
-/// Whether an agent is new enough for volumes of this [level](ServiceSpec::volume_level).
-pub(super) fn supports_volumes(info: &AgentInfo, level: FormatLevel) -> bool {
+/// Whether an agent is new enough for tasks of this [level](ServiceSpec::task_level).
+pub(super) fn supports_level(info: &AgentInfo, level: FormatLevel) -> bool {
     level == FormatLevel::FIRST || FormatLevel::of_agent(&info.version) >= level
 }
 
@@ -51,7 +51,7 @@ impl<'a> Eligibility<'a> {
             is_system,
             is_pinned: is_system && services.indexes_of(row.number).next().is_some(),
             occupied: BTreeSet::new(),
-            volume_level: spec.volume_level(),
+            task_level: spec.task_level(),
         };
         rules.find_affinities(services, row.number);
         if is_system {
@@ -137,7 +137,7 @@ impl<'a> Eligibility<'a> {
     }
 
     pub(super) fn allows(&self, instance: InstanceId, agent: AgentId, info: &AgentInfo) -> bool {
-        if !supports_volumes(info, self.volume_level) {
+        if !supports_level(info, self.task_level) {
             return false;
         }
         let is_allowed = match self.affinity(instance) {

@@ -18,7 +18,7 @@ use shoal_api::{
 use shoal_ledger::Row;
 
 use super::disks::{self, Allocation};
-use super::eligible::{Eligibility, supports_volumes};
+use super::eligible::{Eligibility, supports_level};
 use super::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
 use super::row::Due;
 use super::{Consequence, Context, Moment, ServiceRow, Services};
@@ -276,7 +276,7 @@ fn come_back<'a>(
     home: InstanceId,
     open: &mut Open<'a>,
 ) -> Option<&'a AgentInfo> {
-    if !supports_volumes(open.agent, definition.spec.volume_level()) {
+    if !supports_level(open.agent, definition.spec.task_level()) {
         return None;
     }
     let (ports, taken) = choose_ports(&open.free, definition.spec, instance)?;

@@ -17,7 +17,7 @@ use crate::runtime::isolation::Isolation;
 use crate::runtime::isolators::Means;
 use crate::runtime::prepare::Workshop;
 use crate::runtime::private::View;
-use crate::runtime::{command, keeper};
+use crate::runtime::{command, ipc, keeper, seccomp_profile};
 use crate::settings::isolation::Isolator;
 
 /// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
@@ -87,6 +87,14 @@ pub fn request(
     options.network(spec, means.has(Isolator::NoNetwork))?;
     let rights = around.isolation.rights(spec)?;
     options.rights(spec, identity, rights, means.has(Isolator::Privileges));
+    ipc::check(spec.ipc(), means)?;
+    options.terminal_and_ipc(spec);
+    if let Some(name) = spec.seccomp_profile() {
+        let directory = around.isolation.seccomp_profiles.as_deref();
+        if let Some(path) = seccomp_profile::locate(directory, name)? {
+            options.add("security-opt", format!("seccomp={}", path.display()));
+        }
+    }
     let (task, secrets) = around.isolation.reveal(spec, identity)?;
     mount(&mut options, workshop, spawn, &task, identity, view)?;
     let variables = variables(assignment, &name, view.sandbox, &around.http);

@@ -9,6 +9,7 @@ use std::path::Path;
 use rustix::process::Resource;
 use shoal_api::image::DaemonOptions;
 use shoal_api::isolation::{CapabilitySet, Ceiling, ResourceLimits, SystemCalls};
+use shoal_api::linux::Ipc;
 use shoal_api::{Amount, Command, Image, Resources, TaskSpec};
 use shoal_keeper::protocol::{Fixture, Identity, Limit};
 
@@ -147,6 +148,24 @@ impl Options {
         }
         if spec.system_calls() == Some(SystemCalls::All) {
             self.add("security-opt", "seccomp=unconfined");
+        }
+    }
+
+    /// Its terminal, IPC namespace and `/dev/shm`.
+    pub fn terminal_and_ipc(&mut self, spec: &TaskSpec) {
+        if spec.terminal().is_some() {
+            self.add("tty", true);
+        }
+        match spec.ipc() {
+            Some(Ipc::Host) => self.add("ipc", "host"),
+            // The daemon runs no container of a pod.
+            Some(Ipc::Private(size) | Ipc::Pod(size)) => {
+                self.add("ipc", "private");
+                if let Some(size) = size {
+                    self.add("shm-size", format!("{size}m"));
+                }
+            }
+            None => {}
         }
     }
 
@@ -339,6 +358,15 @@ mod tests {
             told("cpus:1;mem:64", limits, true),
             "--cpu-shares=1024 --cpu-period=100000 --cpu-quota=200000 --memory-reservation=67108864"
         );
+    }
+
+    #[test]
+    fn a_terminal_and_shared_memory_are_passed_on() {
+        let terminal = Demand::Terminal(shoal_api::linux::Terminal::default());
+        let spec = spec(vec![terminal, Demand::Ipc(Ipc::Private(Some(16)))]);
+        let mut options = Options::default();
+        options.terminal_and_ipc(&spec);
+        assert_eq!(options.0, ["--tty=true", "--ipc=private", "--shm-size=16m"]);
     }
 
     #[test]

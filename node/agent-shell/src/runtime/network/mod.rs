@@ -279,6 +279,11 @@ impl Networks {
         lease.map_or_else(Vec::new, |lease| lease.joined())
     }
 
+    /// The hostname of a task that has a network of its own.
+    pub fn hostname(&self, task: &TaskKey) -> Option<String> {
+        self.leases.of_task(task).map(|lease| lease.hostname)
+    }
+
     /// Whether something was made for a task.
     pub fn has(&self, task: &TaskKey) -> bool {
         self.leases.of_task(task).is_some()

@@ -1,0 +1,102 @@
+//! What Docker adds to the files of an image: private copies of the name resolution files, and `VOLUME` directories.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{PermissionsExt as _, fchown, lchown};
+use std::path::Path;
+
+use shoal_agent::image::Process;
+use shoal_keeper::protocol::Part;
+
+use super::private;
+
+/// The name of this host, which a task without a network of its own has too.
+pub fn host_name() -> String {
+    let uname = rustix::system::uname();
+    uname.nodename().to_string_lossy().into_owned()
+}
+
+/// Prepares `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` in a sandbox, for a task whose root is user `root`.
+/// A task with a network of its own has them already. Returns each path in the image with its source.
+///
+/// # Errors
+/// The sandbox cannot be written.
+pub fn name_files(
+    sandbox: &Path,
+    has_network: bool,
+    root: u32,
+) -> io::Result<Vec<(String, String)>> {
+    let own = sandbox.join(private::FOLDER);
+    private::folder(&own, 0o755)?;
+    let own = fs::canonicalize(own)?;
+    let mut files = Vec::new();
+    for name in ["resolv.conf", "hosts", "hostname"] {
+        let source = own.join(name);
+        if has_network {
+            lchown(&source, Some(root), Some(root))?;
+        } else {
+            // A fetched archive may have put a link there.
+            let _absent = fs::remove_file(&source);
+            let mut options = OpenOptions::new();
+            let mut file = options.write(true).create_new(true).open(&source)?;
+            file.write_all(&of_host(name))?;
+            file.set_permissions(fs::Permissions::from_mode(0o644))?;
+            fchown(&file, Some(root), Some(root))?;
+        }
+        files.push((format!("etc/{name}"), source.display().to_string()));
+    }
+    Ok(files)
+}
+
+fn of_host(name: &str) -> Vec<u8> {
+    let text = fs::read(Path::new("/etc").join(name));
+    match name {
+        "hostname" => format!("{}\n", host_name()).into_bytes(),
+        "hosts" => text.unwrap_or_else(|_| b"127.0.0.1 localhost\n::1 localhost\n".to_vec()),
+        _ => text.unwrap_or_default(),
+    }
+}
+
+/// The `VOLUME` directories that the task's own `mounts` do not replace. One that the image has keeps its owner and
+/// mode. A missing one is created in the task's writable layer, and can be written by the task's user.
+pub fn volume_directories(process: &Process, mounts: &[Part], is_root: bool) -> Vec<Part> {
+    let is_mounted = |path: &Path| {
+        mounts.iter().any(|part| {
+            let at = |target: &str| Path::new(target.trim_start_matches('/')) == path;
+            matches!(part, Part::Bind { target, .. } if at(target))
+        })
+    };
+    let is_possible = |path: &&str| {
+        let path = Path::new(path);
+        !path.starts_with("proc") && !path.starts_with("sys") && !is_mounted(path)
+    };
+    let paths = process.volume_paths().filter(is_possible);
+    let folder = |path: &str| Part::Folder {
+        path: path.to_owned(),
+        mode: if is_root { 0o755 } else { 0o777 },
+    };
+    paths.map(folder).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volumes_are_created_unless_something_else_is_mounted_there() {
+        let config = r#"{"Volumes": {"/data/": {}, "cache": {}, "/": {}, "/a/../b": {}, "/sys/fs/x": {},
+                         "/run/app.sock": null}}"#;
+        let process: Process = serde_json::from_str(config).unwrap();
+        let socket = Part::Bind {
+            source: "/run/other.sock".to_owned(),
+            target: "/run/app.sock".to_owned(),
+            is_folder: false,
+            read_only: false,
+        };
+        let expected = ["data", "cache"].map(|path| Part::Folder {
+            path: path.to_owned(),
+            mode: 0o777,
+        });
+        assert_eq!(volume_directories(&process, &[socket], false), expected);
+    }
+}
