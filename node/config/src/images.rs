@@ -43,7 +43,7 @@ impl Setting for Providers {
 
 impl Setting for Vec<Place> {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "`https://HOST:PORT`, or the absolute path of a folder";
+    const RANGE: &'static str = "`https://HOST[:PORT][/PATH]`, or the absolute path of a folder";
     const PLACEHOLDER: &'static str = "URL";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -55,7 +55,7 @@ impl Setting for Vec<Place> {
     }
 }
 
-/// Registries that are spoken to without TLS.
+/// Registries that may use an unverified certificate or plain HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlainRegistries(pub Vec<String>);
 

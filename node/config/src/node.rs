@@ -270,7 +270,8 @@ fn holding(settings: &Settings) -> Holding {
             Providers::Docker => Some(Sources {
                 places: settings.docker_registry.clone(),
                 logins: settings.docker_config.clone(),
-                plain: settings.insecure_registries.0.clone(),
+                insecure: settings.insecure_registries.0.clone(),
+                certificates: settings.docker_certs_dir.clone(),
             }),
             Providers::Nobody => None,
         },

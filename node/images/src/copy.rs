@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use shoal_agent::image::{Mark, mark};
 
 use crate::allowance::Allowance;
+use crate::attributes;
 use crate::limits;
 use crate::remove::remove_tree;
 use crate::tree::OPAQUE;
@@ -51,8 +52,7 @@ fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> 
                 continue;
             }
             clear(&target)?;
-            let kind = about.file_type();
-            if kind.is_char_device() {
+            if about.file_type().is_char_device() {
                 // It says that what was there is gone.
                 continue;
             }
@@ -65,16 +65,34 @@ fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> 
                     links.insert(about.ino(), target.clone());
                 }
             }
-            if kind.is_symlink() {
-                symlink(fs::read_link(&from)?, &target)?;
-            } else if kind.is_fifo() {
-                let mode = Mode::from_raw_mode(about.mode());
-                rustix::fs::mknodat(CWD, &target, FileType::Fifo, mode, 0)?;
-            } else {
-                allowance.take(fs::copy(&from, &target)?)?;
-            }
-            own(&target, &about)?;
+            copy_file(&from, &target, &about, allowance)?;
         }
+    }
+    Ok(())
+}
+
+/// Copies a regular file, a symbolic link or a FIFO with its metadata. `target` must not exist.
+///
+/// # Errors
+/// The disk's, or the allowance is used up.
+pub fn copy_file(
+    from: &Path,
+    target: &Path,
+    about: &Metadata,
+    allowance: &Allowance,
+) -> io::Result<()> {
+    if about.is_symlink() {
+        symlink(fs::read_link(from)?, target)?;
+    } else if about.file_type().is_fifo() {
+        let mode = Mode::from_raw_mode(about.mode());
+        rustix::fs::mknodat(CWD, target, FileType::Fifo, mode, 0)?;
+    } else {
+        allowance.take(about.len())?;
+        fs::copy(from, target)?;
+    }
+    own(target, about)?;
+    if about.is_file() {
+        attributes::copy(from, target)?;
     }
     Ok(())
 }
@@ -114,6 +132,7 @@ fn merge_folder(from: &Path, target: &Path, about: &Metadata) -> io::Result<()> 
         fs::create_dir(target)?;
     }
     own(target, about)?;
+    attributes::copy(from, target)?;
     fs::set_permissions(target, about.permissions())
 }
 

@@ -14,6 +14,7 @@ use shoal_agent::image::Digest;
 use crate::allowance::Allowance;
 use crate::limits;
 use crate::remove::remove_tree;
+use crate::sum::digest_of;
 
 /// All of them.
 #[derive(Debug)]
@@ -67,6 +68,16 @@ impl Drop for Turn<'_> {
         self.store.state().busy.remove(&self.what);
         self.store.freed.notify_all();
     }
+}
+
+/// The id under which a layer is stored. It covers the layers below, because implied directories and hard links depend
+/// on them.
+///
+/// Release 0.1 stored layers by their own digests, without extended attributes. Its records keep those ids, and no id
+/// from here equals one of them.
+pub fn chain_id(parent: Option<&Digest>, layer: &Digest) -> Digest {
+    let parent = parent.map_or("", Digest::hexadecimal);
+    digest_of(format!("{parent} {layer}").as_bytes())
 }
 
 /// The name of a layer whose first user is that one of the machine.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Take};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,9 @@ use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use shoal_agent::image::{Descriptor, Digest, Document, ImageName, Parts, of_name, of_platform};
+use shoal_agent::image::{
+    Descriptor, Digest, Document, ImageName, Naming, Parts, Version, of_name, of_platform,
+};
 use shoal_keeper::openat2;
 use tar::EntryType;
 
@@ -55,29 +58,29 @@ struct Saved {
     layers: Vec<String>,
 }
 
-/// Who says which image something is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Naming {
-    /// The name of its file or folder, if there is but one in it.
-    File,
-    /// It does so itself.
-    Own,
-}
-
 /// Where in a folder an image of this name may be. Source: Mesos, `--docker_registry`, for the first.
 pub fn places(folder: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
-    let whole = name.to_string();
-    let mut places = vec![
-        (folder.join(format!("{whole}.tar")), Naming::File),
-        (folder.join(&whole), Naming::File),
-        (folder.join(format!("{}.tar", name.repository)), Naming::Own),
-        (folder.join(&name.repository), Naming::Own),
-        (folder.to_owned(), Naming::Own),
-    ];
+    let both = |stem: &str, naming| {
+        [format!("{stem}.tar"), stem.to_owned()].map(|file| (folder.join(file), naming))
+    };
+    let spellings = name.spellings();
+    let mut places = Vec::new();
+    for repository in &spellings {
+        let whole = match &name.version {
+            Version::Tag(tag) => format!("{repository}:{tag}"),
+            Version::Digest(digest) => format!("{repository}@{digest}"),
+        };
+        places.extend(both(&whole, Naming::Whole));
+        places.extend(both(repository, Naming::Repository));
+    }
+    if !spellings.contains(&name.repository) {
+        places.extend(both(&name.repository, Naming::Nothing));
+    }
+    places.push((folder.to_owned(), Naming::Nothing));
     // A digest does not tell under which tag its image is kept.
-    if let Some((untagged, _)) = whole.split_once('@') {
-        let tagged = tagged(&folder.join(untagged)).into_iter();
-        places.extend(tagged.map(|path| (path, Naming::Own)));
+    if let Version::Digest(_) = name.version {
+        let tagged = spellings.iter().flat_map(|one| tagged(&folder.join(one)));
+        places.extend(tagged.map(|path| (path, Naming::Repository)));
     }
     places
 }
@@ -106,7 +109,7 @@ impl Layout {
     /// For people: it cannot be read.
     pub fn open(path: &Path) -> io::Result<Option<Layout>> {
         let about = match fs::metadata(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
             about => about?,
         };
         if about.is_dir() {
@@ -153,11 +156,17 @@ impl Layout {
     /// # Errors
     /// For people: it cannot be read, or not be had.
     pub fn draft(&self, name: &ImageName, naming: Naming) -> Result<Option<Draft<Part>>, String> {
-        if let Some(document) = self.document::<Document>("index.json")? {
-            return self.of_oci(document, name, naming);
+        let index = self.document::<Document>("index.json")?;
+        let has_index = index.is_some();
+        if let Some(index) = index
+            && let Some(draft) = self.of_oci(index, name, naming)?
+        {
+            return Ok(Some(draft));
         }
+        // Some archives have both documents, and names only in this one.
         match self.document::<Vec<Saved>>("manifest.json")? {
             Some(all) => self.of_docker(all, name, naming),
+            None if has_index => Ok(None),
             None => Err("it has neither an index.json nor a manifest.json".to_owned()),
         }
     }
@@ -180,8 +189,10 @@ impl Layout {
                     return Ok(Some(Draft { config, layers }));
                 }
                 Parts::List(list) => {
-                    let is_named = depth > 0 || (naming == Naming::File && list.len() == 1);
-                    let list = if is_named { list } else { of_name(list, name) };
+                    let list = match depth {
+                        0 => of_name(list, name, naming),
+                        _ => list,
+                    };
                     if list.is_empty() {
                         return Ok(None);
                     }
@@ -199,9 +210,14 @@ impl Layout {
         name: &ImageName,
         naming: Naming,
     ) -> Result<Option<Draft<Part>>, String> {
-        let wanted = name.to_string();
-        let is_it = |saved: &Saved| saved.repo_tags.iter().flatten().any(|tag| *tag == wanted);
-        let is_named = naming == Naming::File && all.len() == 1;
+        let is_it = |saved: &Saved| {
+            saved
+                .repo_tags
+                .iter()
+                .flatten()
+                .any(|tag| name.is_named(tag))
+        };
+        let is_named = naming == Naming::Whole && all.len() == 1;
         let Some(saved) = all.into_iter().find(|saved| is_named || is_it(saved)) else {
             return Ok(None);
         };

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! images/known/…      what is known of an image, by the digest of its name
-//! images/layers/…     layers, by digest, each unpacked once; nobody writes to them
+//! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
 //! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
 //! images/roots/…      one folder for each task: its layers, and what it changed
 //! images/mounts/…     mount points for the tasks of all images
@@ -16,12 +16,14 @@
 #![warn(clippy::print_stderr)]
 
 mod allowance;
+mod attributes;
 mod copy;
 mod gate;
 mod layers;
 mod layout;
 pub mod limits;
-mod login;
+mod merged;
+mod pax;
 mod pull;
 mod registry;
 mod remove;
@@ -42,6 +44,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::{Digest, ImageName, Known, Owner, Process, unneeded};
+use shoal_api::isolation::CapabilitySet;
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{ContainerId, Image};
 use shoal_host::cancel::Cancel;
@@ -71,7 +74,7 @@ pub struct Images {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     name: String,
-    /// The lowest first.
+    /// The ids under which its layers are stored, the lowest first.
     layers: Vec<Digest>,
     process: Process,
 }
@@ -120,6 +123,12 @@ impl Images {
     /// The home directory of a user in a task's image.
     pub fn home_of(&self, root: &Root, uid: u32) -> String {
         root.home(&self.layers, uid)
+    }
+
+    /// The union of the file capabilities in a task's image.
+    pub fn file_capabilities(&self, root: &Root) -> CapabilitySet {
+        let layers = root.layers.iter().map(|name| self.layers.path(name));
+        CapabilitySet(layers.fold(0, |all, layer| all | attributes::summary(&layer).0))
     }
 
     /// Has the files of a task ready, and pulls its image if that is not here. `first` is the machine's user that is

@@ -16,12 +16,14 @@ pub const STALL: Duration = Duration::from_secs(60);
 pub const DOCUMENT_BYTES: u64 = 4 * 1024 * 1024;
 /// Lists of manifests that stand in each other. Ours: there is one as a rule.
 pub const LISTS: usize = 4;
-/// How often an answer may point to another place. Ours.
-pub const REDIRECTS: usize = 5;
-/// How often a layer is asked for again when its transfer breaks; each time it goes on where it was. Ours.
+/// How often an answer may point to another place. Source: Docker.
+pub const REDIRECTS: usize = 10;
+/// Attempts for one manifest or blob, with its token; then the pull fails. A broken transfer is resumed. Source: Docker.
 pub const TRIES: u32 = 5;
 /// The first pause before that; it doubles. Ours.
 pub const TRY_AGAIN: Duration = Duration::from_millis(500);
+/// The longest `Retry-After` that a pull waits for; with a longer one it fails at once. Ours.
+pub const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// How soon a task looks again whether it is still wanted, while another one unpacks what it needs, too. Ours.
 pub const LOOK: Duration = Duration::from_millis(200);
 /// The files of a task that is not known are kept for this long: it may have come after the question. Ours.
@@ -40,6 +42,10 @@ pub const HEADER_BYTES: u64 = 2 * 1024 * 1024;
 pub const FOLDERS_BYTES: usize = 64 * 1024 * 1024;
 /// Files with several names that are one file in a copy of a layer, too; of others each name is copied. Ours.
 pub const LINKS: usize = 100_000;
+/// Symbolic links that are followed in one path of a layer; beyond, the path does not exist. Source: Linux.
+pub const SYMLINKS: usize = 40;
+/// The window of a zstd layer, which is held in memory; a layer with a larger one is refused. Source: containerd's decoder.
+pub const ZSTD_WINDOW_BYTES: u32 = 512 * 1024 * 1024;
 /// Files that one archive may have of images. Ours.
 pub const ARCHIVE_FILES: usize = 100_000;
 

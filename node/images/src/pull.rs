@@ -7,13 +7,15 @@ use shoal_agent::image::{Config, Descriptor, Digest, ImageName};
 use shoal_api::Image;
 
 use crate::allowance::Allowance;
-use crate::layers::{Pinned, name_of, names_of};
+use crate::layers::{Pinned, chain_id, name_of, names_of};
 use crate::layout::{Draft, Layout, Part, parse, places};
 use crate::registry::Registry;
+use crate::registry::endpoint::Endpoint;
+use crate::registry::login::{self, Login};
 use crate::sources::Place;
 use crate::tree::Tree;
 use crate::unpack::{Expected, unpack};
-use crate::{Images, Record, login};
+use crate::{Images, Record};
 
 /// What is known of an image, with its layers kept from being removed.
 type Pulled<'a> = (Record, Pinned<'a>);
@@ -29,34 +31,43 @@ impl Images {
     ///
     /// # Errors
     /// For people: why none of them has it.
-    pub(super) fn pull(
-        &self,
+    pub(super) fn pull<'a>(
+        &'a self,
         wanted: &Image,
         name: &ImageName,
         first: Option<u32>,
         allowance: &Allowance,
-    ) -> Result<Pulled<'_>, String> {
+    ) -> Result<Pulled<'a>, String> {
         tracing::info!(image = %name, "pulls an image");
         let mut why = Vec::new();
-        let own = name.host.as_deref();
-        let own = own.map(|host| (host.to_owned(), None));
-        let places = self.sources.places.iter().filter_map(|place| match place {
-            Place::Folder(folder) => Some((place.to_string(), Some(folder))),
-            Place::Registry(uri) if name.host.is_none() => {
-                let host = uri.authority().map_or("", |whole| whole.as_str());
-                Some((host.to_owned(), None))
-            }
-            Place::Registry(_) => None,
-        });
-        for (place, folder) in places.chain(own) {
-            let found = match folder {
-                Some(folder) => self.find_in_folder(folder, name, first, allowance),
-                None => self.ask_registry(&place, wanted, name, first, allowance),
-            };
+        let mut note = |place: String, found: Result<Option<Pulled<'a>>, String>| {
             match found {
-                Ok(Some(pulled)) => return Ok(pulled),
+                Ok(Some(pulled)) => return Some(pulled),
                 Ok(None) => why.push(format!("{place} does not have it")),
                 Err(error) => why.push(format!("{place}: {error}")),
+            }
+            None
+        };
+        let own = Endpoint::of_name(name);
+        for place in &self.sources.places {
+            let found = match place {
+                Place::Folder(folder) => self.find_in_folder(folder, name, first, allowance),
+                Place::Registry(uri) => match Endpoint::of_mirror(uri, name) {
+                    // The registry in the name comes last.
+                    Some(mirror) if own.as_ref() != Some(&mirror) => {
+                        self.ask_registry(&mirror, wanted, name, first, allowance)
+                    }
+                    Some(_) | None => continue,
+                },
+            };
+            if let Some(pulled) = note(place.to_string(), found) {
+                return Ok(pulled);
+            }
+        }
+        if let Some(own) = own {
+            let found = self.ask_registry(&own, wanted, name, first, allowance);
+            if let Some(pulled) = note(own.host, found) {
+                return Ok(pulled);
             }
         }
         match why.is_empty() {
@@ -81,13 +92,12 @@ impl Images {
             let Some(draft) = layout.draft(name, naming).map_err(failed)? else {
                 continue;
             };
-            let bring = |layer: &Part, plain: &Digest, to: &Path| {
+            let bring = |layer: &Part, plain: &Digest, tree: Tree| {
                 let part = layout
                     .part(&layer.name)
                     .map_err(|error| error.to_string())?;
                 let part = part.ok_or_else(|| format!("{} is missing", layer.name))?;
                 let packed = layer.known.as_ref().map(|(digest, size)| (digest, *size));
-                let tree = Tree::new(to, first).map_err(|error| error.to_string())?;
                 unpack(part, Expected { packed, plain }, tree, allowance)
                     .map_err(|error| error.to_string())
             };
@@ -101,37 +111,32 @@ impl Images {
 
     fn ask_registry(
         &self,
-        host: &str,
+        endpoint: &Endpoint,
         wanted: &Image,
         name: &ImageName,
         first: Option<u32>,
         allowance: &Allowance,
     ) -> Result<Option<Pulled<'_>>, String> {
-        let (host, repository) = name.place(host);
-        let place = host.clone();
+        let place = &endpoint.host;
         let login = match (&wanted.login, &self.sources.logins) {
-            (Some(config), _) => login::find(config, &host)?,
-            (None, Some(file)) => login::find(&login::read(file)?, &host)?,
-            (None, None) => None,
+            (Some(config), _) => Login::find(config, place)?,
+            (None, Some(file)) => Login::find(&login::read(file)?, place)?,
+            (None, None) => Login::default(),
         };
-        let registry = Registry::new(host, repository, login, &self.sources, allowance);
-        let Some(draft) = allowance.block_on(registry.draft(name))? else {
+        let found = Registry::find(endpoint, name, login, &self.sources);
+        let Some((registry, draft)) = allowance.block_on(found)? else {
             return Ok(None);
         };
-        let bring = |layer: &Descriptor, plain: &Digest, to: &Path| {
+        let bring = |layer: &Descriptor, plain: &Digest, tree: Tree| {
             let mut file = self.layers.scratch().map_err(|error| error.to_string())?;
-            allowance.block_on(registry.download(layer, &mut file))?;
+            allowance.block_on(registry.download(layer, &mut file, allowance))?;
             let start = file.seek(SeekFrom::Start(0));
             start.map_err(|error| error.to_string())?;
             let packed = Some((&layer.digest, layer.size));
-            let tree = Tree::new(to, first).map_err(|error| error.to_string())?;
             unpack(file, Expected { packed, plain }, tree, allowance)
                 .map_err(|error| error.to_string())
         };
-        let source = Source {
-            name,
-            place: &place,
-        };
+        let source = Source { name, place };
         self.build(source, &draft, first, allowance, bring)
             .map(Some)
     }
@@ -143,19 +148,28 @@ impl Images {
         draft: &Draft<Layer>,
         first: Option<u32>,
         allowance: &Allowance,
-        bring: impl Fn(&Layer, &Digest, &Path) -> Result<(), String>,
+        bring: impl Fn(&Layer, &Digest, Tree) -> Result<(), String>,
     ) -> Result<Pulled<'_>, String> {
         let config: Config = parse(&draft.config)?;
-        let count = draft.layers.len();
-        let layers = config.layers(count)?.to_vec();
+        let digests = config.layers(draft.layers.len())?;
+        let mut wanted: Vec<_> = draft.layers.iter().zip(digests).collect();
+        // A layer changes nothing on top of itself. Many images repeat the empty layer.
+        wanted.dedup_by_key(|(_, digest)| *digest);
+        let mut layers = Vec::new();
+        for (_, digest) in &wanted {
+            layers.push(chain_id(layers.last(), digest));
+        }
         let pinned = self.layers.pin(names_of(&layers, first));
-        for (number, (layer, plain)) in (1..).zip(draft.layers.iter().zip(&layers)) {
-            self.layers
-                .need(&name_of(plain, first), allowance, place, |to| {
-                    bring(layer, plain, to)?;
-                    tracing::info!(image = %name, "unpacked layer {number} of {count}");
-                    Ok(())
-                })?;
+        let (count, mut lower) = (layers.len(), Vec::new());
+        for ((layer, plain), id) in wanted.into_iter().zip(&layers) {
+            let stored = name_of(id, first);
+            self.layers.need(&stored, allowance, place, |to| {
+                let tree = Tree::new(to, &lower, first).map_err(|error| error.to_string())?;
+                bring(layer, plain, tree)?;
+                tracing::info!(image = %name, "unpacked layer {} of {count}", lower.len() + 1);
+                Ok(())
+            })?;
+            lower.push(self.layers.path(&stored));
         }
         let record = Record {
             name: name.to_string(),

@@ -13,8 +13,10 @@ pub struct Sources {
     pub places: Vec<Place>,
     /// The configuration of Docker with the agent's logins.
     pub logins: Option<PathBuf>,
-    /// Registries without TLS, as HOST or HOST:PORT; those of this machine need none.
-    pub plain: Vec<String>,
+    /// Insecure registries, as HOST or HOST:PORT, besides those on loopback.
+    pub insecure: Vec<String>,
+    /// The directory with certificates by registry, like Docker's `certs.d`.
+    pub certificates: PathBuf,
 }
 
 /// A place with images.
@@ -34,7 +36,8 @@ impl Default for Sources {
         Sources {
             places: vec![Place::Registry(Uri::from_static(HUB))],
             logins: None,
-            plain: Vec::new(),
+            insecure: Vec::new(),
+            certificates: PathBuf::from("/etc/docker/certs.d"),
         }
     }
 }
@@ -56,9 +59,7 @@ impl Place {
             .authority()
             .is_some_and(|whole| !whole.as_str().contains('@'));
         match uri.scheme_str() {
-            Some("http" | "https") if is_plain && uri.path() == "/" && uri.query().is_none() => {
-                Ok(Place::Registry(uri))
-            }
+            Some("http" | "https") if is_plain && uri.query().is_none() => Ok(Place::Registry(uri)),
             _ => Err(wrong()),
         }
     }
@@ -74,8 +75,8 @@ impl fmt::Display for Place {
 }
 
 impl Sources {
-    /// Whether a registry may be spoken to without TLS: that of this machine, or as the agent is told.
-    pub fn is_plain(&self, host: &str) -> bool {
+    /// Whether a registry may use plain HTTP or an unverified certificate.
+    pub fn is_insecure(&self, host: &str) -> bool {
         let name = match host.rsplit_once(':') {
             Some((name, port)) if !port.ends_with(']') => name,
             Some(_) | None => host,
@@ -91,7 +92,7 @@ impl Sources {
         };
         is_here
             || self
-                .plain
+                .insecure
                 .iter()
                 .any(|plain| plain == host || plain == name)
             || self.places.iter().any(is_told)
@@ -104,21 +105,14 @@ mod tests {
 
     #[test]
     fn places_are_urls_and_folders() {
-        for text in ["https://a.example", "http://h:5000", "/srv/images"] {
+        for text in ["https://a.example", "http://h:5000/hub", "/srv/images"] {
             assert_eq!(Place::parse(text).unwrap().to_string(), text);
         }
         assert_eq!(
             Place::parse("file:///srv"),
             Ok(Place::Folder("/srv".into()))
         );
-        for bad in [
-            "",
-            "srv",
-            "ftp://a",
-            "https://u:p@a",
-            "https://a/b",
-            "https://a?b",
-        ] {
+        for bad in ["", "srv", "ftp://a", "https://u:p@a", "https://a?b"] {
             assert!(Place::parse(bad).is_err(), "{bad}");
         }
     }
@@ -127,7 +121,7 @@ mod tests {
     fn only_who_is_near_or_named_needs_no_tls() {
         let sources = Sources {
             places: vec![Place::parse("http://m:80").unwrap()],
-            plain: vec!["a".to_owned(), "b:1".to_owned()],
+            insecure: vec!["a".to_owned(), "b:1".to_owned()],
             ..Sources::default()
         };
         for (host, plain) in [
@@ -141,7 +135,7 @@ mod tests {
             ("m", false),
             ("10.0.0.1", false),
         ] {
-            assert_eq!(sources.is_plain(host), plain, "{host}");
+            assert_eq!(sources.is_insecure(host), plain, "{host}");
         }
     }
 }

@@ -1,5 +1,8 @@
 //! Images as strangers make them, from folders, archives, and a registry that is played here.
 
+mod layering;
+mod registries;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -63,7 +66,7 @@ fn unpacked(home: &Path, layer: &[u8], expected: Expected<'_>) -> Result<PathBuf
     let folder = home.join(digest_of(layer).hexadecimal());
     fs::create_dir_all(&folder).unwrap();
     let allowance = Allowance::new(home, Cancel::default());
-    let tree = Tree::new(&folder, None).unwrap();
+    let tree = Tree::new(&folder, &[], None).unwrap();
     let done = unpack(layer, expected, tree, &allowance);
     done.map(|()| folder).map_err(|error| error.to_string())
 }
@@ -142,8 +145,6 @@ fn only_what_was_promised_is_taken() {
         let why = take(&right, Some(packed), &digest);
         assert!(why.contains("the manifest says"), "{why}");
     }
-    let why = take(&[0x28, 0xb5, 0x2f, 0xfd, 0], None, &digest);
-    assert!(why.contains("zstd"), "{why}");
     assert!(!take(&right[..700], None, &digest).is_empty());
 }
 
@@ -575,7 +576,7 @@ fn a_registry_is_told_who_asks_and_may_break_off() {
         runtime.block_on(runtime.spawn_blocking(work)).unwrap()
     };
     let why = provide(None).unwrap_err();
-    assert!(why.contains("the agent has no login"), "{why}");
+    assert!(why.contains("requires credentials"), "{why}");
     let login = json!({ "auths": { (here.as_str()): { "auth": "YTpi" } } });
     let root = provide(Some(login)).unwrap();
     let file = agent.layers.path(&root.layers[0]).join("a");

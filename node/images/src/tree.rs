@@ -3,38 +3,49 @@
 //! The kernel follows their links within it alone. What hides things of the layers below is written as overlayfs wants
 //! to read it. No file runs as its owner, and there are no devices.
 
-use std::fs::File;
+use std::ffi::OsStr;
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use rustix::fs::{
     AtFlags, CWD, FileType, Gid, Mode, OFlags, ResolveFlags, Timespec, Timestamps, Uid, XattrFlags,
 };
 use rustix::io::Errno;
+use shoal_api::isolation::CapabilitySet;
 use shoal_keeper::limits::USERS;
 use shoal_keeper::openat2;
 
+use crate::allowance::Allowance;
+use crate::attributes::{self, Attribute};
+use crate::copy::copy_file;
 use crate::limits;
+use crate::merged::Merged;
 
 /// By this overlayfs knows a folder that shows nothing of the layers below.
 pub const OPAQUE: &str = "trusted.overlay.opaque";
 /// How images mark that a file of the layers below is gone, or all of its folder. Source: OCI.
-const GONE: &[u8] = b".wh.";
-const ALL_GONE: &[u8] = b".wh..wh..opq";
+pub const GONE: &[u8] = b".wh.";
+/// The marker of an opaque directory.
+pub const ALL_GONE: &[u8] = b".wh..wh..opq";
 /// Who owns what nobody of the image does.
 const NOBODY: u32 = 65_534;
 
 /// What a file is beside its content.
 #[derive(Clone, Copy, Debug)]
-pub struct About {
+pub struct About<'a> {
     /// In the numbers of the image.
     pub owner: (u64, u64),
     /// Who may do what.
     pub mode: u32,
     /// When it was changed last, in seconds.
     pub modified: u64,
+    /// Its extended attributes.
+    pub attributes: &'a [Attribute],
 }
 
 /// What stood where something new is to be.
@@ -50,6 +61,11 @@ enum Was {
 #[derive(Debug)]
 pub struct Tree {
     root: OwnedFd,
+    path: PathBuf,
+    /// This layer on top of the lower ones.
+    merged: Merged,
+    /// The union of the file capabilities so far.
+    capabilities: CapabilitySet,
     /// The user of the machine that is the image's first; the same one without it.
     first: Option<u32>,
     /// The folder that was opened last: neighbours come together.
@@ -61,12 +77,18 @@ pub struct Tree {
 }
 
 impl Tree {
+    /// Opens an empty directory for a layer. `lower` lists the unpacked layers below it, the lowest first.
+    ///
     /// # Errors
     /// The folder cannot be opened.
-    pub fn new(root: &Path, first: Option<u32>) -> io::Result<Tree> {
+    pub fn new(root: &Path, lower: &[PathBuf], first: Option<u32>) -> io::Result<Tree> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let layers = lower.iter().cloned().chain([root.to_owned()]);
         Ok(Tree {
             root: rustix::fs::openat(CWD, root, flags, Mode::empty())?,
+            path: root.to_owned(),
+            merged: Merged::root(layers.rev().collect()),
+            capabilities: CapabilitySet(0),
             first,
             last: None,
             folders: Vec::new(),
@@ -78,7 +100,7 @@ impl Tree {
     ///
     /// # Errors
     /// A folder stands there, or the disk's.
-    pub fn file(&mut self, path: &[u8], about: About, mut from: impl Read) -> io::Result<()> {
+    pub fn file(&mut self, path: &[u8], about: About<'_>, mut from: impl Read) -> io::Result<()> {
         let Some((folder, name)) = self.place(path)? else {
             return Err(io::Error::other("a file has no name"));
         };
@@ -90,6 +112,7 @@ impl Tree {
         let (uid, gid) = self.owner(about);
         rustix::fs::fchown(&file, Some(uid), Some(gid))?;
         rustix::fs::fchmod(&file, Mode::from_raw_mode(about.mode & 0o1777))?;
+        self.capabilities.0 |= attributes::apply(&file, about.attributes)?.0;
         rustix::fs::futimens(&file, &times(about.modified))?;
         Ok(())
     }
@@ -98,7 +121,7 @@ impl Tree {
     ///
     /// # Errors
     /// The disk's.
-    pub fn folder(&mut self, path: &[u8], about: About) -> io::Result<()> {
+    pub fn folder(&mut self, path: &[u8], about: About<'_>) -> io::Result<()> {
         // The root itself is there.
         let Some((folder, name)) = self.place(path)? else {
             return Ok(());
@@ -113,6 +136,9 @@ impl Tree {
         self.own(&folder, &name, about)?;
         let mode = Mode::from_raw_mode(about.mode & 0o3777);
         rustix::fs::chmodat(&folder, &name, mode, AtFlags::empty())?;
+        if !about.attributes.is_empty() {
+            attributes::apply(open_directory(&folder, &name)?, about.attributes)?;
+        }
         self.named = self.named.saturating_add(path.len());
         if self.named <= limits::FOLDERS_BYTES {
             self.folders.push((path.to_owned(), about.modified));
@@ -124,7 +150,7 @@ impl Tree {
     ///
     /// # Errors
     /// A folder stands there, or the disk's.
-    pub fn link(&mut self, path: &[u8], to: &[u8], about: About) -> io::Result<()> {
+    pub fn link(&mut self, path: &[u8], to: &[u8], about: About<'_>) -> io::Result<()> {
         let Some((folder, name)) = self.place(path)? else {
             return Err(io::Error::other("a link has no name"));
         };
@@ -133,14 +159,30 @@ impl Tree {
         self.own(&folder, &name, about)
     }
 
-    /// Gives a file of this layer another name.
+    /// Makes a hard link. A target in a lower layer is copied up first, as overlayfs does.
     ///
     /// # Errors
     /// There is no such file, or the disk's.
-    pub fn hard_link(&mut self, path: &[u8], to: &[u8]) -> io::Result<()> {
-        let (Some((from, old)), Some((folder, name))) = (self.place(to)?, self.place(path)?) else {
+    pub fn hard_link(&mut self, path: &[u8], to: &[u8], allowance: &Allowance) -> io::Result<()> {
+        let to = Path::new(OsStr::from_bytes(to));
+        let (to, source) = self.merged.file(to).ok_or_else(|| {
+            io::Error::other(format!(
+                "its hard link target {} is not a file of the image",
+                to.display()
+            ))
+        })?;
+        let target = self.place(to.as_os_str().as_bytes())?;
+        let (Some((from, old)), Some((folder, name))) = (target, self.place(path)?) else {
             return Err(io::Error::other("a link has no name, or points nowhere"));
         };
+        if !source.starts_with(&self.path) {
+            let about = fs::symlink_metadata(&source)?;
+            copy_file(&source, &self.path.join(&to), &about, allowance)?;
+        }
+        // GNU tar writes a file that is listed twice as a link to itself.
+        if old == name && rustix::fs::fstat(&from)?.st_ino == rustix::fs::fstat(&folder)?.st_ino {
+            return Ok(());
+        }
         self.clear(&folder, &name)?;
         // The last part of what it links to is not followed, either.
         rustix::fs::linkat(&from, &old, &folder, &name, AtFlags::empty())?;
@@ -151,7 +193,7 @@ impl Tree {
     ///
     /// # Errors
     /// A folder stands there, or the disk's.
-    pub fn pipe(&mut self, path: &[u8], about: About) -> io::Result<()> {
+    pub fn pipe(&mut self, path: &[u8], about: About<'_>) -> io::Result<()> {
         let Some((folder, name)) = self.place(path)? else {
             return Err(io::Error::other("a pipe has no name"));
         };
@@ -211,6 +253,7 @@ impl Tree {
                 done => done?,
             }
         }
+        attributes::write_summary(&self.root, self.capabilities)?;
         Ok(rustix::fs::syncfs(&self.root)?)
     }
 
@@ -236,7 +279,7 @@ impl Tree {
             return Ok(Rc::clone(folder));
         }
         let folder = match self.find(&path) {
-            Err(Errno::NOENT) => self.make(&path)?,
+            Err(Errno::NOENT | Errno::NOTDIR) => self.make(&path)?,
             found => found?,
         };
         let folder = Rc::new(folder);
@@ -256,31 +299,60 @@ impl Tree {
         )
     }
 
+    /// Makes the parent directories that the archive omits.
     fn make(&self, path: &[u8]) -> io::Result<OwnedFd> {
         let mut folder = self.find(b"")?;
         let mut way = Vec::new();
+        // The merged view of the directory that was made last.
+        let mut made: Option<Merged> = None;
         for part in path.split(|byte| *byte == b'/') {
             if !way.is_empty() {
                 way.push(b'/');
             }
             way.extend_from_slice(part);
-            folder = match self.find(&way) {
-                Err(Errno::NOENT) => {
-                    let mode = Mode::from_raw_mode(0o755);
-                    rustix::fs::mkdirat(&folder, part, mode)?;
-                    rustix::fs::chmodat(&folder, part, mode, AtFlags::empty())?;
-                    let about = About {
-                        owner: (0, 0),
-                        mode: 0o755,
-                        modified: 0,
-                    };
-                    self.own(&folder, part, about)?;
-                    self.find(&way)?
+            let was_deleted = match self.find(&way) {
+                Err(Errno::NOENT) => false,
+                Err(Errno::NOTDIR) if is_whiteout(&folder, part) => true,
+                found => {
+                    (folder, made) = (found?, None);
+                    continue;
                 }
-                found => found?,
             };
+            if was_deleted {
+                rustix::fs::unlinkat(&folder, part, AtFlags::empty())?;
+            }
+            rustix::fs::mkdirat(&folder, part, Mode::RWXU)?;
+            if was_deleted {
+                make_opaque(&folder, part)?;
+            }
+            folder = open_directory(&folder, part)?;
+            made = match made {
+                Some(parent) => parent.subdirectory(part),
+                None => self.merged.directory(Path::new(OsStr::from_bytes(&way))),
+            };
+            let lower = made.as_ref().and_then(|made| made.directories.get(1));
+            self.inherit(&folder, lower.filter(|_| !was_deleted))?;
         }
         Ok(folder)
+    }
+
+    /// Gives an implied directory the owner, mode and attributes that it has in a lower layer. Source: containerd.
+    fn inherit(&self, directory: &OwnedFd, lower: Option<&PathBuf>) -> io::Result<()> {
+        let root = self.first.unwrap_or(0);
+        let (uid, gid, mode) = match lower {
+            Some(lower) => {
+                attributes::apply(directory, &attributes::read(lower)?)?;
+                let about = fs::symlink_metadata(lower)?;
+                (about.uid(), about.gid(), about.mode())
+            }
+            None => (root, root, 0o755),
+        };
+        rustix::fs::fchown(
+            directory,
+            Some(Uid::from_raw(uid)),
+            Some(Gid::from_raw(gid)),
+        )?;
+        Ok(rustix::fs::fchmod(directory, Mode::from_raw_mode(mode))?)
     }
 
     /// Makes room for something that is no folder.
@@ -306,14 +378,14 @@ impl Tree {
         })
     }
 
-    fn own(&self, folder: &OwnedFd, name: &[u8], about: About) -> io::Result<()> {
+    fn own(&self, folder: &OwnedFd, name: &[u8], about: About<'_>) -> io::Result<()> {
         let (uid, gid) = self.owner(about);
         let flags = AtFlags::SYMLINK_NOFOLLOW;
         rustix::fs::chownat(folder, name, Some(uid), Some(gid), flags)?;
         Ok(())
     }
 
-    fn owner(&self, about: About) -> (Uid, Gid) {
+    fn owner(&self, about: About<'_>) -> (Uid, Gid) {
         let on_machine = |id: u64| match (u32::try_from(id), self.first) {
             (Ok(id), None) if id != u32::MAX => id,
             (Ok(id), Some(first)) if id < USERS => first + id,
@@ -327,9 +399,18 @@ impl Tree {
     }
 }
 
-fn make_opaque(folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
+fn open_directory(parent: &OwnedFd, name: &[u8]) -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let folder = rustix::fs::openat(folder, name, flags, Mode::empty())?;
+    rustix::fs::openat(parent, name, flags, Mode::empty())
+}
+
+fn is_whiteout(parent: &OwnedFd, name: &[u8]) -> bool {
+    let stat = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW);
+    stat.is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice)
+}
+
+fn make_opaque(folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
+    let folder = open_directory(folder, name)?;
     match rustix::fs::fsetxattr(&folder, OPAQUE, b"y", XattrFlags::empty()) {
         Err(Errno::OPNOTSUPP) => note(&folder, ALL_GONE),
         done => Ok(done?),

@@ -3,17 +3,16 @@
 use std::io::{self, BufRead as _, BufReader, Read};
 
 use flate2::bufread::MultiGzDecoder;
-use shoal_agent::image::{Digest, Mark, ZSTD, mark};
+use shoal_agent::image::{Digest, Mark, mark};
 use tar::EntryType;
 
 use crate::allowance::Allowance;
+use crate::attributes::Attribute;
 use crate::gate::Gate;
+use crate::limits;
+use crate::pax::Headers;
 use crate::sum::Summed;
 use crate::tree::{About, Tree};
-
-/// How files begin that are packed.
-const GZIP: &[u8] = &[0x1f, 0x8b];
-const ZSTANDARD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 
 /// What a layer must be.
 #[derive(Clone, Copy, Debug)]
@@ -35,15 +34,18 @@ pub fn unpack(
     allowance: &Allowance,
 ) -> io::Result<()> {
     let mut packed = BufReader::new(Summed::new(from, allowance));
-    let start = packed.fill_buf()?;
-    let (is_gzip, is_zstd) = (start.starts_with(GZIP), start.starts_with(ZSTANDARD));
-    if is_zstd {
-        return Err(io::Error::other(ZSTD));
-    }
-    let (plain, _) = match is_gzip {
-        true => unpack_plain(MultiGzDecoder::new(&mut packed), &mut tree, allowance)?,
-        false => unpack_plain(&mut packed, &mut tree, allowance)?,
+    // Media types are often wrong, so the content decides. Source: containerd.
+    let plain: Box<dyn Read> = match packed.fill_buf()? {
+        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(&mut packed)),
+        // A zstd frame, or a skippable frame. Source: RFC 8878.
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+            let mut decoder = zstd::Decoder::with_buffer(&mut packed)?;
+            decoder.window_log_max(limits::ZSTD_WINDOW_BYTES.ilog2())?;
+            Box::new(decoder)
+        }
+        _ => Box::new(&mut packed),
     };
+    let (plain, _) = unpack_plain(plain, &mut tree, allowance)?;
     // What was read ahead has been summed already.
     let (digest, length) = packed.into_inner().finish()?;
     if let Some((wanted, size)) = expected.packed
@@ -73,16 +75,19 @@ fn unpack_plain(
 }
 
 fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::Result<()> {
-    let (gate, keeper) = Gate::new(from);
+    let headers = Headers::default();
+    let (gate, keeper) = Gate::new(headers.watch(from));
     let mut archive = tar::Archive::new(gate);
     let mut entries = archive.entries()?;
     loop {
         keeper.shut();
+        headers.start();
         let Some(entry) = entries.next() else {
             return Ok(());
         };
         let mut entry = entry?;
         keeper.open();
+        let attributes = headers.finish();
         allowance.take_file()?;
         if entry.header().entry_type() == EntryType::GNUSparse {
             // Its holes are not in the archive, and are read and written as zeroes all the same.
@@ -90,7 +95,7 @@ fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::
         }
         let path = entry.path_bytes().into_owned();
         allowance.take_way(&path)?;
-        add(&mut entry, &path, tree).map_err(|error| {
+        add(&mut entry, &path, &attributes, tree, allowance).map_err(|error| {
             let path = String::from_utf8_lossy(&path).into_owned();
             io::Error::new(error.kind(), format!("'{}': {error}", path.escape_debug()))
         })?;
@@ -98,7 +103,13 @@ fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::
     }
 }
 
-fn add(entry: &mut tar::Entry<'_, impl Read>, path: &[u8], tree: &mut Tree) -> io::Result<()> {
+fn add(
+    entry: &mut tar::Entry<'_, impl Read>,
+    path: &[u8],
+    attributes: &[Attribute],
+    tree: &mut Tree,
+    allowance: &Allowance,
+) -> io::Result<()> {
     let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     match mark(name) {
         Mark::Plain => {}
@@ -112,6 +123,7 @@ fn add(entry: &mut tar::Entry<'_, impl Read>, path: &[u8], tree: &mut Tree) -> i
         owner: (header.uid().unwrap_or(0), header.gid().unwrap_or(0)),
         mode: header.mode()?,
         modified: header.mtime()?,
+        attributes,
     };
     let target = || {
         let target = entry.link_name_bytes().map(std::borrow::Cow::into_owned);
@@ -120,7 +132,7 @@ fn add(entry: &mut tar::Entry<'_, impl Read>, path: &[u8], tree: &mut Tree) -> i
     match header.entry_type() {
         EntryType::Directory => tree.folder(path, about),
         EntryType::Symlink => tree.link(path, &target()?, about),
-        EntryType::Link => tree.hard_link(path, &target()?),
+        EntryType::Link => tree.hard_link(path, &target()?, allowance),
         EntryType::Fifo => tree.pipe(path, about),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
             tree.file(path, about, entry)

@@ -19,19 +19,6 @@ pub struct Document {
     manifests: Option<Vec<Descriptor>>,
 }
 
-/// How the kind of a layer ends that cannot be read, and what to do about it.
-const REFUSED: [(&str, &str); 2] = [
-    ("+zstd", ZSTD),
-    (
-        "+encrypted",
-        "its layers are encrypted, which is not supported",
-    ),
-];
-
-/// Why an image is refused whose layers are packed so.
-pub const ZSTD: &str =
-    "its layers are packed by zstd, which is not supported: push it with gzip, as Docker does";
-
 /// What a part is known by.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -84,15 +71,9 @@ impl Document {
                         "it has {count} layers, and at most {most} are taken"
                     ));
                 }
-                let ends = |layer: &Descriptor, end: &str| {
-                    let kind = layer.media_type.as_deref();
-                    kind.is_some_and(|kind| kind.ends_with(end))
-                };
-                let refused = REFUSED
-                    .iter()
-                    .find(|(end, _)| layers.iter().any(|layer| ends(layer, end)));
-                if let Some((_, why)) = refused {
-                    return Err((*why).to_owned());
+                let mut kinds = layers.iter().filter_map(|one| one.media_type.as_deref());
+                if kinds.any(|kind| kind.ends_with("+encrypted")) {
+                    return Err("its layers are encrypted, which is not supported".to_owned());
                 }
                 Ok(Parts::Image(config, layers))
             }
@@ -142,21 +123,43 @@ pub fn of_platform(list: Vec<Descriptor>, architecture: &str) -> Result<Descript
     })
 }
 
-/// The manifests of a folder or an archive that have this name there; all where none has any.
-pub fn of_name(list: Vec<Descriptor>, name: &ImageName) -> Vec<Descriptor> {
-    // Source: OCI, which has the tag alone, and containerd, which has the whole name beside it.
-    const TAG: &str = "org.opencontainers.image.ref.name";
-    let tag_of = |one: &Descriptor| one.annotations.as_ref()?.get(TAG).cloned();
-    let is_it = |one: &Descriptor| match &name.version {
-        Version::Digest(digest) => one.digest == *digest,
-        Version::Tag(tag) => tag_of(one).is_some_and(|own| own == *tag || own == name.to_string()),
-    };
-    let is_tagged =
-        matches!(name.version, Version::Digest(_)) || list.iter().any(|one| tag_of(one).is_some());
-    match is_tagged {
-        true => list.into_iter().filter(is_it).collect(),
-        false => list,
+/// How much of an image's name the path of an OCI layout or archive gives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// The whole name, as in `web:3.tar`.
+    Whole,
+    /// The registry and the repository, as in `web.tar`.
+    Repository,
+    /// Too little to identify the repository.
+    Nothing,
+}
+
+/// The manifests of a layout's index that have this name.
+pub fn of_name(mut list: Vec<Descriptor>, name: &ImageName, naming: Naming) -> Vec<Descriptor> {
+    /// A tag or a whole name. Source: OCI.
+    const REFERENCE: &str = "org.opencontainers.image.ref.name";
+    /// A whole name. Source: containerd, and `docker save` since Docker 25.
+    const NAME: &str = "io.containerd.image.name";
+    if naming == Naming::Whole && list.len() == 1 {
+        return list;
     }
+    list.retain(|one| {
+        let tag = match &name.version {
+            Version::Digest(digest) => return one.digest == *digest,
+            Version::Tag(tag) => tag,
+        };
+        let annotation = |key: &str| one.annotations.as_ref()?.get(key);
+        let reference = annotation(REFERENCE);
+        match (annotation(NAME).or(reference), naming) {
+            (Some(own), _) if name.is_named(own) => true,
+            (Some(_), Naming::Whole) => reference == Some(tag),
+            (Some(own), Naming::Repository) => own == tag,
+            (None, Naming::Whole) => true,
+            (None, Naming::Repository) => tag == "latest",
+            (_, Naming::Nothing) => false,
+        }
+    });
+    list
 }
 
 /// The configuration of an image.
@@ -243,19 +246,41 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_with_several_images_is_asked_by_tag() {
-        let named = |text, list| {
-            let found = of_name(list, &ImageName::parse(text).unwrap());
-            found
-                .iter()
-                .map(|one| first(&one.digest))
-                .collect::<String>()
-        };
-        let tagged = vec![one('a', None, Some("1")), one('b', None, Some("x:latest"))];
-        assert_eq!(named("x:1", tagged.clone()), "a");
-        assert_eq!(named("x", tagged.clone()), "b");
-        assert_eq!(named("y", tagged), "");
-        assert_eq!(named("y", vec![one('c', None, None)]), "c");
+    fn a_layout_matches_the_whole_name() {
+        use Naming::{Nothing, Repository, Whole};
+        let mut saved = one('d', None, Some("7"));
+        let name = ("io.containerd.image.name", "docker.io/library/redis:7");
+        (saved.annotations.as_mut().unwrap()).insert(name.0.to_owned(), name.1.to_owned());
+        let list = vec![
+            one('a', None, Some("1")),
+            one('b', None, Some("quay.io/shop/web:2")),
+            one('c', None, None),
+            saved,
+            one('e', None, Some("tool")),
+        ];
+        let by_digest = format!("any@{}", list[0].digest);
+        for (name, naming, expected) in [
+            ("web:1", Repository, "a"),
+            ("web:1", Nothing, ""),
+            ("quay.io/shop/web:2", Nothing, "b"),
+            ("shop/web:2", Nothing, ""),
+            ("web", Repository, "c"),
+            ("web:9", Repository, ""),
+            ("web:9", Whole, "c"),
+            ("web", Nothing, ""),
+            ("redis:7", Nothing, "d"),
+            ("index.docker.io/redis:7", Nothing, "d"),
+            ("postgres:7", Nothing, ""),
+            ("postgres:7", Repository, ""),
+            ("quay.io/library/redis:7", Nothing, ""),
+            ("tool", Nothing, "e"),
+            ("web:tool", Nothing, ""),
+            (&by_digest, Nothing, "a"),
+        ] {
+            let found = of_name(list.clone(), &ImageName::parse(name).unwrap(), naming);
+            let found: String = found.iter().map(|one| first(&one.digest)).collect();
+            assert_eq!(found, expected, "{name}, {naming:?}");
+        }
     }
 
     #[test]
@@ -272,12 +297,10 @@ mod tests {
         let gzip = layer("application/vnd.oci.image.layer.v1.tar+gzip");
         assert!(manifest(vec![gzip.clone()]).parts().is_ok());
         let zstd = layer("application/vnd.oci.image.layer.v1.tar+zstd");
-        assert!(
-            manifest(vec![gzip.clone(), zstd])
-                .parts()
-                .unwrap_err()
-                .contains("zstd")
-        );
+        assert!(manifest(vec![zstd]).parts().is_ok());
+        let encrypted = layer("application/vnd.oci.image.layer.v1.tar+gzip+encrypted");
+        let why = manifest(vec![gzip.clone(), encrypted]).parts().unwrap_err();
+        assert!(why.contains("encrypted"), "{why}");
         let many = manifest(vec![gzip; limits::IMAGE_LAYERS + 1]).parts();
         assert!(many.unwrap_err().contains("layers"));
         assert!(Document::default().parts().is_err());

@@ -8,8 +8,13 @@ use serde::{Deserialize, Serialize};
 const NAME_BYTES: usize = 512;
 /// Characters of a tag. Source: Docker.
 const TAG_CHARACTERS: usize = 128;
-/// The registry whose images stand in a folder if they are nobody's.
-const DOCKER_HUB: &str = "registry-1.docker.io";
+/// The host of Docker Hub's registry.
+pub const DOCKER_HUB: &str = "registry-1.docker.io";
+
+/// Whether a host is one of the names of Docker Hub.
+pub fn is_docker_hub(host: &str) -> bool {
+    matches!(host, "docker.io" | "index.docker.io" | DOCKER_HUB)
+}
 
 /// The SHA-256 of something, as 64 lower-case hexadecimal digits: also a good name of a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -136,16 +141,60 @@ impl ImageName {
         })
     }
 
-    /// The registry that has it, where `usual` has those that name none, and its name there.
-    pub fn place(&self, usual: &str) -> (String, String) {
-        let host = match self.host.as_deref() {
-            Some("docker.io" | "index.docker.io") => DOCKER_HUB,
-            Some(host) => host,
-            None => usual,
+    /// Whether the name has no registry, or names Docker Hub.
+    pub fn is_of_docker_hub(&self) -> bool {
+        self.host.as_deref().is_none_or(is_docker_hub)
+    }
+
+    /// The fully qualified name: `debian` is `docker.io/library/debian`. Source: Docker.
+    #[must_use]
+    pub fn normalized(&self) -> ImageName {
+        let mut name = self.clone();
+        if self.is_of_docker_hub() {
+            name.host = Some("docker.io".to_owned());
+            if !self.repository.contains('/') {
+                name.repository.insert_str(0, "library/");
+            }
+        }
+        name
+    }
+
+    /// Whether `text` is a spelling of this name.
+    pub fn is_named(&self, text: &str) -> bool {
+        ImageName::parse(text).is_ok_and(|other| other.normalized() == self.normalized())
+    }
+
+    /// The usual spellings of the registry and repository, beginning with this one.
+    pub fn spellings(&self) -> Vec<String> {
+        let spell = |name: &ImageName| match &name.host {
+            Some(host) => format!("{host}/{}", name.repository),
+            None => name.repository.clone(),
         };
-        let is_official = host == DOCKER_HUB && !self.repository.contains('/');
-        let folder = if is_official { "library/" } else { "" };
-        (host.to_owned(), format!("{folder}{}", self.repository))
+        let mut all = vec![spell(self)];
+        if self.is_of_docker_hub() {
+            let full = self.normalized();
+            let short = full.repository.strip_prefix("library/");
+            let short = short.filter(|short| !short.contains('/'));
+            let others = [
+                short.map(|short| format!("docker.io/{short}")),
+                short.map(str::to_owned),
+                Some(spell(&full)),
+            ];
+            let others = others
+                .into_iter()
+                .flatten()
+                .chain([full.repository.clone()]);
+            let others = others.filter(|other| self.is_repository(other));
+            all.extend(others.filter(|other| *other != spell(self)));
+        }
+        all
+    }
+
+    /// Whether `text` spells this registry and repository. `docker.io/quay.io/a` is not `quay.io/a`.
+    fn is_repository(&self, text: &str) -> bool {
+        let version = self.version.clone();
+        let other = ImageName::parse(text).map(|other| ImageName { version, ..other });
+        other.is_ok_and(|other| other.normalized() == self.normalized())
     }
 
     /// What stands for its version in a URL and in the names of files.
@@ -210,19 +259,32 @@ mod tests {
 
     #[test]
     fn names_are_read_as_docker_reads_them() {
-        for (text, whole, host, repository) in [
-            ("busybox", "busybox:latest", "hub", "busybox"),
-            ("a/b:1.0", "a/b:1.0", "hub", "a/b"),
-            ("localhost/x", "localhost/x:latest", "localhost", "x"),
-            ("h:5000/a/b:c", "h:5000/a/b:c", "h:5000", "a/b"),
-            ("[::1]:5000/a", "[::1]:5000/a:latest", "[::1]:5000", "a"),
-            ("docker.io/x", "docker.io/x:latest", DOCKER_HUB, "library/x"),
-            ("quay.io/a/b", "quay.io/a/b:latest", "quay.io", "a/b"),
+        for (text, whole, normalized) in [
+            (
+                "busybox",
+                "busybox:latest",
+                "docker.io/library/busybox:latest",
+            ),
+            ("a/b:1.0", "a/b:1.0", "docker.io/a/b:1.0"),
+            ("localhost/x", "localhost/x:latest", "localhost/x:latest"),
+            ("h:5000/a/b:c", "h:5000/a/b:c", "h:5000/a/b:c"),
+            ("[::1]:5000/a:1", "[::1]:5000/a:1", "[::1]:5000/a:1"),
+            (
+                "index.docker.io/x:1",
+                "index.docker.io/x:1",
+                "docker.io/library/x:1",
+            ),
         ] {
             let name = ImageName::parse(text).unwrap();
             assert_eq!(name.to_string(), whole);
-            assert_eq!(name.place("hub"), (host.to_owned(), repository.to_owned()));
+            assert_eq!(name.normalized().to_string(), normalized);
         }
+        let spellings = |text| ImageName::parse(text).unwrap().spellings().join(" ");
+        assert_eq!(
+            spellings("x:1"),
+            "x docker.io/x docker.io/library/x library/x"
+        );
+        assert_eq!(spellings("docker.io/quay.io/a"), "docker.io/quay.io/a");
         let name = ImageName::parse(&format!("a:1@sha256:{DIGITS}")).unwrap();
         assert_eq!(name.to_string(), format!("a@sha256:{DIGITS}"));
     }

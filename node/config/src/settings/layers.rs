@@ -247,6 +247,7 @@ mod tests {
         ("network_cni_plugins_dir", "/a:/b"),
         ("image_providers", "none"),
         ("docker_registry", "/srv/images,https://mirror.example"),
+        ("docker_certs_dir", "/certs"),
         ("docker_config", "/c.json"),
         ("docker", "/usr/bin/docker"),
         ("docker_socket", "/d.sock"),

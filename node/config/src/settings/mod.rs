@@ -165,15 +165,17 @@ settings! {
     image_providers: Providers, Value("docker"), Restart,
         "which images tasks may have, by `filesystem/linux` of `isolation`";
     docker_registry: Vec<Place>, Value("https://registry-1.docker.io"), Restart,
-        "where the agent looks for images whose names say nothing of it, in this order; a folder with archives or OCI layouts is looked through for any name";
+        "the sources of images, in order: registries or mirrors for Docker Hub names, and directories with archives or OCI layouts for any name";
     docker_config: Option<PathBuf>, Unset("the agent has no logins"), Restart,
         "the `config.json` of Docker with the agent's logins to registries; read again for each pull";
+    docker_certs_dir: PathBuf, Value("/etc/docker/certs.d"), Restart,
+        "the directory with registry certificates, as for Docker: `HOST:PORT/*.crt` are trusted, and `*.cert` with `*.key` is a client certificate; read again for each pull";
     docker: Option<DockerClient>, Unset("the agent runs them itself, as those of type MESOS"), Restart,
         "the command `docker`, by which the agent has a Docker daemon run containers of type DOCKER";
     docker_socket: DockerSocket, Value("/var/run/docker.sock"), Restart,
         "where that daemon listens";
     insecure_registries: PlainRegistries, Unset("those of this machine"), Restart,
-        "registries that are spoken to without TLS, beside those of this machine";
+        "registries that may use an unverified certificate or plain HTTP, besides those on loopback";
     task_log_size: LogSize, Value("100MB"), Restart,
         "how much is kept of what a task writes to its standard output, and of what it writes to its standard error: the newest; a task may say otherwise by CONTAINER_LOGGER_MAX_STDOUT_SIZE and CONTAINER_LOGGER_MAX_STDERR_SIZE in its environment";
     task_log_forward: Option<MachineLog>, Unset("it is in files only"), Restart,
