@@ -129,10 +129,9 @@ impl Rights {
                 .map(|places| places.iter().map(place).collect())
                 .transpose()?,
             filter: seclusion.filter.iter().map(instruction).collect(),
-            // Where programs run as their owner, files in the place of others could give that away.
+            // A mount over one of the machine's files could mislead a setuid program. An image has no such program.
             no_new_privileges: no_new_privileges
-                || !seclusion.fixtures.is_empty()
-                || seclusion.root.is_some(),
+                || (!seclusion.fixtures.is_empty() && seclusion.root.is_none()),
         })
     }
 

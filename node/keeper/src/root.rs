@@ -18,7 +18,7 @@ use rustix::mount::{
 };
 
 use crate::fixtures::find;
-use crate::protocol::{self, Part};
+use crate::protocol::{self, Confinement, Part};
 use crate::remount::{attach, attach_restricted};
 use crate::resolve::openat2;
 use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
@@ -40,6 +40,8 @@ pub(crate) struct Root {
     options: Option<[CString; 2]>,
     /// Its layers, if they are seen as one already.
     stack: Option<OwnedFd>,
+    /// Whether its files are mounted `nosuid`, which disables file capabilities.
+    is_nosuid: bool,
     owner: (Uid, Gid),
     parts: Vec<Ready>,
 }
@@ -173,7 +175,7 @@ fn make(
 impl Root {
     /// # Errors
     /// A path has a NUL byte.
-    pub fn new(root: &protocol::Root) -> Result<Root, NulError> {
+    pub fn new(root: &protocol::Root, confinement: &Confinement) -> Result<Root, NulError> {
         // Without `volatile` the kernel would sync the whole disk when the process has ended, and have that wait;
         // what it changed is gone then anyway.
         let options = format!(
@@ -190,6 +192,7 @@ impl Root {
                 ]),
             },
             stack: None,
+            is_nosuid: confinement.no_new_privileges,
             owner: (Uid::from_raw(root.owner), Gid::from_raw(root.owner)),
             parts: root.parts.iter().map(ready).collect::<Result<_, _>>()?,
         })
@@ -197,6 +200,8 @@ impl Root {
 
     /// With layers that were put together ahead, if there are such.
     pub fn stacked(self, stack: Option<OwnedFd>) -> Root {
+        // Those are always mounted `nosuid`.
+        let stack = stack.filter(|_| self.is_nosuid);
         Root { stack, ..self }
     }
 
@@ -214,7 +219,8 @@ impl Root {
             rustix::mount::move_mount(stack, c"", &folder, FILES, from_descriptor)?;
         } else if let Some([volatile, durable]) = &self.options {
             // Many paths are too long for one option, so that they are names in this folder.
-            let flags = MountFlags::NOSUID | MountFlags::NODEV;
+            let mut flags = MountFlags::NODEV;
+            flags.set(MountFlags::NOSUID, self.is_nosuid);
             let mount = |options: &CStr| {
                 rustix::mount::mount(c"overlay", FILES, c"overlay", flags, options)
             };
@@ -224,7 +230,8 @@ impl Root {
             }
         } else {
             let files = rustix::mount::open_tree(&folder, FILES, CLONE)?;
-            attach_restricted(&files, &open(&folder, FILES)?, NO_OWNERS | NO_DEVICES)?;
+            let nosuid = if self.is_nosuid { NO_OWNERS } else { 0 };
+            attach_restricted(&files, &open(&folder, FILES)?, nosuid | NO_DEVICES)?;
         }
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::openat(&folder, FILES, flags, Mode::empty())?;

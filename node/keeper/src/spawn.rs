@@ -121,7 +121,9 @@ impl Prepared {
                 .map(|mounts| mounts.iter().map(mount).collect())
                 .transpose()?,
             fixtures: Fixtures::new(&seclusion.fixtures)?,
-            root: seclusion.root.as_ref().map(Root::new).transpose()?,
+            root: (seclusion.root.as_ref())
+                .map(|root| Root::new(root, held))
+                .transpose()?,
             network: seclusion.network.as_ref().map(Network::new).transpose()?,
             has_new_ipc: false,
             ipc: None,

@@ -32,6 +32,8 @@ use crate::settings::network::Networking;
 pub struct Isolation {
     /// In effect.
     isolators: Vec<Isolator>,
+    /// Whether they are the defaults, because `isolation` is not set.
+    pub(super) is_default: bool,
     held: Vec<Held>,
     pub(super) run_as: RunAs,
     /// On which processors tasks run, if they are not to wander.
@@ -137,7 +139,10 @@ impl Isolation {
     }
 
     fn with(told: Option<&[Isolator]>, mounted: &[Hierarchy]) -> Result<Isolation, String> {
-        let mut isolation = Isolation::default();
+        let mut isolation = Isolation {
+            is_default: told.is_none(),
+            ..Isolation::default()
+        };
         for isolator in told.unwrap_or(&Isolator::STANDARD) {
             let used = isolation.take(*isolator, mounted);
             match (used, told) {

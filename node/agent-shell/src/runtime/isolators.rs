@@ -20,7 +20,11 @@ const LANDLOCK: u32 = 3;
 
 /// What a task is held by, control groups apart.
 #[derive(Clone, Debug, Default)]
-pub struct Means(Vec<Isolator>);
+pub struct Means(
+    Vec<Isolator>,
+    /// How many of them, from the first, are defaults.
+    usize,
+);
 
 impl Isolation {
     /// What holds this task.
@@ -29,6 +33,7 @@ impl Isolation {
     /// For people: it asks for something that this agent cannot do.
     pub fn means(&self, spec: &TaskSpec) -> Result<Means, String> {
         let mut all = self.isolators().to_vec();
+        let defaults = if self.is_default { all.len() } else { 0 };
         let mut ask = |isolator: Isolator| {
             let refused = |why| format!("it asks for isolation by {isolator}: {why}");
             possible(isolator).map_err(refused)?;
@@ -53,7 +58,7 @@ impl Isolation {
                 Isolator::NoNetwork
             ));
         }
-        Ok(Means(all))
+        Ok(Means(all, defaults))
     }
 }
 
@@ -61,6 +66,11 @@ impl Means {
     /// Whether this is among them.
     pub fn has(&self, isolator: Isolator) -> bool {
         self.0.contains(&isolator)
+    }
+
+    /// Whether the agent's configuration or the task names this isolator.
+    pub fn is_requested(&self, isolator: Isolator) -> bool {
+        self.0[self.1..].contains(&isolator)
     }
 
     /// The first user of its own user namespace, if it has one. What the agent says goes before what a task does.
@@ -231,7 +241,7 @@ mod tests {
 
     #[test]
     fn root_is_nobody_outside_of_its_namespace() {
-        let means = Means(vec![Isolator::Users(100_000)]);
+        let means = Means(vec![Isolator::Users(100_000)], 0);
         let owner = |identity| {
             means
                 .owner(identity)

@@ -17,6 +17,7 @@ mod entry;
 mod executor_pids;
 #[cfg(test)]
 mod faults;
+mod file_capabilities;
 pub mod files;
 mod forward;
 mod gauge;

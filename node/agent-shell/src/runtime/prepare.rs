@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::docker::{self, Docker};
+use super::file_capabilities;
 use super::gpus::Gpus;
 use super::ipc::IpcSpaces;
 use super::isolation::Isolation;
@@ -583,6 +584,13 @@ impl Workshop {
         if let Some(root) = root {
             let all = (&mut spec, &mut confinement, &mut seclusion);
             image::enter(self, spawn, root, view, all)?;
+            let task = file_capabilities::Task {
+                in_image: around.images.file_capabilities(root),
+                is_root: (spec.identity.as_ref())
+                    .is_none_or(|user| user.uid == seclusion.users.unwrap_or(0)),
+                has_own_user: isolation.run_as.identity(assignment)?.is_some(),
+            };
+            task.confine(means, &mut confinement, &mut seclusion);
         }
         for (name, value) in secrets {
             spec.environment.retain(|(known, _)| *known != name);
