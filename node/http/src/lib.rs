@@ -12,4 +12,3 @@ mod offload;
 pub mod query;
 pub mod reply;
 pub mod server;
-pub mod web;
