@@ -180,6 +180,7 @@ impl Reader<'_> {
         let networks = self.networks();
         let instances = self.fields.whole("instances", INSTANCES, self.mistakes);
         let image = self.image();
+        secrets.extend(self.pull_config("container/docker", &sources));
         let command = self.command(image.as_ref());
         let resources = self.resources(&TASK);
         let environment = self.environment("env", &sources, &mut secrets);
@@ -187,15 +188,13 @@ impl Reader<'_> {
         let (kind, trial) = self.policy(&labels);
         let (priority, restarts) = (self.priority(&labels), self.restarts(&labels, &kind));
         let holding = self.holding(volumes, &kind);
-        let limits = self.container_limits(&resources);
-        let linux = self.app_linux();
+        let (limits, linux) = (self.container_limits(&resources), self.app_linux());
         let context = context(self.id, &resources, &told(&labels));
         let ports = self.ports_in(&networks);
         let health = self.health(ports.len());
         let readiness = self.readiness(&ports);
         let check = self.check(ports.len());
-        let constraints = self.constraints();
-        let uris = self.uris("fetch");
+        let (constraints, uris) = (self.constraints(), self.uris("fetch"));
         let upgrade = self.upgrade("upgradeStrategy");
         let mut upgrade = self.single(&labels, instances.unwrap_or(1), upgrade);
         let backoff = self.backoff(["backoffSeconds", "maxLaunchDelaySeconds"]);

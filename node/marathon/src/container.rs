@@ -82,7 +82,7 @@ impl Reader<'_> {
         let labels = labels.filter(|(name, _)| !said.contains(&**name));
         let labels: Vec<(Arc<str>, Arc<str>)> = labels.chain(&own).cloned().collect();
         let mut environment = around.environment.to_vec();
-        let mut secrets = Vec::new();
+        let mut secrets = Vec::from_iter(self.pull_config("image", around.sources));
         let variables = self.variables(around.sources, &mut secrets);
         demands.extend(demand(inherited(around.secrets, &variables, secrets)));
         environment.extend(variables);
@@ -136,10 +136,6 @@ impl Reader<'_> {
         if fields.text("kind", self.mistakes) != Some("DOCKER") {
             self.mistakes
                 .of_type(&fields.at("kind"), "error.unknown.enum.literal");
-        }
-        if fields.get("pullConfig").is_some() {
-            let why = "secrets are not supported so far: agents pull as they are told";
-            self.mistakes.of_rule(&fields.at("pullConfig"), why);
         }
         let Some(name) = fields.text("id", self.mistakes) else {
             self.mistakes

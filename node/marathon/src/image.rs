@@ -10,16 +10,10 @@ use crate::app::Reader;
 use crate::fields::{Fields, Mistakes};
 
 /// What of an image cannot be had, and why.
-const REFUSED: [(&str, &str); 2] = [
-    (
-        "pullConfig",
-        "secrets are not supported so far: agents pull with their own logins (docker_config)",
-    ),
-    (
-        "credential",
-        "is not supported: agents pull with their own logins (docker_config)",
-    ),
-];
+const REFUSED: [(&str, &str); 1] = [(
+    "credential",
+    "is not supported: use pullConfig, or docker_config on the agents",
+)];
 
 /// What a container of type MESOS cannot have, which its agent runs itself.
 const FOR_DAEMONS: [&str; 2] = ["privileged", "parameters"];

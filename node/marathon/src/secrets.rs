@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::task::Demand;
 
@@ -70,6 +70,29 @@ impl Reader<'_> {
         rows
     }
 
+    /// The secret of `pullConfig` in the object at `path`: an app's `container/docker`, or the `image` of a pod's
+    /// container.
+    pub(crate) fn pull_config(&mut self, path: &str, sources: &Sources) -> Option<Secret> {
+        let mut steps = path.split('/');
+        let outer = self.fields.get(steps.next()?)?;
+        let given = steps.try_fold(outer, Value::get)?.get("pullConfig")?;
+        // Release 0.1 accepted and ignored these.
+        if [json!(null), json!(false), json!({}), json!([])].contains(given) {
+            return None;
+        }
+        let at = format!("{}/pullConfig", self.fields.at(path));
+        let name = self.source(given.get("secret"), sources, &at)?;
+        if let Some(docker) = self
+            .out
+            .get_mut("container")
+            .and_then(|shown| shown.get_mut("docker"))
+        {
+            docker["pullConfig"] = json!({ "secret": given["secret"] });
+        }
+        let place = SecretPlace::PullConfig;
+        Some(Secret { name, place })
+    }
+
     /// Where a secret comes from that is named at a path.
     pub(crate) fn source(
         &mut self,
@@ -94,8 +117,6 @@ pub(crate) fn demand(secrets: Vec<Secret>) -> Option<Demand> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::App;
 
@@ -128,6 +149,37 @@ mod tests {
         for place in ["/secrets/other", "/env/WORD", "/container/volumes(0)"] {
             assert!(told.contains(place), "{told}");
         }
+    }
+
+    #[test]
+    fn pull_config_names_a_secret_of_the_definition() {
+        let (config, secrets) = (
+            json!({ "secret": "s" }),
+            json!({ "s": { "source": "/hub" } }),
+        );
+        let expected = Demand::Secrets(vec![secret("hub", SecretPlace::PullConfig)]);
+        let container =
+            json!({ "type": "MESOS", "docker": { "image": "a", "pullConfig": config } });
+        let app = json!({ "id": "/a", "container": container, "secrets": secrets });
+        let spec = App::read_named(app.as_object().unwrap()).unwrap().spec;
+        assert!(spec.demands.contains(&expected));
+        assert_eq!(spec.task_level(), shoal_api::FormatLevel(2));
+        assert_eq!(
+            crate::stored(&spec)["container"]["docker"]["pullConfig"],
+            config
+        );
+        let image = json!({ "kind": "DOCKER", "id": "a", "pullConfig": config });
+        let container =
+            json!({ "name": "c", "image": image, "resources": { "cpus": 1, "mem": 16 } });
+        let mut pod = json!({ "id": "/p", "containers": [container], "secrets": secrets });
+        let spec = App::read_named_pod(pod.as_object().unwrap()).unwrap().spec;
+        assert!(spec.containers()[0].demands.contains(&expected));
+        pod["secrets"] = json!({});
+        let why = App::read_named_pod(pod.as_object().unwrap())
+            .unwrap_err()
+            .to_json()
+            .to_string();
+        assert!(why.contains("/containers(0)/image/pullConfig"), "{why}");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::isolation::SystemCalls;
 use crate::level::FormatLevel;
+use crate::secret::Secret;
 use crate::service::ServiceSpec;
 use crate::task::{Demand, TaskSpec};
 
@@ -81,6 +82,7 @@ impl Demand {
     pub fn required_level(&self) -> FormatLevel {
         match self {
             Demand::Terminal(_) | Demand::Ipc(_) | Demand::SeccompProfile(_) => FormatLevel(2),
+            Demand::Secrets(all) if all.iter().any(Secret::is_pull_config) => FormatLevel(2),
             Demand::HealthCheck(_)
             | Demand::Check(_)
             | Demand::CompletionTime(_)

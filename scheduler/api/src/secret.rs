@@ -22,6 +22,15 @@ pub enum SecretPlace {
     Variable(Arc<str>),
     /// In a file at this path of its own.
     File(Arc<str>),
+    /// Nowhere: the agent pulls the task's image with this Docker `config.json`. Requires format level 2.
+    PullConfig,
+}
+
+impl Secret {
+    /// Whether it holds registry credentials.
+    pub fn is_pull_config(&self) -> bool {
+        self.place == SecretPlace::PullConfig
+    }
 }
 
 impl TaskSpec {

@@ -70,7 +70,23 @@ pub fn provide(
     let Some(wanted) = spec.image() else {
         return Ok(None);
     };
+    let secret = spec.secrets().find(|secret| secret.is_pull_config());
+    let login = match secret {
+        Some(_) if docker::of(around, &spawn.assignment).is_some() => {
+            return Err(
+                "pullConfig is not supported with a Docker daemon; set the container type to MESOS"
+                    .to_owned(),
+            );
+        }
+        Some(secret) => {
+            let owner = means.owner(around.isolation.run_as.identity(&spawn.assignment)?)?;
+            let config = around.isolation.pull_config(&secret.name, owner.as_ref())?;
+            Some(config.into())
+        }
+        None => wanted.login.clone(),
+    };
     let wanted = &Image {
+        login,
         // Where no master is reached a registry may not be either.
         fresh: wanted.fresh && spawn.start == Start::First,
         ..wanted.clone()

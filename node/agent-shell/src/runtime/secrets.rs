@@ -41,7 +41,7 @@ impl Isolation {
         owner: Option<&Identity>,
     ) -> Result<Revealed<'a>, String> {
         let (mut mounted, mut variables, mut room) = (Vec::new(), Vec::new(), BYTES);
-        for secret in spec.secrets() {
+        for secret in spec.secrets().filter(|secret| !secret.is_pull_config()) {
             let failed = |why: String| format!("its secret '{}': {why}", secret.name);
             let bytes = self.secret(&secret.name, owner, room).map_err(failed)?;
             room -= bytes.len();
@@ -51,6 +51,7 @@ impl Isolation {
                     read_only: true,
                     what: Mount::Secret(bytes.into()),
                 }),
+                SecretPlace::PullConfig => {}
                 SecretPlace::Variable(name) => {
                     let text = String::from_utf8(bytes).ok();
                     let text = text.filter(|text| !text.contains('\0'));
@@ -71,6 +72,15 @@ impl Isolation {
         let all = spec.mounts().iter().cloned().chain(mounted);
         with.demands.push(Demand::Mounts(all.collect()));
         Ok((Cow::Owned(with), variables))
+    }
+
+    /// Reads the secret with the registry credentials of a task, under the same rules as its other secrets.
+    ///
+    /// # Errors
+    /// Why the task cannot use it.
+    pub fn pull_config(&self, name: &str, owner: Option<&Identity>) -> Result<Vec<u8>, String> {
+        let bytes = self.secret(name, owner, BYTES);
+        bytes.map_err(|why| format!("cannot load the pullConfig secret '{name}': {why}"))
     }
 
     /// One that has `room` bytes at most.
