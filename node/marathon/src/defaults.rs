@@ -77,6 +77,10 @@ fn app(app: &mut Object) {
     each(app, "healthChecks").for_each(health_check);
     each(app, "readinessChecks").for_each(readiness_check);
     each(app, "check").for_each(check);
+    let secrets = each(app, "secrets").flat_map(Map::values_mut);
+    for secret in secrets.filter_map(Value::as_object_mut) {
+        keep_only(secret, "source");
+    }
     let constraints = app.get_mut("constraints").and_then(Value::as_array_mut);
     for constraint in constraints.into_iter().flatten() {
         if let Some(Value::String(operator)) = constraint.get_mut(1) {
@@ -125,6 +129,7 @@ fn health_check(check: &mut Object) {
     let known = "command delaySeconds gracePeriodSeconds ignoreHttp1xx intervalSeconds ipProtocol \
                  maxConsecutiveFailures path port portIndex protocol timeoutSeconds";
     keep_only(check, known);
+    each(check, "command").for_each(|command| keep_only(command, "value"));
     let protocol = check.get("protocol").and_then(Value::as_str);
     let protocol = protocol.unwrap_or("HTTP").to_owned();
     // The delay that applies, so that a client that sends it back does not postpone the first check.

@@ -119,6 +119,18 @@ fn an_app_is_rendered_with_the_fields_that_marathon_always_writes() {
 }
 
 #[test]
+fn unknown_keys_of_nested_objects_are_not_echoed() {
+    let mut given = plain();
+    given["secrets"] = json!({ "db": { "source": "db", "note": "x" } });
+    given["healthChecks"] =
+        json!([{ "protocol": "COMMAND", "command": { "value": "true", "note": "x" } }]);
+    let shown = rendered(&read(&given));
+    assert_eq!(shown["secrets"], json!({ "db": { "source": "db" } }));
+    let command = &shown["healthChecks"][0]["command"];
+    assert_eq!(*command, json!({ "value": "true" }));
+}
+
+#[test]
 fn a_pod_is_rendered_with_the_fields_that_marathon_always_writes() {
     let shown = rendered(&read(&pod()));
     assert_eq!(shown["volumes"][0]["persistent"]["type"], "root");
