@@ -212,6 +212,9 @@ fn health_is_told(stream: &Stream, cluster: &Cluster) {
     assert_eq!(updated["state"], "TASK_RUNNING");
     let reason = "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED";
     assert_eq!(updated["status"]["reason"], reason);
+    let pid = &updated["status"]["container_status"]["executor_pid"];
+    let command = std::fs::read(format!("/proc/{pid}/cmdline")).expect("the task's process runs");
+    assert!(String::from_utf8_lossy(&command).contains("sleep"), "{pid}");
 }
 
 /// A framework that may not stay away at all subscribes and closes its connection.
@@ -328,9 +331,6 @@ fn listings(master: &Node, task: &str) {
     let ended = &state["frameworks"][0]["completed_tasks"][0];
     let address = &ended["statuses"][0]["container_status"]["network_infos"][0]["ip_addresses"][0];
     assert!(address["ip_address"].is_string(), "{ended}");
-    let last = ended["statuses"].as_array().and_then(|all| all.last());
-    let pid = last.and_then(|last| last["container_status"]["executor_pid"].as_u64());
-    assert!(pid > Some(1), "{ended}");
 
     metrics_of_mesos(at);
 

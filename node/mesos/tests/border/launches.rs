@@ -254,7 +254,7 @@ fn what_cannot_run_yet_is_named() {
             "URIs",
         ),
         (
-            json!({"container": {"type": "MESOS", "network_infos": [{"groups": ["a"]}]}}),
+            json!({"container": {"type": "MESOS", "network_infos": [{"name": "n", "groups": ["a"]}]}}),
             "groups",
         ),
         (
