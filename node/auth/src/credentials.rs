@@ -253,11 +253,8 @@ pub fn read(file: &Path) -> Result<String, String> {
     if found.permissions().mode() & 0o077 != 0 {
         tracing::warn!(file = %name, "others on this machine may read these secrets: chmod 600 it");
     }
-    let length = found.len();
-    if length > CREDENTIALS_BYTES {
-        return Err(format!("{name} has more than {CREDENTIALS_BYTES} bytes"));
-    }
-    std::fs::read_to_string(file).map_err(|error| format!("cannot read {name}: {error}"))
+    let text = shoal_host::text::read_file(file, CREDENTIALS_BYTES);
+    text.map_err(|error| format!("cannot read {name}: {error}"))
 }
 
 /// Where a document is wrong: the library's own words may hold a secret.

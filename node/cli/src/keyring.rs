@@ -1,6 +1,5 @@
 //! `shoal keyring`: the keys that seal the gossip, of all members at once.
 
-use std::io::Read;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
@@ -56,11 +55,8 @@ fn read_key() -> Result<String, Failure> {
             "`shoal keyring install < FILE`, with what `shoal keyring generate` printed",
         )
     };
-    let mut content = String::new();
-    let read = std::io::stdin()
-        .take(KEY_FILE_BYTES)
-        .read_to_string(&mut content);
-    read.map_err(|error| wrong(error.to_string()))?;
+    let content = shoal_host::text::read(std::io::stdin(), KEY_FILE_BYTES);
+    let content = content.map_err(|error| wrong(error.to_string()))?;
     let key = key_text::parse(&content).map_err(wrong)?;
     Ok(key_text::secret(&key))
 }

@@ -23,3 +23,4 @@ pub mod reserve;
 pub mod roles;
 pub mod scripts;
 pub mod stop;
+pub mod text;

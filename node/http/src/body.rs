@@ -103,6 +103,26 @@ pub async fn read_within(
     Ok(bytes)
 }
 
+/// [`read_within`] for a body that may be a file from an editor: removes a byte order mark and converts UTF-16.
+///
+/// # Errors
+/// [`BodyError`] says which bound was broken.
+pub async fn read_text(
+    bounds: Bounds,
+    headers: &HeaderMap,
+    body: Incoming,
+) -> Result<Bytes, BodyError> {
+    let sent = read_within(bounds, headers, body).await?;
+    let text = shoal_host::text::to_utf8(&sent);
+    if *text == *sent {
+        return Ok(sent);
+    }
+    // The first check could not count the values of UTF-16.
+    bounds.check(&text)?;
+    let bytes = Bytes::from(text.into_owned());
+    Ok(Bytes::from_owner(Roomy { bytes, _room: sent }))
+}
+
 fn check_head(headers: &HeaderMap, limit: usize) -> Result<(), BodyError> {
     let mut encodings = headers.get_all(CONTENT_ENCODING).into_iter();
     if !encodings.all(|encoding| encoding.as_bytes().eq_ignore_ascii_case(b"identity")) {
@@ -211,12 +231,12 @@ impl Gathered {
 }
 
 /// Bytes with the room that they take.
-struct Roomy {
+struct Roomy<R> {
     bytes: Bytes,
-    _room: SemaphorePermit<'static>,
+    _room: R,
 }
 
-impl AsRef<[u8]> for Roomy {
+impl<R> AsRef<[u8]> for Roomy<R> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

@@ -53,12 +53,15 @@ impl Isolation {
                 }),
                 SecretPlace::PullConfig => {}
                 SecretPlace::Variable(name) => {
-                    let text = String::from_utf8(bytes).ok();
+                    let text = String::from_utf8(shoal_host::text::to_utf8(&bytes).into()).ok();
                     let text = text.filter(|text| !text.contains('\0'));
                     let text =
                         text.ok_or_else(|| failed("is no text for a variable".to_owned()))?;
                     // Editors and `echo` end files with one.
-                    let text = text.strip_suffix('\n').unwrap_or(&text);
+                    let text = text
+                        .strip_suffix("\r\n")
+                        .or(text.strip_suffix('\n'))
+                        .unwrap_or(&text);
                     variables.push((name.to_string(), text.to_owned()));
                 }
             }

@@ -41,7 +41,8 @@ pub fn source(source: &str, paths: &[&str]) -> Result<Value, Failure> {
     let url = source.split_once("://");
     let Some((scheme @ ("http" | "https"), address)) = url else {
         let wrong = |why: String| Failure::new(Exit::Usage, format!("{source}: {why}"), "");
-        let text = std::fs::read_to_string(source).map_err(|error| wrong(error.to_string()))?;
+        let text = std::fs::read(source).and_then(|bytes| shoal_host::text::decode(&bytes));
+        let text = text.map_err(|error| wrong(error.to_string()))?;
         return serde_json::from_str(&text).map_err(|error| wrong(error.to_string()));
     };
     let (address, path) = address.split_once('/').unwrap_or((address, ""));

@@ -1,6 +1,5 @@
 //! A configuration file: TOML with all keys at the top level.
 
-use std::io::Read;
 use std::path::Path;
 
 use toml::Spanned;
@@ -24,7 +23,7 @@ pub struct Entry {
 
 /// Reads a file from disk: what it says, and everything that is wrong with it.
 pub fn read(file: &Path) -> (Vec<Entry>, Vec<Problem>) {
-    match text(file) {
+    match shoal_host::text::read_file(file, CONFIG_FILE_BYTES) {
         Ok(text) => parse(file, &text),
         Err(why) => {
             let problem = Problem {
@@ -36,19 +35,6 @@ pub fn read(file: &Path) -> (Vec<Entry>, Vec<Problem>) {
             (Vec::new(), vec![problem])
         }
     }
-}
-
-fn text(file: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let opened = std::fs::File::open(file).map_err(|error| error.to_string())?;
-    opened
-        .take(CONFIG_FILE_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > CONFIG_FILE_BYTES {
-        return Err(format!("it has more than {CONFIG_FILE_BYTES} bytes"));
-    }
-    String::from_utf8(bytes).map_err(|error| error.to_string())
 }
 
 /// Reads a file's text: what it says, and what is wrong with it, in the order of the file, up to

@@ -67,7 +67,8 @@ fn read(file: &Path) -> Result<String, String> {
     if bytes.len() as u64 > most {
         return Err(format!("it has more than {most} bytes"));
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    // A comment in another encoding must not hide the seeds.
+    Ok(String::from_utf8_lossy(&shoal_host::text::to_utf8(&bytes)).into_owned())
 }
 
 /// The seeds of a text, with a word about what is none.

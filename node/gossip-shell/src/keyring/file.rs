@@ -1,6 +1,6 @@
 //! Keys in files: those that a node keeps, a JSON list as in Serf, and those that it is given.
 
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -125,15 +125,7 @@ fn ring<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Keyring, String> {
 }
 
 fn read(path: &Path) -> io::Result<String> {
-    let mut content = String::new();
-    let file = std::fs::File::open(path)?;
-    file.take(KEY_FILE_BYTES + 1).read_to_string(&mut content)?;
-    if content.len() as u64 > KEY_FILE_BYTES {
-        return Err(io::Error::other(format!(
-            "it has more than {KEY_FILE_BYTES} bytes"
-        )));
-    }
-    Ok(content)
+    shoal_host::text::read_file(path, KEY_FILE_BYTES)
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {

@@ -17,6 +17,7 @@ use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::{Dialect, show};
 use shoal_host::clock;
 use shoal_http::body;
+use shoal_http::bounds::Bounds;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
@@ -66,7 +67,7 @@ pub async fn answer(
             return reply::forbidden(&denied);
         }
     }
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::text(error.status(), error.to_string()),
     };

@@ -28,7 +28,7 @@ pub async fn answer(
     if parts.method != Method::POST {
         return not_allowed(&["POST"], &parts.method);
     }
-    let bytes = match body::read_within(Bounds::BULK, &parts.headers, incoming).await {
+    let bytes = match body::read_text(Bounds::BULK, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::text(error.status(), error.to_string()),
     };

@@ -65,6 +65,7 @@ impl Plan {
         files.sort();
         for file in files.iter().filter(|file| is_config(file)) {
             let text = fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
+            let text = shoal_host::text::to_utf8(&text);
             // One that is broken is only in the way of who wants it.
             let Ok(config) = serde_json::from_slice::<Map<String, Value>>(&text) else {
                 tracing::warn!(file = %file.display(), "the configuration of a network is no JSON object");

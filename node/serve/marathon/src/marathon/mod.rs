@@ -119,7 +119,7 @@ async fn serve(
         true => Bounds::BULK,
         false => Bounds::DOCUMENT,
     };
-    let bytes = match body::read_within(bounds, &parts.headers, incoming).await {
+    let bytes = match body::read_text(bounds, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return told(error.status(), &error.to_string()),
     };
