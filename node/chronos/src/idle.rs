@@ -3,59 +3,18 @@
 use serde_json::{Map, Value};
 use shoal_builtin::jobs::calendar;
 
-use crate::job::{AS_WRITTEN, flag, list, text};
+use crate::job::{flag, list, text};
+use crate::schema::schema;
 use crate::secret;
-
-/// What a definition can say beside [`AS_WRITTEN`]. Source: 3; below are ours.
-const KNOWN: &[&str] = &[
-    "name",
-    "command",
-    "shell",
-    "executor",
-    "executorFlags",
-    "taskInfoData",
-    "retries",
-    "owner",
-    "ownerName",
-    "description",
-    "successCount",
-    "errorCount",
-    "lastSuccess",
-    "lastError",
-    "cpus",
-    "disk",
-    "mem",
-    "disabled",
-    "softError",
-    "dataProcessingJobType",
-    "errorsSinceLastSuccess",
-    "fetch",
-    "uris",
-    "environmentVariables",
-    "arguments",
-    "highPriority",
-    "runAsUser",
-    "concurrent",
-    "maxCompletionTime",
-    "async",
-    "container",
-    "constraints",
-    "parents",
-    "schedule",
-    "scheduleTimeZone",
-    // Ours.
-    "notify",
-    "secrets",
-];
 
 /// What of a definition does nothing, in words, each with why.
 pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let is_said = |key: &str| !text(given, key).is_empty();
     let has_parents = !list(given, "parents").is_empty();
     let mut found = Vec::new();
-    let is_known = |key: &str| KNOWN.contains(&key) || AS_WRITTEN.contains(&key);
-    let strange = given.keys().filter(|key| !is_known(key));
-    found.extend(strange.map(|key| format!("{key} is nothing that a job can say")));
+    let schema = schema();
+    let unknown = given.keys().filter(|key| !schema.has_key(key));
+    found.extend(unknown.map(|key| format!("{key} is not a known key")));
     if is_said("untrustedClock") && text(given, "delivery") != "local" {
         found.push("untrustedClock is for jobs whose delivery is 'local'".to_owned());
     }

@@ -11,8 +11,10 @@ mod image;
 mod interval;
 mod job;
 mod limits;
+mod schema;
 mod secret;
 pub mod show;
 
 pub use idle::idle;
 pub use job::{Dialect, Job, read};
+pub use schema::schema;

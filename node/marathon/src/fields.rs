@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::limits::{DETAIL_BYTES, DETAILS};
 use crate::problem::{Detail, Problem};
+use crate::schema;
 
 /// What is wrong so far: with types, and with rules.
 #[derive(Debug, Default)]
@@ -87,6 +88,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// A value that is there and not null.
     pub fn get(&self, name: &str) -> Option<&'a Value> {
+        schema::note(self.path, name, "");
         self.object.get(name).filter(|value| !value.is_null())
     }
 
@@ -97,6 +99,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         mistakes: &mut Mistakes,
         read: impl Fn(&'a Value) -> Option<T>,
     ) -> Option<T> {
+        schema::note(self.path, name, kind);
         let value = self.get(name)?;
         let found = read(value);
         if found.is_none() {
@@ -166,6 +169,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         name: &str,
         mistakes: &mut Mistakes,
     ) -> Vec<(&'a Map<String, Value>, String)> {
+        schema::note_elements(self.path, name, "jsobject");
         let mut objects = Vec::new();
         for (at, value) in self.list(name, mistakes).iter().enumerate() {
             let path = format!("{}({at})", self.at(name));
@@ -179,6 +183,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// The texts of a list.
     pub fn texts(&self, name: &str, mistakes: &mut Mistakes) -> Vec<&'a str> {
+        schema::note_elements(self.path, name, "jsstring");
         let mut texts = Vec::new();
         for (at, value) in self.list(name, mistakes).iter().enumerate() {
             let path = || format!("{}({at})", self.at(name));
@@ -195,6 +200,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// The texts of an object, by name.
     pub fn table(&self, name: &str, mistakes: &mut Mistakes) -> Vec<(&'a str, &'a str)> {
+        schema::note_elements(self.path, name, "jsstring");
         let mut rows = Vec::new();
         for (key, value) in self.object(name, mistakes).into_iter().flatten() {
             let path = || format!("{}/{key}", self.at(name));

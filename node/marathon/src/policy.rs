@@ -30,7 +30,7 @@ const UPDATE: [(&str, &str); 7] = [
     ("batch", "SHOAL_UPDATE_BATCH"),
 ];
 /// Objects of a definition, each with its keys.
-const OBJECTS: [(&str, &[(&str, &str)]); 4] = [
+pub(crate) const OBJECTS: [(&str, &[(&str, &str)]); 4] = [
     ("update", &UPDATE),
     ("scale", &SCALE),
     ("priority", &PRIORITY),

@@ -1,0 +1,19 @@
+//! Reads JSON, TOML and YAML into one tree with source positions, and checks a tree against a schema.
+//!
+//! This crate does no IO and knows no particular kind of document.
+
+mod diagnostic;
+mod format;
+mod json;
+pub mod limits;
+mod node;
+mod scalar;
+mod schema;
+mod suggest;
+mod toml;
+mod yaml;
+
+pub use diagnostic::{Diagnostic, Position};
+pub use format::Format;
+pub use node::{Content, Node};
+pub use schema::{Checked, Schema, Type, UnknownKey};

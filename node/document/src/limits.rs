@@ -1,0 +1,8 @@
+//! Limits on JSON, TOML and YAML documents. A file that exceeds one is refused.
+
+/// Levels of nested lists and objects.
+pub const DEPTH: usize = 100;
+/// Bytes of memory that the anchors and aliases of one YAML file may expand to.
+pub const ALIAS_BYTES: usize = 64 * 1024 * 1024;
+/// Characters of a value that an error quotes; the rest is cut off.
+pub const QUOTED_CHARACTERS: usize = 60;

@@ -1,0 +1,233 @@
+//! Reads YAML with the 1.2 core schema and merge keys.
+//!
+//! Spellings on which YAML 1.1 and 1.2 disagree (`no`, `0755`, `12:30`) are strings. The schema decides what they mean.
+
+use std::collections::BTreeMap;
+
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput, Tag};
+use serde_json::Value;
+
+use crate::diagnostic::{Diagnostic, Position};
+use crate::limits::ALIAS_BYTES;
+use crate::node::{Content, Node, check_depth, insert};
+use crate::scalar;
+
+pub(crate) fn parse(text: &str) -> Result<Vec<Node>, Diagnostic> {
+    let mut reader = Reader {
+        parser: Parser::new_from_str(text),
+        anchors: BTreeMap::new(),
+        copied: 0,
+    };
+    let mut documents = Vec::new();
+    loop {
+        match reader.next()? {
+            (Event::StreamEnd, _) => break,
+            (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
+            (event, position) => documents.push(reader.node(event, position, 0)?),
+        }
+    }
+    documents.retain(|node| node.content != Content::Null);
+    Ok(documents)
+}
+
+fn position(marker: &Marker) -> Position {
+    let (line, column) = (marker.line(), marker.col() + 1);
+    Position { line, column }
+}
+
+struct Reader<'a> {
+    parser: Parser<'a, StrInput<'a>>,
+    anchors: BTreeMap<usize, Node>,
+    /// Bytes copied into and out of `anchors`.
+    copied: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn next(&mut self) -> Result<(Event<'a>, Position), Diagnostic> {
+        match self.parser.next() {
+            Some(Ok((event, span))) => Ok((event, position(&span.start))),
+            Some(Err(error)) => {
+                let hint = match error.info().contains("anchor") {
+                    true => "; quote a string that starts with * or &",
+                    false => "",
+                };
+                let message = format!("invalid YAML: {}{hint}", error.info());
+                Err(Diagnostic::new(position(error.marker()), message))
+            }
+            None => Ok((Event::StreamEnd, Position { line: 1, column: 1 })),
+        }
+    }
+
+    fn node(
+        &mut self,
+        event: Event<'a>,
+        position: Position,
+        depth: usize,
+    ) -> Result<Node, Diagnostic> {
+        check_depth(depth, position)?;
+        let (content, anchor, tag) = match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                let content = match &tag {
+                    Some(tag) if tag.suffix == "str" => Content::String(text.into_owned()),
+                    None if style != ScalarStyle::Plain => Content::String(text.into_owned()),
+                    Some(_) | None => resolve(text.into_owned()),
+                };
+                (content, anchor, tag)
+            }
+            Event::SequenceStart(anchor, tag) => (self.sequence(depth)?, anchor, tag),
+            Event::MappingStart(anchor, tag) => (self.mapping(depth)?, anchor, tag),
+            Event::Alias(anchor) => {
+                let recursive =
+                    || Diagnostic::new(position, "an alias cannot be inside its anchor");
+                let node = self.anchors.get(&anchor).ok_or_else(recursive)?;
+                charge(&mut self.copied, node, position, depth)?;
+                (node.content.clone(), 0, None)
+            }
+            _ => return Err(Diagnostic::new(position, "invalid YAML: expected a value")),
+        };
+        if let Some(tag) = tag.filter(|tag| !is_supported(tag)) {
+            let message =
+                format!("unsupported YAML tag `{tag}`; quote a string that starts with !");
+            return Err(Diagnostic::new(position, message));
+        }
+        let node = Node { position, content };
+        if anchor != 0 {
+            charge(&mut self.copied, &node, position, depth)?;
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(node)
+    }
+
+    fn sequence(&mut self, depth: usize) -> Result<Content, Diagnostic> {
+        let mut elements = Vec::new();
+        loop {
+            match self.next()? {
+                (Event::SequenceEnd, _) => return Ok(Content::List(elements)),
+                (event, position) => elements.push(self.node(event, position, depth + 1)?),
+            }
+        }
+    }
+
+    fn mapping(&mut self, depth: usize) -> Result<Content, Diagnostic> {
+        let (mut members, mut merged) = (BTreeMap::new(), Vec::new());
+        loop {
+            let (event, position) = self.next()?;
+            if event == Event::MappingEnd {
+                break;
+            }
+            let is_merge =
+                matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == "<<");
+            let key = self.node(event, position, depth + 1)?;
+            let Some(key) = key.text() else {
+                let message = "a key must be a string; quote a string that starts with { or [";
+                return Err(Diagnostic::new(position, message));
+            };
+            let (event, start) = self.next()?;
+            let value = self.node(event, start, depth + 1)?;
+            match value.elements() {
+                Some(elements) if is_merge => merged.extend_from_slice(elements),
+                None if is_merge => merged.push(value),
+                Some(_) | None => insert(&mut members, key.to_owned(), position, value.content)?,
+            }
+        }
+        // The mapping's own keys win, and then those of earlier sources.
+        for source in merged {
+            let Content::Object(inherited) = source.content else {
+                let problem = "expected a mapping or a list of mappings";
+                return Err(Diagnostic::of_key(source.position, "<<", problem));
+            };
+            for (key, node) in inherited {
+                members.entry(key).or_insert(node);
+            }
+        }
+        Ok(Content::Object(members))
+    }
+}
+
+fn is_supported(tag: &Tag) -> bool {
+    let core = ["str", "int", "float", "bool", "null", "seq", "map"];
+    tag.is_yaml_core_schema() && core.contains(&tag.suffix.as_str())
+}
+
+/// The type of an unquoted scalar.
+fn resolve(text: String) -> Content {
+    let value = match text.as_str() {
+        "" | "~" | "null" | "Null" | "NULL" => return Content::Null,
+        "true" | "True" | "TRUE" => Some(Value::Bool(true)),
+        "false" | "False" | "FALSE" => Some(Value::Bool(false)),
+        text => scalar::number(text),
+    };
+    match value {
+        Some(value) => Content::Literal { value, text },
+        None => Content::String(text),
+    }
+}
+
+/// Counts a copy of `node` at `depth` towards the limits, before the copy is made.
+fn charge(
+    copied: &mut usize,
+    node: &Node,
+    position: Position,
+    depth: usize,
+) -> Result<(), Diagnostic> {
+    check_depth(depth, position)?;
+    *copied += size_of::<Node>() + node.text().map_or(0, str::len);
+    for element in node.elements().unwrap_or_default() {
+        charge(copied, element, position, depth + 1)?;
+    }
+    for (key, member) in node.members().into_iter().flatten() {
+        *copied += size_of::<String>() + key.len();
+        charge(copied, member, position, depth + 1)?;
+    }
+    match *copied <= ALIAS_BYTES {
+        true => Ok(()),
+        false => {
+            let message = format!("YAML aliases expand to more than {ALIAS_BYTES} bytes");
+            Err(Diagnostic::new(position, message))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn value(text: &str) -> Value {
+        parse(text).unwrap()[0].to_value()
+    }
+
+    #[test]
+    fn ambiguous_scalars_stay_strings() {
+        let read = value("[no, 0755, 12:30, .inf, '1', !!str 2, 1e3, 0x10, True, ~]");
+        let expected = json!([
+            "no", "0755", "12:30", ".inf", "1", "2", 1000.0, 16, true, null
+        ]);
+        assert_eq!(read, expected);
+    }
+
+    #[test]
+    fn own_keys_and_earlier_sources_win_a_merge() {
+        let text = "- &a {x: 1, y: 1}\n- &b {y: 2, z: 2}\n- {x: 3, <<: [*a, *b], '<<': 4}";
+        assert_eq!(value(text)[2], json!({ "x": 3, "y": 1, "z": 2, "<<": 4 }));
+    }
+
+    #[test]
+    fn alias_expansion_is_bounded() {
+        let mut text = format!("a0: &a0 {}\n", "x".repeat(100_000));
+        for level in 1..30 {
+            let alias = format!("*a{}", level - 1);
+            text += &format!("a{level}: &a{level} [{alias}, {alias}]\n");
+        }
+        assert!(parse(&text).unwrap_err().message.contains("expand"));
+        assert!(parse("&a [*a]").unwrap_err().message.contains("its anchor"));
+    }
+
+    #[test]
+    fn values_that_would_lose_a_part_are_refused() {
+        for text in ["a: !secret b", "a: ! true", "a: {{ b }}", "<<: 1"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}
