@@ -1,11 +1,23 @@
 //! The routes and documents for rollouts and version histories, shared by the server and the CLI.
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 /// `GET` returns the [`Rollouts`] of all services, or with `?deployment=ID` of those in one deployment.
 pub const ROLLOUTS_PATH: &str = "/shoal/v1/rollouts";
 /// `GET` of this path, a slash and a percent-encoded service id returns a [`History`].
 pub const HISTORY_PATH: &str = "/shoal/v1/history";
+/// `GET` of this path, a slash and a percent-encoded service id returns a [`StoredDefinition`].
+pub const DEFINITIONS_PATH: &str = "/shoal/v1/definitions";
+
+/// The definition of an app or a pod as it is stored, without the assigned ports and defaults that Marathon's API adds.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StoredDefinition {
+    /// In Marathon's format, without the id and the number of instances.
+    pub definition: Map<String, Value>,
+    /// The requested number of instances.
+    pub instances: u32,
+}
 
 /// How the newest definitions of services are doing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

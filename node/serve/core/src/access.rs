@@ -101,7 +101,9 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Roles
         | Ours::Targets
         | Ours::Deployments(Deployments::List | Deployments::One(_) | Deployments::Scaling)
-        | Ours::Deployments(Deployments::Rollouts | Deployments::History(_))
+        | Ours::Deployments(
+            Deployments::Rollouts | Deployments::History(_) | Deployments::Definition(_),
+        )
         | Ours::Why(_)
         | Ours::Upgrade
         | Ours::Quorum => read(),

@@ -286,6 +286,9 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     }),
     ("rollouts", |_| deploy(Deployments::Rollouts)),
     ("history/{service}", |id| deploy(Deployments::History(id))),
+    ("definitions/{service}", |id| {
+        deploy(Deployments::Definition(id))
+    }),
     ("scaling", |_| deploy(Deployments::Scaling)),
     ("why/{name}", |name| Endpoint::Ours(Ours::Why(name))),
     ("trash", |_| trash(TrashRoute::List)),

@@ -41,6 +41,8 @@ pub enum Deployments {
     Rollouts,
     /// The versions of one service.
     History(String),
+    /// The stored definition of one service.
+    Definition(String),
     /// Have one stand still, or go on.
     Steer(Steer, String),
 }

@@ -36,6 +36,7 @@ use shoal_api::job::{JobRefusal, Switch};
 use shoal_api::{Index, RunRefusal, ServiceRefusal};
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
 use shoal_http::body;
+use shoal_http::bounds::Bounds;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
@@ -71,7 +72,7 @@ pub async fn answer(
     if !ours.changes() && !read {
         return reply::method_not_allowed("GET");
     }
-    let bytes = match body::read(&parts.headers, incoming).await {
+    let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };
@@ -144,6 +145,7 @@ impl Call<'_> {
             Ours::Deployments(Deployments::Scaling) => self.scaling().await,
             Ours::Deployments(Deployments::Rollouts) => self.rollouts().await,
             Ours::Deployments(Deployments::History(service)) => self.history(&service).await,
+            Ours::Deployments(Deployments::Definition(service)) => self.definition(&service).await,
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
             Ours::Trash(route) => self.trash(route).await,

@@ -1,4 +1,4 @@
-//! `/shoal/v1/rollouts` and `/shoal/v1/history`: whether new versions of services work, and which failed.
+//! `/shoal/v1/rollouts`, `history` and `definitions`: the versions of services, and whether they work.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use shoal_api::ServiceId;
 use shoal_api::service::{DeploymentId, Verdict};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
-use shoal_client::rollouts::{History, Rollout, Rollouts, Version};
-use shoal_http::reply;
+use shoal_client::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
+use shoal_http::reply::{self, Reply};
 use shoal_marathon::{STANDARD_WATCH, format_indexes};
 use shoal_master::View;
 use shoal_serve_core::visibility::Seen;
@@ -43,18 +43,37 @@ impl Call<'_> {
         .await
     }
 
-    pub(super) async fn history(&self, name: &str) -> Outcome {
-        let (view, sight) = (self.view().await?, self.sight());
-        let (services, seen) = (&view.state.services, Seen::new(&view.state, &sight));
+    pub(super) async fn definition(&self, name: &str) -> Outcome {
+        let view = self.view().await?;
+        let (_, row) = self.visible_service(&view, name)?;
+        let stored = StoredDefinition {
+            definition: shoal_marathon::stored(&row.spec),
+            instances: row.spec.instances,
+        };
+        Ok(listing(&view, &document(&stored)))
+    }
+
+    fn visible_service<'v>(
+        &self,
+        view: &'v View,
+        name: &str,
+    ) -> Result<(ServiceId, &'v ServiceRow), Box<Reply>> {
+        let sight = self.sight();
         let id = shoal_marathon::resolve("", name).ok();
-        let id = id.filter(|id| seen.service(id));
-        let Some((row, id)) = id.and_then(|id| Some((services.service(&id)?, id))) else {
+        let id = id.filter(|id| Seen::new(&view.state, &sight).service(id));
+        let row = id.as_ref().and_then(|id| view.state.services.service(id));
+        id.zip(row).ok_or_else(|| {
             let name: String = name.chars().take(200).collect();
             let why = format!("service {name} does not exist");
             let hint = "`shoal services` lists the services";
-            let problem = reply::problem(StatusCode::NOT_FOUND, why, "", hint);
-            return Err(Box::new(problem));
-        };
+            Box::new(reply::problem(StatusCode::NOT_FOUND, why, "", hint))
+        })
+    }
+
+    pub(super) async fn history(&self, name: &str) -> Outcome {
+        let view = self.view().await?;
+        let (id, row) = self.visible_service(&view, name)?;
+        let services = &view.state.services;
         let revisions = services.history(&id, view.time);
         let history = revisions.iter().rev().map(|revision| Version {
             number: revision.number,
