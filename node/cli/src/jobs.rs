@@ -1,11 +1,13 @@
 //! `shoal jobs` and `shoal job`: tasks that run at times, through Chronos' API and our own.
 
-use std::collections::BTreeMap;
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use shoal_api::Timestamp;
-use shoal_api::job::{JobName, Schedule, Trigger};
+use shoal_api::job::{JobName, JobSpec, Schedule, Trigger};
 use shoal_builtin::jobs::arguments::is_plain;
 use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
 use shoal_chronos::{Dialect, show};
@@ -361,18 +363,21 @@ fn graph(client: &Client, form: OutputForm, written: GraphForm) -> Result<(), Fa
 ///
 /// # Errors
 /// Some wait for each other.
-pub fn parents_first(mut open: Vec<Value>) -> Result<Vec<Value>, Failure> {
+pub fn parents_first<T: Borrow<Value>>(mut open: Vec<T>) -> Result<Vec<T>, Failure> {
     let mut sorted = Vec::with_capacity(open.len());
     while !open.is_empty() {
-        let names: Vec<String> = open.iter().map(|job| text_at(job, "/name")).collect();
-        let waits = |job: &Value| {
-            let parents = job["parents"].as_array().into_iter().flatten();
+        let names: BTreeSet<String> = open
+            .iter()
+            .map(|job| text_at(job.borrow(), "/name"))
+            .collect();
+        let waits = |job: &T| {
+            let parents = job.borrow()["parents"].as_array().into_iter().flatten();
             let mut parents = parents.filter_map(Value::as_str);
-            parents.any(|parent| names.iter().any(|name| name == parent))
+            parents.any(|parent| names.contains(parent))
         };
-        let (later, ready): (Vec<Value>, Vec<Value>) = open.into_iter().partition(waits);
+        let (later, ready): (Vec<T>, Vec<T>) = open.into_iter().partition(waits);
         if ready.is_empty() {
-            let way = circle(&later);
+            let way = circle(later.iter().map(T::borrow));
             let (job, way) = (&way[0], way.join(" -> "));
             let why = format!("job '{job}' would wait for itself: {way}");
             return Err(Failure::new(Exit::Usage, why, ""));
@@ -384,9 +389,8 @@ pub fn parents_first(mut open: Vec<Value>) -> Result<Vec<Value>, Failure> {
 }
 
 /// The way from a job over those that wait for it back to itself. Each of these jobs waits for one of them.
-fn circle(jobs: &[Value]) -> Vec<String> {
+fn circle<'a>(jobs: impl Iterator<Item = &'a Value>) -> Vec<String> {
     let parents: BTreeMap<String, &Value> = jobs
-        .iter()
         .map(|job| (text_at(job, "/name"), &job["parents"]))
         .collect();
     let mut way: Vec<String> = parents.keys().take(1).cloned().collect();
@@ -408,7 +412,7 @@ fn circle(jobs: &[Value]) -> Vec<String> {
 }
 
 /// The job of that name with its last runs, if there is one.
-fn known(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
+pub(crate) fn known(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
     match client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(name))) {
         Ok(document) => Ok(Some(document)),
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
@@ -433,11 +437,43 @@ fn start_after(
     (next, old["left"].as_u64().map(|left| left as u32))
 }
 
-/// What `shoal apply` would make of a job among others, and when it would be due from now on.
+/// Whether `given` defines the job that Chronos' API shows as `listed`, and whose schedule is stored as `schedule`.
+fn is_unchanged(
+    given: &Map<String, Value>,
+    listed: &Value,
+    schedule: &Value,
+    now: Timestamp,
+) -> bool {
+    let read = |job| shoal_chronos::read(job, Dialect::Three, now).ok();
+    let (Some(new), Some(old)) = (read(given), listed.as_object().and_then(read)) else {
+        return false;
+    };
+    // A listing shows the next time as the start, so it matches only a definition that was exported.
+    let has_same_trigger = new.spec.trigger == old.spec.trigger
+        || matches!(&new.spec.trigger, Trigger::Schedule(new) if show::stored_schedule(new) == *schedule);
+    let comparable = |spec: &JobSpec| {
+        let mut fields: Map<String, Value> =
+            serde_json::from_slice(&spec.definition).unwrap_or_default();
+        // A list of jobs repeats each of these as the other. The task has their effect.
+        fields.retain(|key, _| key != "uris" && key != "fetch");
+        let (trigger, definition) = (Trigger::Parents(Vec::new()), Bytes::new());
+        (
+            fields,
+            JobSpec {
+                trigger,
+                definition,
+                ..spec.clone()
+            },
+        )
+    };
+    has_same_trigger && comparable(&new.spec) == comparable(&old.spec)
+}
+
+/// What `shoal apply` would make of a job, and when it would be due from now on.
 ///
 /// # Errors
 /// What is wrong with its definition, or what the API says.
-pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Value, Failure> {
+pub fn planned(client: &Client, document: &Value) -> Result<Value, Failure> {
     let name = text_at(document, "/name");
     let given = document.as_object().cloned().unwrap_or_default();
     let now = shoal_host::clock::calendar();
@@ -445,7 +481,13 @@ pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Va
     let job = read.map_err(|why| Failure::new(Exit::Usage, format!("{name}: {why}"), ""))?;
     let old = known(client, &name)?;
     let changes = match &old {
-        Some(_) => "written anew",
+        Some(old) => {
+            let listed = client.get(&format!("/v1/scheduler/job/{}", encode(&name)))?;
+            match is_unchanged(&given, &listed, &old["schedule"], now) {
+                true => "none",
+                false => "written anew",
+            }
+        }
         None => "new",
     };
     let (upcoming, parents) = match &job.spec.trigger {
@@ -463,15 +505,6 @@ pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Va
         }
         Trigger::Parents(parents) => (Vec::new(), parents.clone()),
     };
-    for parent in &parents {
-        let is_planned = others
-            .iter()
-            .any(|other| text_at(other, "/name") == parent.as_str());
-        if !is_planned && known(client, parent.as_str())?.is_none() {
-            let why = format!("{name}: it waits for job '{parent}', which is not there");
-            return Err(Failure::new(Exit::Usage, why, "name its definition, too"));
-        }
-    }
     let upcoming: Vec<f64> = upcoming.into_iter().map(Timestamp::as_seconds).collect();
     let parents: Vec<&str> = parents.iter().map(JobName::as_str).collect();
     let mut plan =
@@ -482,25 +515,25 @@ pub fn planned(client: &Client, document: &Value, others: &[Value]) -> Result<Va
 
 /// The same for people.
 pub fn tell(planned: &Value) -> String {
-    let (name, changes) = (text_at(planned, "/job"), text_at(planned, "/changes"));
+    let name = text_at(planned, "/job");
+    let changes = match planned["changes"].as_str() {
+        Some("none") => "unchanged",
+        changes => changes.unwrap_or_default(),
+    };
     let times = planned["upcoming"].as_array().into_iter().flatten();
     let times: String = times
         .map(|at| format!("  {}\n", calendar(at.as_f64())))
         .collect();
     let parents = planned["parents"].as_array().into_iter().flatten();
     let parents: Vec<&str> = parents.filter_map(Value::as_str).collect();
-    let notes = planned["notes"].as_array().into_iter().flatten();
-    let notes = notes.filter_map(Value::as_str);
-    let notes: String = notes.map(|note| format!("  note: {note}\n")).collect();
-    let plan = match (times.is_empty(), parents.is_empty()) {
+    match (times.is_empty(), parents.is_empty()) {
         (false, _) => format!("job {name} is {changes}, and due at\n{times}"),
         (true, false) => format!(
             "job {name} is {changes}, and runs after {}\n",
             parents.join(" and ")
         ),
         (true, true) => format!("job {name} is {changes}, and never due\n"),
-    };
-    plan + &notes
+    }
 }
 
 /// `shoal jobs`.
@@ -600,6 +633,38 @@ mod tests {
         assert_eq!(start(written, None), (Some(at("02:00")), Some(7)));
         assert_eq!(start(written, Some(&old)), (Some(at("03:00")), Some(6)));
         assert_eq!(start("R9//PT1H", Some(&old)), (Some(at("03:10")), Some(4)));
+    }
+
+    #[test]
+    fn a_plan_compares_a_job_with_its_listing() {
+        let now = "2026-03-01T12:00:00Z".parse().unwrap();
+        let written = "R/2026-01-01T00:00:00Z/P1D";
+        let given = json!({ "name": "a", "command": "x", "schedule": written });
+        let job = shoal_chronos::read(given.as_object().unwrap(), Dialect::Three, now).unwrap();
+        let Trigger::Schedule(schedule) = &job.spec.trigger else {
+            panic!("it has a schedule");
+        };
+        let (next, stored) = (
+            "R/2026-03-02T00:00:00.000Z/P1D",
+            show::stored_schedule(schedule),
+        );
+        let listed = json!({ "name": "a", "command": "x", "schedule": next, "mem": 128.0, "successCount": 9 });
+        for (key, value, expected) in [
+            ("schedule", json!(written), true),
+            ("schedule", json!(next), true),
+            ("schedule", json!("R/2026-01-01T01:00:00Z/P1D"), false),
+            ("description", json!("b"), false),
+            ("disabled", json!(true), false),
+            ("uris", json!(["/b"]), false),
+        ] {
+            let mut given = given.as_object().cloned().unwrap();
+            given.insert(key.to_owned(), value);
+            assert_eq!(
+                is_unchanged(&given, &listed, &stored, now),
+                expected,
+                "{given:?}"
+            );
+        }
     }
 
     #[test]

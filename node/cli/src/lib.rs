@@ -8,6 +8,7 @@ pub mod agents_flags;
 pub mod ask;
 pub mod backup;
 pub mod dashboards;
+pub mod definitions;
 pub mod drain;
 pub mod events;
 pub mod exec;

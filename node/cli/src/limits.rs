@@ -22,3 +22,7 @@ pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);
 pub const CRASH_ROUND: Duration = Duration::from_millis(800);
 /// Bytes of a log that each poll reads again, to detect that the file was truncated. Ours.
 pub const LOG_OVERLAP_BYTES: usize = 256;
+/// Bytes of one file for `shoal apply`, `plan` or `diff`; a larger one is refused.
+pub const DEFINITION_FILE_BYTES: u64 = 256 * 1024 * 1024;
+/// Errors that `shoal apply` and `plan` print, and likewise warnings; the rest are counted.
+pub const DIAGNOSTICS: usize = 100;

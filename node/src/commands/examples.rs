@@ -249,10 +249,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &[
             "shoal apply web.json",
             "shoal apply --wait --timeout 60 shop.toml",
+            "shoal apply --strict deploy/",
             "shoal apply --stops 1,25% web.json",
         ],
     ),
-    (&["plan"], &["shoal plan web.json"]),
+    (
+        &["plan"],
+        &["shoal plan web.json", "shoal plan --strict - < web.yaml"],
+    ),
     (&["services"], &["shoal services", "shoal services -o json"]),
     (&["scale"], &["shoal scale --wait /shop/web 5"]),
     (&["restart"], &["shoal restart /shop/web"]),

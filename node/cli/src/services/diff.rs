@@ -9,9 +9,10 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{stored, with_defaults};
 
 use super::history::timestamp;
-use super::pods;
-use crate::output::{Column, OutputForm, print_list, text_at};
-use crate::services::{apps_of, older, read, removed_by};
+use super::plan::{apps_of, removed_by};
+use super::{older, pods};
+use crate::definitions::{Kind, Warnings};
+use crate::output::{Column, OutputForm, print_list, say, text_at};
 
 /// `shoal diff`.
 #[derive(Args, Clone, Debug)]
@@ -50,23 +51,26 @@ const RUNTIME: &[&str] = &[
 pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), Failure> {
     let mut rows = Vec::new();
     let file = Path::new(&flags.name);
-    if file.is_file() {
+    if file.is_file() || flags.name == "-" {
         if flags.from.is_some() {
             let why = "a file is held against what there is, not against a version";
             return Err(Failure::new(Exit::Usage, why, ""));
         }
-        let document = read(file)?;
-        for (app, now) in apps_of(client, file, &document)? {
-            let mut wanted = with_defaults(stored(&app.spec));
-            wanted.insert("instances".to_owned(), json!(app.spec.instances));
-            let old = now.as_ref().map(definition).unwrap_or_default();
-            let old = Value::Object(old);
-            keep_ports(&mut wanted, &old);
-            compare(app.id.as_str(), "", &old, &Value::Object(wanted), &mut rows);
+        let definitions = super::stored::load(client, &[file.to_owned()], Warnings::Print)?;
+        for one in definitions.iter().filter(|one| one.kind != Kind::Job) {
+            for (app, now) in apps_of(client, one)? {
+                let mut wanted = stored(&app.spec);
+                wanted.insert("instances".to_owned(), json!(app.spec.instances));
+                let old = now.unwrap_or_else(|| json!({}));
+                compare(app.id.as_str(), "", &old, &Value::Object(wanted), &mut rows);
+            }
+            for app in removed_by(client, &one.document)? {
+                let old = Value::Object(definition(&app));
+                compare(&text_at(&app, "/id"), "", &old, &json!({}), &mut rows);
+            }
         }
-        for app in removed_by(client, &document)? {
-            let old = Value::Object(definition(&app));
-            compare(&text_at(&app, "/id"), "", &old, &json!({}), &mut rows);
+        if definitions.iter().any(|one| one.kind == Kind::Job) {
+            say("warning: `shoal diff` does not compare jobs; use `shoal plan`");
         }
     } else {
         let from = match &flags.from {
@@ -104,23 +108,10 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
     print_list(form, &json!({ "diff": rows }), "diff", &columns)
 }
 
-fn definition(app: &Value) -> Map<String, Value> {
+pub(super) fn definition(app: &Value) -> Map<String, Value> {
     let mut definition = app.as_object().cloned().unwrap_or_default();
     definition.retain(|key, _| !RUNTIME.contains(&key.as_str()));
     with_defaults(definition)
-}
-
-/// Whoever asks for any port keeps the one it has.
-pub fn keep_ports(wanted: &mut Map<String, Value>, now: &Value) {
-    let ports = wanted
-        .get_mut("portDefinitions")
-        .and_then(Value::as_array_mut);
-    let own = now["portDefinitions"].as_array().into_iter().flatten();
-    for (port, own) in ports.into_iter().flatten().zip(own) {
-        if port["port"] == 0 {
-            port["port"] = own["port"].clone();
-        }
-    }
 }
 
 /// A row for each value that is another, objects by their keys.

@@ -1,0 +1,221 @@
+//! Reads and checks the files of `shoal apply`, `plan` and `diff`, without a cluster.
+//!
+//! A value is either converted to the type that Marathon's or Chronos' API expects, or refused with its position.
+
+mod job;
+mod report;
+mod service;
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::{Map, Value};
+use shoal_api::ServiceId;
+use shoal_document::{Diagnostic, Format, Node};
+use shoal_host::failure::Failure;
+use shoal_marathon::{App, Problem};
+
+use crate::jobs::parents_first;
+use crate::output::text_at;
+pub use report::Warnings;
+use report::{Findings, Report};
+
+/// What a definition defines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A Marathon app.
+    App,
+    /// A Marathon pod.
+    Pod,
+    /// A Marathon group.
+    Group,
+    /// A Chronos job.
+    Job,
+}
+
+impl Kind {
+    /// The lists of a group, each with the kind of its elements.
+    pub const MEMBERS: [(&str, Kind); 3] = [
+        ("apps", Kind::App),
+        ("groups", Kind::Group),
+        ("pods", Kind::Pod),
+    ];
+
+    /// Parses a pod if this is [`Kind::Pod`], and otherwise an app.
+    ///
+    /// # Errors
+    /// Everything that is wrong with the definition.
+    pub fn parse(self, id: ServiceId, given: &Map<String, Value>) -> Result<App, Problem> {
+        match self == Kind::Pod {
+            true => App::read_pod(id, given, ""),
+            false => App::read(id, given, ""),
+        }
+    }
+
+    fn of(node: &Node) -> Option<Kind> {
+        let has = |key: &str| node.get(key).is_some();
+        match has("id") {
+            true if Kind::MEMBERS.iter().any(|(key, _)| has(key)) => Some(Kind::Group),
+            true if has("containers") => Some(Kind::Pod),
+            true => Some(Kind::App),
+            false => has("name").then_some(Kind::Job),
+        }
+    }
+}
+
+/// A valid app, pod, group or job.
+#[derive(Clone, Debug)]
+pub struct Definition {
+    /// What it defines.
+    pub kind: Kind,
+    /// The absolute id of a service or group, or the name of a job.
+    pub name: String,
+    /// The body of its request.
+    pub document: Value,
+    /// Its file and position.
+    pub origin: String,
+    format: Format,
+}
+
+impl Definition {
+    /// Whether failed updates roll back by default, as they do for TOML.
+    pub fn rolls_back(&self) -> bool {
+        self.format == Format::Toml
+    }
+}
+
+impl Borrow<Value> for Definition {
+    fn borrow(&self) -> &Value {
+        &self.document
+    }
+}
+
+/// Reads files, directories and `-`, prints warnings, and returns the definitions with parent jobs before their children.
+///
+/// # Errors
+/// Everything that is wrong in any of the files.
+pub fn load(paths: &[PathBuf], warnings: Warnings) -> Result<Vec<Definition>, Failure> {
+    let (mut report, mut definitions) = (Report::default(), Vec::new());
+    for path in sources::expand(paths, &mut report) {
+        if let Some((name, text)) = sources::read(&path, &mut report) {
+            let format = Format::of_path(&path).unwrap_or_else(|| Format::of_text(&text));
+            definitions.extend(read(&name, &text, format, &mut report));
+        }
+    }
+    let definitions = without_repeats(definitions, &mut report);
+    report.finish(warnings)?;
+    parents_first(definitions)
+}
+
+fn read(file: &str, text: &str, format: Format, report: &mut Report) -> Vec<Definition> {
+    let (mut findings, mut definitions) = (Findings::default(), Vec::new());
+    let documents = match format.parse(text) {
+        Ok(documents) if documents.is_empty() => {
+            report.errors.push(format!("{file}: the file is empty"));
+            documents
+        }
+        Ok(documents) => documents,
+        Err(error) => {
+            findings.errors.push(error);
+            Vec::new()
+        }
+    };
+    let mut nodes = Vec::new();
+    for document in &documents {
+        unwrap(document, &mut nodes, &mut findings);
+    }
+    for (kind, node) in nodes {
+        let document = match kind {
+            Kind::App | Kind::Pod => service::check(kind, "", node, &mut findings),
+            Kind::Group => service::check_group(node, &mut findings),
+            Kind::Job => job::check(node, &mut findings),
+        };
+        let name = match kind == Kind::Job {
+            true => text_at(&document, "/name"),
+            false => shoal_marathon::absolute("", &text_at(&document, "/id")),
+        };
+        definitions.push(Definition {
+            kind,
+            name,
+            document,
+            origin: format!("{file}:{}", node.position),
+            format,
+        });
+    }
+    report.add(file, findings);
+    definitions
+}
+
+/// The keys under which the API and `-o json` list definitions, and the one other key of those lists.
+const WRAPPERS: [&str; 7] = ["app", "apps", "groups", "pods", "jobs", "*", "paused"];
+
+/// Collects the definitions of a document, which may be a list or the output of a command or a route.
+fn unwrap<'a>(node: &'a Node, all: &mut Vec<(Kind, &'a Node)>, findings: &mut Findings) {
+    if let Some(elements) = node.elements() {
+        return elements.iter().for_each(|one| unwrap(one, all, findings));
+    }
+    let node = without_status(node);
+    if let Some(kind) = Kind::of(node) {
+        return all.push((kind, node));
+    }
+    if WRAPPERS.iter().all(|key| node.get(key).is_none()) {
+        let message = format!(
+            "expected a service with an `id` or a job with a `name`, found {}",
+            match node.members() {
+                Some(_) => "neither key".to_owned(),
+                None => node.describe(),
+            }
+        );
+        return findings
+            .errors
+            .push(Diagnostic::new(node.position, message));
+    }
+    for (key, inner) in node.members().into_iter().flatten() {
+        match (key.as_str(), inner.elements()) {
+            ("paused", _) => {}
+            // A group needs no members to be recognized here.
+            ("groups", Some(groups)) => all.extend(groups.iter().map(|group| (Kind::Group, group))),
+            (key, _) if WRAPPERS.contains(&key) => unwrap(inner, all, findings),
+            (key, _) if key.starts_with("x-") => {}
+            (key, _) => {
+                let message = format!("unknown key `{key}` beside a list of definitions");
+                findings
+                    .warnings
+                    .push(Diagnostic::new(inner.position, message));
+            }
+        }
+    }
+}
+
+/// The definition inside the status of a pod or the output of `shoal job show`; any other node is returned as it is.
+fn without_status(node: &Node) -> &Node {
+    let inner = |key: &str, identity: &str| {
+        let inner = node.get(key)?;
+        (inner.get(identity)?.text() == node.get(identity)?.text()).then_some(inner)
+    };
+    let pod = inner("spec", "id");
+    pod.or_else(|| inner("definition", "name")).unwrap_or(node)
+}
+
+/// Drops exact repeats, and refuses two different definitions of one name.
+fn without_repeats(all: Vec<Definition>, report: &mut Report) -> Vec<Definition> {
+    let (mut kept, mut indexes) = (Vec::<Definition>::new(), BTreeMap::new());
+    for one in all {
+        let index = *indexes.entry(one.name.clone()).or_insert(kept.len());
+        match kept.get(index) {
+            Some(first) if first.document == one.document => {}
+            // Each file of a group can give one of its lists.
+            Some(first) if first.kind != Kind::Group || one.kind != Kind::Group => {
+                let (origin, name) = (&one.origin, &one.name);
+                let error = format!("{origin}: '{name}' is already defined at {}", first.origin);
+                report.errors.push(error);
+            }
+            Some(_) | None => kept.push(one),
+        }
+    }
+    kept
+}

@@ -1,0 +1,71 @@
+//! Finds and reads the files that the command line names.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use shoal_document::Format;
+use shoal_host::text;
+
+use super::report::Report;
+use crate::limits::DEFINITION_FILE_BYTES;
+use crate::output::say;
+
+const STDIN: &str = "-";
+
+/// Replaces each directory with its JSON, TOML and YAML files, by name. Hidden files and subdirectories are skipped.
+pub(super) fn expand(paths: &[PathBuf], report: &mut Report) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for path in paths {
+        if path.as_os_str() == STDIN || !path.is_dir() {
+            files.push(path.clone());
+            continue;
+        }
+        match files_in(path) {
+            Ok(found) => files.extend(found),
+            Err(error) => report.errors.push(format!("{}: {error}", path.display())),
+        }
+    }
+    files
+}
+
+fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in directory.read_dir()? {
+        let entry = entry?;
+        let path = entry.path();
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        if path.is_dir() {
+            say(format!(
+                "note: skipping the subdirectory {}",
+                path.display()
+            ));
+        } else if Format::of_path(&path).is_some() {
+            files.push(path);
+        }
+    }
+    files.sort();
+    match files.is_empty() {
+        true => Err(io::Error::other(
+            "the directory has no .json, .toml, .yaml or .yml file",
+        )),
+        false => Ok(files),
+    }
+}
+
+/// The name of a file for messages, and its text.
+pub(super) fn read(path: &Path, report: &mut Report) -> Option<(String, String)> {
+    let (name, text) = match path.as_os_str() == STDIN {
+        true => (
+            "<stdin>".to_owned(),
+            text::read(io::stdin(), DEFINITION_FILE_BYTES),
+        ),
+        false => (
+            path.display().to_string(),
+            text::read_file(path, DEFINITION_FILE_BYTES),
+        ),
+    };
+    let text = text.map_err(|error| report.errors.push(format!("{name}: {error}")));
+    Some((name, text.ok()?))
+}

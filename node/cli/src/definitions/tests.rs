@@ -1,0 +1,192 @@
+//! Tests of whole files, from their text to the definitions and messages.
+
+use serde_json::json;
+
+use super::*;
+
+fn outcome(text: &str) -> (Vec<Value>, Report) {
+    let mut report = Report::default();
+    let definitions = read("f", text, Format::of_text(text), &mut report);
+    let definitions = without_repeats(definitions, &mut report).into_iter();
+    (definitions.map(|one| one.document).collect(), report)
+}
+
+/// The documents of a file that has neither errors nor warnings.
+fn documents(text: &str) -> Vec<Value> {
+    let (documents, report) = outcome(text);
+    assert!(
+        report.errors.is_empty() && report.warnings.is_empty(),
+        "{report:?}"
+    );
+    documents
+}
+
+#[test]
+fn values_of_services_are_read_as_meant() {
+    let read = documents(
+        "id: 7\ncmd: true\nmem: 1.5GB\ncpus: '0.5'\nrequirePorts: no\nenv: {V: 1.10, UMASK: 0022}\n\
+         constraints: [[rack, MAX_PER, 2]]\nupdate: {watchSeconds: 2m}\n\
+         container: {docker: {image: 1.0, forcePullImage: 'yes'}}",
+    );
+    let expected = json!({
+        "id": "7", "cmd": "true", "mem": 1536, "cpus": 0.5, "requirePorts": false,
+        "env": { "V": "1.10", "UMASK": "0022" }, "constraints": [["rack", "MAX_PER", "2"]],
+        "update": { "watchSeconds": 120 },
+        "container": { "docker": { "image": "1.0", "forcePullImage": true } },
+    });
+    assert_eq!(read, [expected]);
+}
+
+#[test]
+fn values_of_jobs_are_read_as_meant() {
+    let read = documents(
+        "name = 'a'\ncommand = 'x'\ndisk = '1GB'\nmaxCompletionTime = '1h'\nsoftError = 'TRUE'",
+    );
+    let expected = json!({ "name": "a", "command": "x", "disk": 1024, "maxCompletionTime": 3600, "softError": true });
+    assert_eq!(read, [expected]);
+}
+
+#[test]
+fn an_error_names_the_line_and_the_key() {
+    let service = |rest: &str| format!("id: a\ncmd: x\n{rest}");
+    let job = |rest: &str| format!("name: a\ncommand: x\n{rest}");
+    for (text, start) in [
+        (
+            service("mem: plenty"),
+            "f:3:1: `mem`: expected a number of MiB",
+        ),
+        (
+            service("instances: 1.5"),
+            "f:3:1: `instances`: expected a whole number",
+        ),
+        (
+            service("healthChecks:\n- protocol: UDP"),
+            "f:4:3: `healthChecks[0].protocol`: unknown value",
+        ),
+        (
+            service("restart:\n  failures: 0"),
+            "f:4:3: `restart.failures`: ",
+        ),
+        (
+            service("---\nid: /a\ncmd: y"),
+            "f:4:1: '/a' is already defined at f:1:1",
+        ),
+        ("cmd: x\nid: My_Web".to_owned(), "f:2:1: `id`: "),
+        (
+            "id: g\napps:\n- cmd: x\n  id: /h/a".to_owned(),
+            "f:4:3: `apps[0].id`: ",
+        ),
+        ("cmd: x".to_owned(), "f:1:1: expected a service"),
+        ("# nothing".to_owned(), "f: the file is empty"),
+        (job("schedule: often"), "f:3:1: `schedule`: "),
+        (job("schedule:"), "f:3:1: `schedule`: is empty"),
+        (job("parents: b"), "f:3:1: `parents`: expected a list"),
+        (job("overlap: maybe"), "f:3:1: `overlap`: "),
+        (
+            job("retries: -1"),
+            "f:3:1: `retries`: expected a whole number",
+        ),
+        (
+            job("scheduleTimeZone: Mars"),
+            "f:3:1: `scheduleTimeZone`: unknown time zone",
+        ),
+        (
+            job("cron: '@daily'"),
+            "f:3:1: unknown key `cron`; did you mean `schedule`?",
+        ),
+        (job("frequency: daily"), "f:3:1: unknown key `frequency`"),
+        (
+            job("container:\n  image: b\n  schedule: '@daily'"),
+            "f:5:3: unknown key `container.schedule`",
+        ),
+        (
+            "name: a\ncmd: x\ncontainer: {image: b}".to_owned(),
+            "f:2:1: unknown key `cmd`",
+        ),
+        ("name: a".to_owned(), "f:1:1: `command`: is required"),
+    ] {
+        let errors = outcome(&text).1.errors;
+        assert!(
+            errors.len() == 1 && errors[0].starts_with(start),
+            "{text}: {errors:?}"
+        );
+    }
+}
+
+#[test]
+fn other_unknown_keys_are_warnings_unless_strict() {
+    for (text, warning) in [
+        (
+            "id: g\napps:\n- id: a\n  container:\n    docker: {image: b, forcePull: true}",
+            "f:5:24: unknown key `container.docker.forcePull`; did you mean `forcePullImage`?",
+        ),
+        (
+            "id: p\ncontainers:\n- name: c\n  image: {kind: DOCKER, id: b}\n  resources: {memory: 1}",
+            "f:5:15: unknown key `containers[0].resources.memory`; did you mean `mem`?",
+        ),
+        (
+            "id: a\ncmd: x\nhealthChecks:\n- command: {value: y}",
+            "f:4:3: `healthChecks[0].command` has no effect: the protocol is not COMMAND",
+        ),
+        (
+            "name: a\ncommand: x\nretires: 1",
+            "f:3:1: unknown key `retires`; did you mean `retries`?",
+        ),
+    ] {
+        let report = outcome(text).1;
+        assert!(report.errors.is_empty(), "{report:?}");
+        assert_eq!(report.finish(Warnings::Refuse).unwrap_err().error, warning);
+    }
+}
+
+#[test]
+fn lists_and_exports_are_unwrapped() {
+    let app = json!({ "id": "/a", "cmd": "x", "version": "v", "tasksRunning": 1 });
+    let container = json!({ "name": "c", "exec": { "command": { "shell": "x" } } });
+    let pod = json!({ "id": "/p", "containers": [container] });
+    let status = json!({ "id": "/p", "spec": pod, "instances": [] });
+    let job = json!({ "name": "j", "command": "x", "schedule": "@daily" });
+    for (export, expected) in [
+        (json!([app, job]), json!([app, job])),
+        (json!({ "app": app }), json!([app])),
+        (
+            json!({ "apps": [app], "pods": [status] }),
+            json!([app, pod]),
+        ),
+        (json!({ "jobs": [job], "paused": false }), json!([job])),
+        (
+            json!({ "name": "j", "runs": [], "definition": job }),
+            json!([job]),
+        ),
+        (
+            json!({ "id": "/", "pods": [status] }),
+            json!([{ "id": "/", "pods": [pod] }]),
+        ),
+    ] {
+        assert_eq!(Value::from(documents(&export.to_string())), expected);
+    }
+}
+
+#[test]
+fn a_directory_is_read_whole_with_parents_first() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+    write(
+        "a.YAML",
+        "\u{feff}name: child\r\ncommand: |\r\n  x\r\nparents: [parent]\r\n",
+    );
+    write("b.toml", "name = 'parent'\ncommand = 'x'");
+    write("README.md", "text");
+    write(".backup.json", "{");
+    let paths = [directory.path().to_owned()];
+    let read = load(&paths, Warnings::Refuse).unwrap();
+    assert_eq!([&read[0].name, &read[1].name], ["parent", "child"]);
+    assert_eq!(read[1].document["command"], "x\n");
+    write("c.json", "{");
+    assert!(
+        load(&paths, Warnings::Print)
+            .unwrap_err()
+            .error
+            .contains("c.json:1:1: ")
+    );
+}
