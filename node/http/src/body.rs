@@ -114,7 +114,7 @@ pub async fn read_text(
 ) -> Result<Bytes, BodyError> {
     let sent = read_within(bounds, headers, body).await?;
     let text = shoal_host::text::to_utf8(&sent);
-    if *text == *sent {
+    if std::ptr::eq(&*text, &*sent) {
         return Ok(sent);
     }
     // The first check could not count the values of UTF-16.

@@ -29,7 +29,14 @@ pub async fn read_call(headers: &HeaderMap, incoming: Incoming) -> Result<Bytes,
         bytes: CALL_BYTES,
         ..Bounds::BULK
     };
-    let read = body::read_within(bounds, headers, incoming).await;
+    let is_binary = |kind: Cow<'_, str>| {
+        let kind = kind.to_ascii_lowercase();
+        kind.contains("protobuf") || kind.contains("recordio")
+    };
+    let read = match text(headers, &CONTENT_TYPE).is_some_and(is_binary) {
+        true => body::read_within(bounds, headers, incoming).await,
+        false => body::read_text(bounds, headers, incoming).await,
+    };
     read.map_err(|error| match error == BodyError::TooLarge(CALL_BYTES) {
         true => Box::new(refused(&DecodeError::TooLarge.into())),
         false => Box::new(reply::text(error.status(), error.to_string())),
