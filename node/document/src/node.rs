@@ -19,13 +19,14 @@ pub struct Node {
 /// The value of a [`Node`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
-    /// An explicit or implied null.
+    /// An explicit null.
     Null,
     /// A string, without quotes and escapes.
     String(String),
-    /// A number or a boolean. It keeps its spelling, so that `1.10` is still `1.10` where a string is expected.
+    /// A number, a boolean, or the null of a YAML key without a value. It keeps its spelling, so that
+    /// `1.10` is still `1.10` where a string is expected.
     Literal {
-        /// The number or boolean.
+        /// The value.
         value: Value,
         /// As written.
         text: String,
@@ -68,6 +69,11 @@ impl Node {
         }
     }
 
+    /// Whether this is the missing value of a YAML key such as `mem:`.
+    pub(crate) fn is_blank(&self) -> bool {
+        matches!(&self.content, Content::Literal { value, .. } if value.is_null())
+    }
+
     /// The same value as JSON.
     pub fn to_value(&self) -> Value {
         match &self.content {
@@ -89,7 +95,8 @@ impl Node {
             None => text.to_owned(),
         };
         match &self.content {
-            Content::Null => "no value".to_owned(),
+            Content::Null => "null".to_owned(),
+            Content::Literal { .. } if self.is_blank() => "no value".to_owned(),
             Content::String(text) => format!("{:?}", cut(text)),
             Content::Literal { text, .. } => cut(text),
             Content::List(_) => "a list".to_owned(),

@@ -67,6 +67,7 @@ impl Type {
         };
         match self {
             Type::Any | Type::Ignored(_) => Some(value),
+            _ if node.is_blank() => None,
             Type::Scalar if value.to_string().as_str() == text => Some(value),
             Type::String | Type::Scalar => Some(Value::from(text)),
             Type::Boolean => scalar::boolean(text.trim()).map(Value::Bool),
@@ -215,7 +216,8 @@ impl Schema {
 
     fn value(&self, node: &Node, path: &str, key: &str, checked: &mut Checked) -> Value {
         let expected = self.0.get(path).copied().unwrap_or(Type::Any);
-        let is_empty = node.elements().is_some_and(<[Node]>::is_empty)
+        let is_empty = node.is_blank()
+            || node.elements().is_some_and(<[Node]>::is_empty)
             || node.members().is_some_and(BTreeMap::is_empty);
         // A null stands for an absent key, but not for an element or for a value in a map.
         if is_empty && matches!(expected, Type::List | Type::Object | Type::Ignored(_))
@@ -315,6 +317,7 @@ mod tests {
             ("mem: -1", "mem"),
             ("mem: []", "mem"),
             ("mem: ''", "mem"),
+            ("mem:", "mem"),
             ("count: 0755", "count"),
             ("count: 1.5", "count"),
             ("on: 2", "on"),

@@ -26,7 +26,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Node>, Diagnostic> {
             (event, position) => documents.push(reader.node(event, position, 0)?),
         }
     }
-    documents.retain(|node| node.content != Content::Null);
+    documents.retain(|node| node.content != Content::Null && !node.is_blank());
     Ok(documents)
 }
 
@@ -152,7 +152,8 @@ fn is_supported(tag: &Tag) -> bool {
 /// The type of an unquoted scalar.
 fn resolve(text: String) -> Content {
     let value = match text.as_str() {
-        "" | "~" | "null" | "Null" | "NULL" => return Content::Null,
+        "" => Some(Value::Null),
+        "~" | "null" | "Null" | "NULL" => return Content::Null,
         "true" | "True" | "TRUE" => Some(Value::Bool(true)),
         "false" | "False" | "FALSE" => Some(Value::Bool(false)),
         text => scalar::number(text),

@@ -79,7 +79,7 @@ fn an_error_names_the_line_and_the_key() {
         ("cmd: x".to_owned(), "f:1:1: expected a service"),
         ("# nothing".to_owned(), "f: the file is empty"),
         (job("schedule: often"), "f:3:1: `schedule`: "),
-        (job("schedule:"), "f:3:1: `schedule`: is empty"),
+        (job("schedule: ''"), "f:3:1: `schedule`: is empty"),
         (job("parents: b"), "f:3:1: `parents`: expected a list"),
         (job("overlap: maybe"), "f:3:1: `overlap`: "),
         (
