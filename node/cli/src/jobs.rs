@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Map, Value, json};
 use shoal_api::Timestamp;
-use shoal_api::job::{JobName, JobSpec, Schedule, Trigger};
+use shoal_api::job::{JobName, JobSpec, Schedule, Switch, Trigger};
 use shoal_builtin::jobs::arguments::is_plain;
 use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
 use shoal_chronos::{Dialect, show};
@@ -437,20 +437,27 @@ fn start_after(
     (next, old["left"].as_u64().map(|left| left as u32))
 }
 
-/// Whether `given` defines the job that Chronos' API shows as `listed`, and whose schedule is stored as `schedule`.
+/// Whether `given` defines the job that Chronos' API shows as `listed`, and Shoal's API as `status`.
 fn is_unchanged(
     given: &Map<String, Value>,
     listed: &Value,
-    schedule: &Value,
+    status: &Value,
     now: Timestamp,
 ) -> bool {
     let read = |job| shoal_chronos::read(job, Dialect::Three, now).ok();
-    let (Some(new), Some(old)) = (read(given), listed.as_object().and_then(read)) else {
+    let (Some(mut new), Some(old)) = (read(given), listed.as_object().and_then(read)) else {
         return false;
     };
+    let keeps_schedule = match &new.spec.trigger {
+        Trigger::Schedule(schedule) => show::stored_schedule(schedule) == status["schedule"],
+        Trigger::Parents(_) => false,
+    };
+    // A job is disabled after its last time, and the same schedule does not enable it again.
+    if keeps_schedule && status["left"] == 0 && old.spec.switch == Switch::Off {
+        new.spec.switch = Switch::Off;
+    }
     // A listing shows the next time as the start, so it matches only a definition that was exported.
-    let has_same_trigger = new.spec.trigger == old.spec.trigger
-        || matches!(&new.spec.trigger, Trigger::Schedule(new) if show::stored_schedule(new) == *schedule);
+    let has_same_trigger = keeps_schedule || new.spec.trigger == old.spec.trigger;
     let comparable = |spec: &JobSpec| {
         let mut fields: Map<String, Value> =
             serde_json::from_slice(&spec.definition).unwrap_or_default();
@@ -483,7 +490,7 @@ pub fn planned(client: &Client, document: &Value) -> Result<Value, Failure> {
     let changes = match &old {
         Some(old) => {
             let listed = client.get(&format!("/v1/scheduler/job/{}", encode(&name)))?;
-            match is_unchanged(&given, &listed, &old["schedule"], now) {
+            match is_unchanged(&given, &listed, old, now) {
                 true => "none",
                 false => "written anew",
             }
@@ -646,7 +653,7 @@ mod tests {
         };
         let (next, stored) = (
             "R/2026-03-02T00:00:00.000Z/P1D",
-            show::stored_schedule(schedule),
+            json!({ "schedule": show::stored_schedule(schedule), "left": 0 }),
         );
         let listed = json!({ "name": "a", "command": "x", "schedule": next, "mem": 128.0, "successCount": 9 });
         for (key, value, expected) in [
@@ -665,6 +672,14 @@ mod tests {
                 "{given:?}"
             );
         }
+        let mut finished = listed;
+        finished["disabled"] = json!(true);
+        assert!(is_unchanged(
+            given.as_object().unwrap(),
+            &finished,
+            &stored,
+            now
+        ));
     }
 
     #[test]

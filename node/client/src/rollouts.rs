@@ -17,6 +17,8 @@ pub struct StoredDefinition {
     pub definition: Map<String, Value>,
     /// The requested number of instances.
     pub instances: u32,
+    /// Its service ports, in order, including those that were assigned.
+    pub ports: Vec<u16>,
 }
 
 /// How the newest definitions of services are doing.

@@ -112,7 +112,9 @@ fn group(parent: &str, node: &Node, findings: &mut Findings) -> Value {
     document
 }
 
-fn collect(checked: Checked, findings: &mut Findings) -> Value {
+fn collect(mut checked: Checked, findings: &mut Findings) -> Value {
+    // An export has a version, which the API would take as a request to roll back.
+    checked.object.remove("version");
     findings.errors.extend(checked.invalid);
     findings.warnings.extend(checked.ignored);
     let unknown = checked.unknown.iter();
@@ -172,7 +174,9 @@ fn locate(root: &Node, path: &str, error: &str) -> Diagnostic {
     };
     let problem = match error {
         "error.path.missing" => "is required".to_owned(),
-        "error.unknown.enum.literal" if is_found => format!("unknown value {}", node.describe()),
+        "error.unknown.enum.literal" if is_found && node.text().is_some() => {
+            format!("unknown value {}", node.describe())
+        }
         "error.unknown.enum.literal" => "is missing or has an unknown value".to_owned(),
         "error.expected.jsnumber" => expected("a whole number"),
         "error.expected.jsstring" => expected("a string"),

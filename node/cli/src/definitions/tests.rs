@@ -141,14 +141,16 @@ fn other_unknown_keys_are_warnings_unless_strict() {
 
 #[test]
 fn lists_and_exports_are_unwrapped() {
-    let app = json!({ "id": "/a", "cmd": "x", "version": "v", "tasksRunning": 1 });
+    let app = json!({ "id": "/a", "cmd": "x", "tasksRunning": 1 });
+    let mut versioned = app.clone();
+    versioned["version"] = json!("2026-01-01T00:00:00.000Z");
     let container = json!({ "name": "c", "exec": { "command": { "shell": "x" } } });
     let pod = json!({ "id": "/p", "containers": [container] });
     let status = json!({ "id": "/p", "spec": pod, "instances": [] });
     let job = json!({ "name": "j", "command": "x", "schedule": "@daily" });
     for (export, expected) in [
         (json!([app, job]), json!([app, job])),
-        (json!({ "app": app }), json!([app])),
+        (json!({ "app": versioned }), json!([app])),
         (
             json!({ "apps": [app], "pods": [status] }),
             json!([app, pod]),

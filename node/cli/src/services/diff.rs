@@ -11,7 +11,7 @@ use shoal_marathon::{stored, with_defaults};
 use super::history::timestamp;
 use super::plan::{apps_of, removed_by};
 use super::{older, pods};
-use crate::definitions::{Kind, Warnings};
+use crate::definitions::{Kind, Warnings, load};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 
 /// `shoal diff`.
@@ -56,10 +56,10 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             let why = "a file is held against what there is, not against a version";
             return Err(Failure::new(Exit::Usage, why, ""));
         }
-        let definitions = super::stored::load(client, &[file.to_owned()], Warnings::Print)?;
+        let definitions = load(&[file.to_owned()], Warnings::Print)?;
         for one in definitions.iter().filter(|one| one.kind != Kind::Job) {
             for (app, now) in apps_of(client, one)? {
-                let mut wanted = stored(&app.spec);
+                let mut wanted = with_defaults(stored(&app.spec));
                 wanted.insert("instances".to_owned(), json!(app.spec.instances));
                 let old = now.unwrap_or_else(|| json!({}));
                 compare(app.id.as_str(), "", &old, &Value::Object(wanted), &mut rows);

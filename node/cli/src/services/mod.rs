@@ -22,7 +22,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::definitions::{Definition, Kind, Warnings};
+use crate::definitions::{self, Definition, Kind, Warnings};
 use crate::flags::seconds;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, print_json, print_list, say, text_at};
@@ -127,12 +127,12 @@ pub struct FileFlags {
 }
 
 impl FileFlags {
-    fn load(&self, client: &Client) -> Result<Vec<Definition>, Failure> {
+    fn load(&self) -> Result<Vec<Definition>, Failure> {
         let warnings = match self.strict {
             true => Warnings::Refuse,
             false => Warnings::Print,
         };
-        stored::load(client, &self.files, warnings)
+        definitions::load(&self.files, warnings)
     }
 }
 
@@ -217,7 +217,7 @@ pub fn path_of(id: &str) -> String {
 
 /// `shoal apply`.
 fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
-    let definitions = flags.input.load(client)?;
+    let definitions = flags.input.load()?;
     if flags.indexes.is_some() {
         check_indexes(client, &definitions)?;
     }

@@ -11,7 +11,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{
     AUTO_ROLLBACK, App, GroupApp, GroupUpdate, Problem, Unparsed, default_to_auto_rollback,
-    read_group, replaces_instances, stored,
+    read_group, replaces_instances, stored, with_defaults,
 };
 
 use super::dependencies::Outlook;
@@ -23,7 +23,7 @@ use crate::jobs;
 use crate::output::{Column, OutputForm, print_list, print_text, text_at};
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
-    let definitions = flags.load(client)?;
+    let definitions = flags.load()?;
     check_together(client, &definitions)?;
     let (mut rows, mut jobs) = (Vec::new(), Vec::new());
     for definition in &definitions {
@@ -182,7 +182,7 @@ pub(super) fn apps_of(
 ) -> Result<Vec<(App, Option<Value>)>, Failure> {
     let mut all = Vec::new();
     for mut app in apps_in(&definition.document)? {
-        let now = current(client, &app)?;
+        let now = current(client, &mut app)?;
         keep_count(&mut app, now.as_ref());
         // A service that has yet to gain the default is not shown as changed.
         let label = now.as_ref().map(|now| &now["labels"][AUTO_ROLLBACK]);
@@ -277,7 +277,7 @@ fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
         let instances = format!("{count} started");
         return json!({ "service": id, "changes": "new", "instances": instances });
     };
-    let wanted = stored(&app.spec);
+    let wanted = with_defaults(stored(&app.spec));
     let old = now.as_object().into_iter().flat_map(Map::keys);
     let mut keys: BTreeSet<&str> = wanted.keys().chain(old).map(String::as_str).collect();
     keys.remove("instances");
@@ -321,7 +321,7 @@ mod tests {
     fn a_plan_says_what_is_replaced() {
         let app = |value: Value| App::read_named(value.as_object().unwrap()).unwrap();
         let old = app(json!({ "id": "/a", "cmd": "x", "cpus": 1, "instances": 2 }));
-        let mut now = Value::Object(stored(&old.spec));
+        let mut now = Value::Object(with_defaults(stored(&old.spec)));
         now["instances"] = json!(2);
         let told_of = |wanted: &Value, instances, old| {
             let row = planned(&app(wanted.clone()), Some(&now), Kept { instances, old });
@@ -364,7 +364,7 @@ mod tests {
         let app = |value: Value| App::read_named(value.as_object().unwrap()).unwrap();
         let old =
             app(json!({ "id": "/a", "cmd": "x", "role": "web", "resourceLimits": { "cpus": 2 } }));
-        let now = Value::Object(stored(&old.spec));
+        let now = Value::Object(with_defaults(stored(&old.spec)));
         let kept = Kept {
             instances: 1,
             old: 0,

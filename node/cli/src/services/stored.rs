@@ -1,30 +1,14 @@
 //! The stored definitions of services, which differ from what Marathon's API shows: it adds assigned ports and defaults.
 
-use std::path::PathBuf;
-
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_client::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_marathon::{App, absolute, resolve, stored};
+use shoal_marathon::{App, keep_equivalent, with_defaults};
 
 use super::{diff, pods, wait};
-use crate::definitions::{self, Definition, Kind, Warnings};
-use crate::output::text_at;
-
-/// Reads files, and prepares the exported definitions among them.
-pub(super) fn load(
-    client: &Client,
-    paths: &[PathBuf],
-    warnings: Warnings,
-) -> Result<Vec<Definition>, Failure> {
-    let mut definitions = definitions::load(paths, warnings)?;
-    for one in &mut definitions {
-        restore_exports(client, "", one.kind, &mut one.document)?;
-    }
-    Ok(definitions)
-}
+use crate::definitions::Kind;
 
 /// Turns "not found" into `None`.
 pub(super) fn found<T>(response: Result<T, Failure>) -> Result<Option<T>, Failure> {
@@ -34,15 +18,25 @@ pub(super) fn found<T>(response: Result<T, Failure>) -> Result<Option<T>, Failur
     }
 }
 
-/// The stored definition of the service that `wanted` would replace, with its `instances`.
-pub(super) fn current(client: &Client, wanted: &App) -> Result<Option<Value>, Failure> {
+/// The definition of the service that `wanted` would replace, with Marathon's defaults and its `instances`.
+///
+/// If `wanted` only spells that definition differently, it is given the stored spelling, as the master would do.
+pub(super) fn current(client: &Client, wanted: &mut App) -> Result<Option<Value>, Failure> {
     let id = wanted.id.as_str();
     if let Some(response) = found(client.get(&format!("{DEFINITIONS_PATH}/{}", encode(id))))? {
-        let StoredDefinition {
-            mut definition,
-            instances,
-        } = wait::parse(response)?;
-        definition.insert("instances".to_owned(), json!(instances));
+        let stored: StoredDefinition = wait::parse(response)?;
+        let kind = match stored.definition.contains_key("containers") {
+            true => Kind::Pod,
+            false => Kind::App,
+        };
+        if let Ok(mut old) = kind.parse(wanted.id.clone(), &stored.definition) {
+            for (port, number) in old.spec.ports.iter_mut().zip(stored.ports) {
+                port.port = number;
+            }
+            keep_equivalent(&old.spec, &mut wanted.spec);
+        }
+        let mut definition = with_defaults(stored.definition);
+        definition.insert("instances".to_owned(), json!(stored.instances));
         return Ok(Some(Value::Object(definition)));
     }
     // A master of release 0.1 lacks that route. It shows the stored definition with the assigned ports.
@@ -66,56 +60,10 @@ fn without_assigned_ports(shown: &Value, wanted: &App) -> Value {
     definition
 }
 
-/// Makes exported definitions, which have a `version`, fit for applying.
-///
-/// The API takes a `version` as a request to roll back, so it is removed. An export that still describes its service is
-/// replaced by the stored definition, because writing the assigned ports and defaults would restart the instances.
-fn restore_exports(
-    client: &Client,
-    group: &str,
-    kind: Kind,
-    document: &mut Value,
-) -> Result<(), Failure> {
-    let id = absolute(group, &text_at(document, "/id"));
-    let Some(given) = document.as_object_mut().filter(|_| kind != Kind::Job) else {
-        return Ok(());
-    };
-    let is_export = given.len() > 2 && given.remove("version").is_some();
-    if kind == Kind::Group {
-        for (key, kind) in Kind::MEMBERS {
-            let members = given.get_mut(key).and_then(Value::as_array_mut);
-            for member in members.into_iter().flatten() {
-                restore_exports(client, &id, kind, member)?;
-            }
-        }
-        return Ok(());
-    }
-    let parse = |given: &Map<String, Value>| kind.parse(resolve("", &id).ok()?, given).ok();
-    if is_export
-        && let Some(exported) = parse(given)
-        && let Some(Value::Object(shown)) = found(pods::version(client, &id, None))?
-        && parse(&shown).is_some_and(|shown| unlabelled(&shown) == unlabelled(&exported))
-        && let Some(Value::Object(mut definition)) = current(client, &exported)?
-    {
-        // These are shown as they are stored, and a change of them alone need not restart anything.
-        for key in ["id", "instances", "scaling", "labels"] {
-            definition.remove(key);
-        }
-        given.retain(|key, _| matches!(key.as_str(), "id" | "instances" | "scaling"));
-        given.extend(stored(&exported.spec).remove_entry("labels"));
-        given.extend(definition);
-    }
-    Ok(())
-}
-
-fn unlabelled(app: &App) -> Map<String, Value> {
-    let mut definition = stored(&app.spec);
-    definition.remove("labels");
-    definition
-}
-
 #[cfg(test)]
 mod tests {
+    use shoal_marathon::stored;
+
     use super::*;
 
     #[test]
@@ -127,7 +75,7 @@ mod tests {
             "container": { "portMappings": mappings },
         });
         let app = App::read_named(given.as_object().unwrap()).unwrap();
-        let definition = Value::Object(stored(&app.spec));
+        let definition = Value::Object(with_defaults(stored(&app.spec)));
         let mut shown = definition.clone();
         shown["container"]["portMappings"][0]["servicePort"] = json!(10_000);
         assert_eq!(without_assigned_ports(&shown, &app), definition);

@@ -49,6 +49,7 @@ impl Call<'_> {
         let stored = StoredDefinition {
             definition: shoal_marathon::stored(&row.spec),
             instances: row.spec.instances,
+            ports: row.spec.ports.iter().map(|port| port.port).collect(),
         };
         Ok(listing(&view, &document(&stored)))
     }
