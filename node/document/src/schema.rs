@@ -263,7 +263,7 @@ impl Schema {
         })
     }
 
-    /// Describes the type at a path, with the keys of an object and the elements of a list.
+    /// Describes the type at a path, with the elements of a list.
     fn expected(&self, path: &str) -> String {
         let expected = self.0.get(path).copied().unwrap_or(Type::Any);
         let keys: Vec<&str> = self.keys(path).collect();
@@ -272,7 +272,6 @@ impl Schema {
                 let element = self.expected(&format!("{path}/*"));
                 format!("a list in which each element is {element}")
             }
-            (Type::Object, [_, _, ..]) => format!("an object with keys from {}", keys.join(", ")),
             (expected, _) => expected.expected().to_owned(),
         }
     }

@@ -221,8 +221,15 @@ fn refused(id: &str, problem: &Problem) -> Failure {
     wrong(id, of_marathon(text.as_bytes()).as_deref().unwrap_or(&text))
 }
 
-/// Who scales itself keeps the number that it has, whatever a file says.
+/// An autoscaled service and a system service keep their number of instances, unless the file suspends them.
 fn keep_count(app: &mut App, now: Option<&Value>) {
+    let system = now.filter(|now| now["labels"]["SHOAL_KIND"] == "everywhere");
+    if let Some(had) = system.and_then(|now| now["instances"].as_u64())
+        && app.spec.kind == ServiceKind::Everywhere
+        && app.spec.instances > 0
+    {
+        app.spec.instances = had.max(1) as u32;
+    }
     let had = now.filter(|now| now["labels"]["SHOAL_SCALE_MAX"].is_string());
     let had = had.and_then(|now| u32::try_from(now["instances"].as_u64()?).ok());
     let spec = &mut app.spec;
@@ -286,11 +293,6 @@ fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
         .filter(|key| wanted.get(*key) != now.get(*key));
     let others: Vec<&str> = others.collect();
     let had = kept.instances;
-    // The agents decide how many instances a system service has.
-    let count = match app.spec.kind == ServiceKind::Everywhere {
-        true => had,
-        false => count,
-    };
     let is_policy = |key: &&str| {
         *key == "labels" && task_labels(wanted.get(*key)) == task_labels(now.get(*key))
     };

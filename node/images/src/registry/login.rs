@@ -28,10 +28,10 @@ impl Login {
     /// # Errors
     /// The configuration is not JSON. The message does not quote it.
     pub fn find(config: &[u8], host: &str) -> Result<Login, String> {
-        let config = config.strip_prefix("\u{feff}".as_bytes()).unwrap_or(config);
+        let config = shoal_host::text::to_utf8(config);
         let wrong =
             |_| "the registry credentials are not JSON in the format of Docker's config.json";
-        let config: Value = serde_json::from_slice(config).map_err(wrong)?;
+        let config: Value = serde_json::from_slice(&config).map_err(wrong)?;
         let all = config.get("auths").unwrap_or(&config).as_object();
         let is_it = |name: &str| {
             let name = name.split_once("://").map_or(name, |(_, name)| name);
