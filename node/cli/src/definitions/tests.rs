@@ -38,6 +38,16 @@ fn values_of_services_are_read_as_meant() {
 }
 
 #[test]
+fn keys_that_the_parser_reads_indirectly_are_known() {
+    let read = documents(
+        "id: a\nsecrets: {s: {source: hub}}\nenv: {A: {secret: s}}\nresourceLimits: {cpus: unlimited}\n\
+         container: {type: MESOS, docker: {image: b, pullConfig: {secret: s}}}\n\
+         ipAddress: {networkName: c, discovery: {ports: [{name: d, number: '80', protocol: tcp}]}}",
+    );
+    assert_eq!(read[0]["ipAddress"]["discovery"]["ports"][0]["number"], 80);
+}
+
+#[test]
 fn values_of_jobs_are_read_as_meant() {
     let read = documents(
         "name = 'a'\ncommand = 'x'\ndisk = '1GB'\nmaxCompletionTime = '1h'\nsoftError = 'TRUE'",
