@@ -11,8 +11,8 @@ use shoal_images::{Place, Sources};
 use super::isolation::{isolated, launch, run_in, until};
 use super::*;
 
-/// Puts an image into a folder, as `docker save` writes it.
-fn save(folder: &Path) {
+/// Puts an image into a folder, as `docker save` writes it. The program `capable` gets `cap_net_bind_service=ep`.
+fn save(folder: &Path, capable: Option<&str>) {
     let programs = ["/bin/sh", "/bin/cat", "/bin/grep", "/bin/sleep"];
     let needed = std::process::Command::new("ldd").args(programs).output();
     let needed = String::from_utf8(needed.unwrap().stdout).unwrap();
@@ -22,6 +22,13 @@ fn save(folder: &Path) {
     let archive = |files: Vec<(&str, Vec<u8>)>| {
         let mut archive = tar::Builder::new(Vec::new());
         for (path, bytes) in files {
+            if capable == Some(path) {
+                let value = [0x0200_0001, 1 << 10, 0, 0, 0]
+                    .map(u32::to_le_bytes)
+                    .concat();
+                let record = ("SCHILY.xattr.security.capability", &value[..]);
+                archive.append_pax_extensions([record]).unwrap();
+            }
             let mut header = tar::Header::new_gnu();
             header.set_mode(0o755);
             header.set_size(bytes.len() as u64);
@@ -60,7 +67,7 @@ fn save(folder: &Path) {
 
 /// Has an agent find that image.
 fn provide(home: &mut Home) {
-    save(home.dir.path());
+    save(home.dir.path(), None);
     let sources = Sources {
         places: vec![Place::Folder(home.dir.path().to_owned())],
         ..Sources::default()
@@ -169,5 +176,26 @@ fn a_task_sees_the_files_of_its_image_and_changes_its_own() {
         let last = life.updates(&mut session, 2).remove(1);
         assert_eq!(last.reason, Some(Reason::ContainerLaunchFailed), "{last:?}");
         assert!(last.message.contains("'shop:2' cannot be had"), "{last:?}");
+    }
+}
+
+#[test]
+fn file_capabilities_take_effect_unless_no_new_privs_is_requested() {
+    let strict = [Isolator::Images, Isolator::Privileges];
+    for (isolators, expected) in [(&strict[..1], "400"), (&strict[..], "000")] {
+        let Some(mut home) = isolated(isolators) else {
+            return;
+        };
+        provide(&mut home);
+        save(home.dir.path(), Some("/bin/grep"));
+        let mut life = Life::start(&home, 1);
+        let mut session = life.session();
+        // Only `grep` has the capability, and `cat` does not.
+        let line = format!(
+            "grep '^CapEff:.0*{expected}$' /proc/self/status && cat /proc/self/status | grep '^CapEff:.0*$'"
+        );
+        start(&life, &mut session, &key("t", 1), "shop:1", &line);
+        let last = life.updates(&mut session, 3).remove(2);
+        assert_eq!(last.state, TaskState::Finished, "{last:?}");
     }
 }
