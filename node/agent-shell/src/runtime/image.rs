@@ -162,13 +162,8 @@ pub fn enter(
     }
     let first = seclusion.users.unwrap_or(0);
     let uid = spec.identity.as_ref().map_or(0, |own| own.uid - first);
-    complete(
-        &mut spec.environment,
-        assignment,
-        &workshop.around,
-        root,
-        uid,
-    );
+    let around = &workshop.around;
+    complete(&mut spec.environment, assignment, around, root, uid);
     spec.directory = folder(root);
     // It has all of these, and its own mounts instead of what others see of the machine.
     confinement.private = Some(Vec::new());
@@ -211,7 +206,7 @@ pub fn enter(
     let directories = image_files::volume_directories(&root.process, &parts, uid == 0);
     parts.splice(before_mounts..before_mounts, directories);
     seclusion.root = Some(Root {
-        folder: text(&workshop.around.images.folder(spawn.container))?,
+        folder: text(&around.images.folder(spawn.container))?,
         layers: root.stacked,
         owner: first,
         parts,
