@@ -11,7 +11,6 @@ use super::isolation::Isolation;
 use super::isolators::{Means, has_right, possible, set_of};
 use super::mounts::Mounts;
 use super::private::View;
-use super::{seccomp_profile, system_calls};
 use crate::settings::isolation::Isolator;
 
 /// Where every program may write that may write at all.
@@ -50,9 +49,9 @@ impl Isolation {
             Some(name) => {
                 possible(Isolator::Seccomp)?;
                 let granted = CapabilitySet(capabilities.map_or(0, |own| own.bounding));
-                seccomp_profile::load(self.seccomp_profiles.as_deref(), name, granted)?
+                shoal_seccomp::load(self.seccomp_profiles.as_deref(), name, granted)?
             }
-            None if filtered => system_calls::filter(),
+            None if filtered => shoal_seccomp::filter(),
             None => Vec::new(),
         };
         Ok(Seclusion {
@@ -147,7 +146,7 @@ fn writes(view: &View<'_>) -> Vec<Place> {
 /// that was told something else.
 pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
     if seclusion.filter.is_empty() && status.lines().any(|line| line == "Seccomp:\t2") {
-        seclusion.filter = system_calls::filter();
+        seclusion.filter = shoal_seccomp::filter();
     }
     let own = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let (theirs, own) = (set_of(status, "CapBnd"), set_of(&own, "CapBnd"));

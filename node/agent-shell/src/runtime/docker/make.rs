@@ -17,7 +17,7 @@ use crate::runtime::isolation::Isolation;
 use crate::runtime::isolators::Means;
 use crate::runtime::prepare::Workshop;
 use crate::runtime::private::View;
-use crate::runtime::{command, ipc, keeper, seccomp_profile};
+use crate::runtime::{command, ipc, keeper};
 use crate::settings::isolation::Isolator;
 
 /// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
@@ -91,7 +91,7 @@ pub fn request(
     options.terminal_and_ipc(spec);
     if let Some(name) = spec.seccomp_profile() {
         let directory = around.isolation.seccomp_profiles.as_deref();
-        if let Some(path) = seccomp_profile::locate(directory, name)? {
+        if let Some(path) = shoal_seccomp::locate(directory, name)? {
             options.add("security-opt", format!("seccomp={}", path.display()));
         }
     }

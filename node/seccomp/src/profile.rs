@@ -11,7 +11,7 @@ use serde::Deserialize;
 use shoal_api::isolation::CapabilitySet;
 use syscalls::Sysno;
 
-use super::system_calls::{self, ARCHITECTURE, ARGUMENT, NUMBER, PROCESSOR, Program};
+use super::builtin::{self, ARCHITECTURE, ARGUMENT, NUMBER, PROCESSOR, Program};
 
 /// The built-in filter stands in for a profile of this name if the agent has no such file.
 const DEFAULT: &str = "default.json";
@@ -80,7 +80,7 @@ pub fn locate(directory: Option<&Path>, name: &str) -> Result<Option<PathBuf>, S
 /// The profile is missing or invalid.
 pub fn load(directory: Option<&Path>, name: &str, caps: CapabilitySet) -> Result<Vec<u64>, String> {
     let Some(path) = locate(directory, name)? else {
-        return Ok(system_calls::filter());
+        return Ok(builtin::filter());
     };
     let text = fs::read_to_string(&path).map_err(|error| error.to_string());
     text.and_then(|text| compile(&text, caps))
@@ -229,7 +229,7 @@ impl Argument {
 mod tests {
     use serde_json::json;
 
-    use super::super::system_calls::tests::answer;
+    use super::super::builtin::tests::answer;
     use super::*;
 
     #[test]
@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn only_the_default_profile_needs_no_file() {
         let none = CapabilitySet(0);
-        assert_eq!(load(None, DEFAULT, none), Ok(system_calls::filter()));
+        assert_eq!(load(None, DEFAULT, none), Ok(builtin::filter()));
         let why = load(None, "web.json", none).unwrap_err();
         assert!(why.contains("seccomp_config_dir"), "{why}");
         let why = compile(r#"{"defaultAction": "SCMP_ACT_NOTIFY"}"#, none).unwrap_err();
