@@ -285,7 +285,7 @@ mod tests {
             json!({ "id": "/a", "cmd": "x", "role": "*", "version": "now", "tasksRunning": 1 });
         assert!(adapted(plain).unwrap().1.is_empty());
         let (app, notes) = adapted(json!({
-            "id": "/a", "cmd": "x", "role": "slave_public", "secrets": {}, "residency": { "taskLostBehavior": "WAIT_FOREVER" },
+            "id": "/a", "cmd": "x", "role": "slave_public", "secrets": {}, "acceptedResourceRoles": ["*", "web"],
             "healthChecks": [{ "protocol": "MESOS_HTTPS", "path": "/" }],
         }))
         .unwrap();
