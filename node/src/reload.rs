@@ -202,7 +202,7 @@ mod tests {
             tags: tags.clone(),
             join: vec![HostPort::new("b", 2), HostPort::new("c", 3)],
             log_level: LogFilter::parse("debug").unwrap(),
-            http: "127.0.0.1:6050".parse().unwrap(),
+            http: Setting::read(&["127.0.0.1:6050".to_owned()]).unwrap(),
             insecure: true,
             event_handlers: vec![HandlerSpec::parse("a.sh").unwrap()],
             ..Settings::default()
