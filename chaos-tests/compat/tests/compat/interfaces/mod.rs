@@ -51,11 +51,16 @@ fn released_routes_fields_and_metrics_exist() {
         let cluster = Cluster::start();
         let seen = script::run(&cluster, &directory);
         let has_field = |item: &str| script::has_field(&seen.fields, item);
+        // `7` and `7.0` are the same JSON number.
+        let has_integer = |item: &str| {
+            let integer = item.strip_suffix(".0").filter(|_| !item.contains('"'));
+            integer.is_some_and(|item| seen.file_keys.contains(item))
+        };
         let lost = [
             missing(&release, "routes.txt", &seen.routes, |_| false),
             missing(&release, "exit-codes.txt", &seen.exit_codes, |_| false),
             missing(&release, "fields.txt", &seen.fields, has_field),
-            missing(&release, "file-keys.txt", &seen.file_keys, |_| false),
+            missing(&release, "file-keys.txt", &seen.file_keys, has_integer),
             missing(&release, "metrics.txt", &metrics(&seen.metrics), |_| false),
         ];
         release.assert_kept(&lost.concat(), ADVICE);
