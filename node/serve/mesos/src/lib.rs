@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod agent;
+mod file_replies;
 pub mod limits;
 pub mod logging;
 pub mod maintenance;

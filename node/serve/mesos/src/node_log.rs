@@ -13,7 +13,7 @@ use shoal_serve_core::route::Files;
 use shoal_serve_core::state::Api;
 use shoal_telemetry::log::file;
 
-use crate::agent::files::{failed, on_disk, read_with, send_file};
+use crate::file_replies::{failed, on_disk, read_with, send_file};
 
 /// The virtual path of the log on the master's port.
 pub(crate) const OF_MASTER: &str = "/master/log";

@@ -31,7 +31,8 @@ use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use crate::agent::files::{attachment, path_of, position, text};
+use crate::agent::files::path_of;
+use crate::file_replies::{attachment, position, text};
 use crate::limits;
 use crate::node_log::{self, NodeLog, OF_MASTER};
 use crate::v1::message;

@@ -29,6 +29,7 @@ use shoal_serve_core::state::Api;
 use super::attached::{self, MESSAGE_ACCEPT};
 use super::containers::By;
 use super::{Shown, WORK, files, metrics, stopping, with_state};
+use crate::file_replies::failed;
 use crate::logging;
 use crate::node_log::{NodeLog, OF_AGENT};
 use crate::v1::{Heading, message, read_call, refused, text};
@@ -311,7 +312,7 @@ async fn list(window: &Window, codec: Codec, asked: v1::agent::call::ListFiles) 
             let files = found.into_iter().map(|file| file.message()).collect();
             message(codec, &answers::files(files))
         }
-        Err(fault) => files::failed(&fault),
+        Err(fault) => failed(&fault),
     }
 }
 
@@ -319,7 +320,7 @@ async fn read(window: &Window, codec: Codec, asked: v1::agent::call::ReadFile) -
     let path = asked.path().to_owned();
     match files::piece(window, path, asked.offset, asked.length).await {
         Ok(piece) => message(codec, &answers::read(piece.size, piece.bytes)),
-        Err(fault) => files::failed(&fault),
+        Err(fault) => failed(&fault),
     }
 }
 

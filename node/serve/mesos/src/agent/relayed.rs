@@ -26,8 +26,9 @@ use shoal_serve_core::responses::switching;
 use shoal_serve_core::state::Api;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::files::{download, mode, on_disk};
+use super::files::{download, mode};
 use super::trash;
+use crate::file_replies::on_disk;
 use crate::limits;
 
 /// Answers on all tunnels that come, until there is no agent any more. `program` is this one.
