@@ -18,7 +18,7 @@ use crate::allowance::Allowance;
 use crate::attributes;
 use crate::limits;
 use crate::remove::remove_tree;
-use crate::tree::OPAQUE;
+use crate::whiteout::OPAQUE;
 
 /// Copies layers over each other, the lowest first, into an empty folder.
 ///

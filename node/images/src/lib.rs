@@ -34,6 +34,7 @@ mod sum;
 mod tests;
 mod tree;
 mod unpack;
+mod whiteout;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use crate::limits;
-use crate::tree::{ALL_GONE, GONE, OPAQUE};
+use crate::whiteout::{ALL_GONE, GONE, OPAQUE};
 
 /// A directory of the merged view.
 #[derive(Clone, Debug, Default)]

@@ -25,13 +25,8 @@ use crate::attributes::{self, Attribute};
 use crate::copy::copy_file;
 use crate::limits;
 use crate::merged::Merged;
+use crate::whiteout::{ALL_GONE, GONE, OPAQUE};
 
-/// By this overlayfs knows a folder that shows nothing of the layers below.
-pub const OPAQUE: &str = "trusted.overlay.opaque";
-/// How images mark that a file of the layers below is gone, or all of its folder. Source: OCI.
-pub const GONE: &[u8] = b".wh.";
-/// The marker of an opaque directory.
-pub const ALL_GONE: &[u8] = b".wh..wh..opq";
 /// Who owns what nobody of the image does.
 const NOBODY: u32 = 65_534;
 

@@ -28,7 +28,7 @@ use crate::copy::copy;
 use crate::layers::Layers;
 use crate::limits;
 use crate::remove::remove_tree;
-use crate::tree::OPAQUE;
+use crate::whiteout::OPAQUE;
 
 /// What is remembered of a task's image, as long as the task's files are there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -89,7 +89,7 @@ fn files_keep_grantable_capabilities_and_user_attributes() {
         &mut archive,
         ("etc", FOLDER, ""),
         (0o755, 0),
-        &[(tree::OPAQUE, b"y")],
+        &[(whiteout::OPAQUE, b"y")],
     );
     let layers = [
         layer(&[("etc/kept", FILE, "")]),
