@@ -125,13 +125,7 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         Trigger::Schedule(schedule) => Some(schedule.first),
         Trigger::Parents(_) => None,
     };
-    let lateness = match (duration(given, "epsilon")?, dialect) {
-        (None, Dialect::Three) => None,
-        (None, Dialect::Two) => Some(Duration::from_secs(60)),
-        // No run can start in zero time.
-        (Some(Duration::ZERO), _) => Some(Duration::from_secs(1)),
-        (epsilon, _) => epsilon,
-    };
+    let lateness = lateness(given, dialect)?;
     let limit = number(given, "maxCompletionTime", 0.0);
     let demands = container::demands(given)?;
     let spec = JobSpec {
@@ -187,6 +181,17 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         next,
         past: past(given),
         demands,
+    })
+}
+
+/// How late a run may start.
+fn lateness(given: &Map<String, Value>, dialect: Dialect) -> Result<Option<Duration>, String> {
+    Ok(match (duration(given, "epsilon")?, dialect) {
+        (None, Dialect::Three) => None,
+        (None, Dialect::Two) => Some(Duration::from_secs(60)),
+        // No run can start in zero time.
+        (Some(Duration::ZERO), _) => Some(Duration::from_secs(1)),
+        (epsilon, _) => epsilon,
     })
 }
 

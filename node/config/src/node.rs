@@ -177,11 +177,8 @@ impl NodeConfig {
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
         let roles = NodeRoles::of(&settings.roles);
         let data = std::path::absolute(&settings.data).map_err(|error| {
-            Failure::new(
-                Exit::Usage,
-                format!("data {} is no path: {error}", settings.data.display()),
-                "",
-            )
+            let why = format!("data {} is no path: {error}", settings.data.display());
+            Failure::new(Exit::Usage, why, "")
         })?;
         let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);

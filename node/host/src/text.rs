@@ -45,7 +45,8 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
 ///
 /// Without a byte order mark, UTF-16 is recognized by its first two characters, which must be ASCII.
 pub fn to_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let (text, unit): (&[u8], fn([u8; 2]) -> u16) = match bytes {
+    type Unit = fn([u8; 2]) -> u16;
+    let (text, unit): (&[u8], Unit) = match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => return Cow::Borrowed(text),
         // UTF-32.
         [0xff, 0xfe, 0, 0, ..] => return Cow::Borrowed(bytes),

@@ -89,7 +89,7 @@ fn linux_info(
             shown.insert(key.clone(), value);
         }
     }
-    (!shown.is_empty()).then(|| Value::Object(shown))
+    (!shown.is_empty()).then_some(Value::Object(shown))
 }
 
 fn seccomp(

@@ -90,6 +90,31 @@ fn run(
     (seen.pids[task], joined.clone())
 }
 
+/// Asserts that a connection to the host's `port` reaches `listener`.
+fn assert_forwarded(port: u16, listener: &TcpListener) {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let (mut other, _) = listener.accept().unwrap();
+    other.write_all(b"hello").unwrap();
+    drop(other);
+    let mut received = String::new();
+    stream.read_to_string(&mut received).unwrap();
+    assert_eq!(received, "hello");
+}
+
+/// Flushes the bridge's nftables table and waits until the agent maps `port` again. Returns the bridge's name.
+fn reload_firewall(home: &Home, port: u16) -> String {
+    let file = fs::read(home.data().join("networks/bridge.json")).unwrap();
+    let known: Value = serde_json::from_slice(&file).unwrap();
+    let table = known["device"].as_str().unwrap();
+    let mut nft = std::process::Command::new("nft");
+    nft.args(["flush", "table", "ip", table]);
+    assert!(nft.status().unwrap().success());
+    until("the port is mapped again", || {
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    table.to_owned()
+}
+
 #[test]
 fn ports_of_the_machine_lead_to_tasks_in_its_bridge() {
     let Some(home) = connected(|_| Networking::default()) else {
@@ -113,15 +138,7 @@ fn ports_of_the_machine_lead_to_tasks_in_its_bridge() {
     assert!(joined.is_local && &*joined.name == "mesos-bridge");
     let listener = within(pid, || TcpListener::bind("0.0.0.0:80").unwrap());
     let datagrams = within(pid, || UdpSocket::bind("0.0.0.0:80").unwrap());
-    let greet = || {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let (mut other, _) = listener.accept().unwrap();
-        other.write_all(b"it is me").unwrap();
-        drop(other);
-        let mut said = String::new();
-        stream.read_to_string(&mut said).unwrap();
-        assert_eq!(said, "it is me");
-    };
+    let greet = || assert_forwarded(port, &listener);
     greet();
     let client = UdpSocket::bind("127.0.0.1:0").unwrap();
     client.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -145,18 +162,7 @@ fn ports_of_the_machine_lead_to_tasks_in_its_bridge() {
         TcpStream::connect_timeout(&to, PATIENCE).unwrap()
     });
     // The bridge goes with the last of them.
-    let file = fs::read(home.data().join("networks/bridge.json")).unwrap();
-    let known: Value = serde_json::from_slice(&file).unwrap();
-    let device = Path::new("/sys/class/net").join(known["device"].as_str().unwrap());
-    assert!(device.exists(), "{known}");
-    // A firewall reload removes the bridge's table, and the agent restores it.
-    let table = known["device"].as_str().unwrap();
-    let mut nft = std::process::Command::new("nft");
-    nft.args(["flush", "table", "ip", table]);
-    assert!(nft.status().unwrap().success());
-    until("the port is mapped again", || {
-        TcpStream::connect(("127.0.0.1", port)).is_ok()
-    });
+    let device = Path::new("/sys/class/net").join(reload_firewall(&home, port));
     client.send(b"ping").unwrap();
     end(&life, &mut session, &home, &task);
     assert!(device.exists());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use shoal_agent::{Input, Spawn, Start};
@@ -483,19 +483,8 @@ impl Workshop {
         }
         let sandbox = make()?;
         link(&sandbox)?;
-        let mut volumes = self.sandboxes.volumes(&assignment.spec.resources);
-        for volume in &volumes {
-            let made = self.sandboxes.make_volume(volume, identity.as_ref());
-            made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
-        }
-        volumes.extend(shared.into_iter().map(|shared| shared.folder));
-        if identity.is_some() || spawn.task.task.is_executor() {
-            let mut targets = volumes.iter().chain([&sandbox]);
-            let opened =
-                targets.try_for_each(|target| access::open_way(&self.sandboxes.root, target));
-            opened
-                .map_err(|error| format!("cannot give its user access to the sandbox: {error}"))?;
-        }
+        let shared = shared.into_iter().map(|shared| shared.folder);
+        let volumes = self.open_volumes(spawn, identity.as_ref(), &sandbox, shared)?;
         let view = View {
             data: &self.sandboxes.root,
             sandbox: &sandbox,
@@ -508,6 +497,31 @@ impl Workshop {
         let place = self.network(assignment)?;
         let places = (place.as_ref(), root);
         self.request(spawn, identity, &view, means, places)
+    }
+
+    /// Creates the task's volumes, lets its user reach them and its sandbox, and returns them followed by `shared`.
+    fn open_volumes(
+        &self,
+        spawn: &Spawn,
+        identity: Option<&Identity>,
+        sandbox: &Path,
+        shared: impl Iterator<Item = PathBuf>,
+    ) -> Result<Vec<PathBuf>, String> {
+        let mut volumes = self.sandboxes.volumes(&spawn.assignment.spec.resources);
+        for volume in &volumes {
+            let made = self.sandboxes.make_volume(volume, identity);
+            made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
+        }
+        volumes.extend(shared);
+        if identity.is_some() || spawn.task.task.is_executor() {
+            for target in volumes.iter().map(PathBuf::as_path).chain([sandbox]) {
+                let opened = access::open_way(&self.sandboxes.root, target);
+                opened.map_err(|error| {
+                    format!("cannot give its user access to the sandbox: {error}")
+                })?;
+            }
+        }
+        Ok(volumes)
     }
 
     /// Brings what a task's URIs name into its sandbox.

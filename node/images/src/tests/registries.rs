@@ -179,13 +179,8 @@ fn a_real_registry_takes_a_client_certificate_and_a_password() {
         .lines()
         .map(Result::unwrap);
     let host = log.find_map(|line| {
-        Some(
-            line.split_once("listening on ")?
-                .1
-                .split_once(',')?
-                .0
-                .to_owned(),
-        )
+        let (_, rest) = line.split_once("listening on ")?;
+        rest.split_once(',').map(|(host, _)| host.to_owned())
     });
     let host = host.expect("the registry starts");
     let sources = mirror(&format!("https://{host}"), home.path());

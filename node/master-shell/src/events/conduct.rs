@@ -333,10 +333,8 @@ impl Conduct {
             What::TaskAcknowledged { .. } => self.count(Deed::Acknowledge, 1),
             What::TaskStatus { .. } | What::TaskRefused { .. } => self.count(Deed::Update, 1),
             What::Operation(operated) => {
-                self.count(
-                    Deed::UpdateOperationStatus,
-                    u64::from(operated.id.is_some()),
-                );
+                let has_id = operated.id.is_some();
+                self.count(Deed::UpdateOperationStatus, u64::from(has_id));
                 if operated.refused.is_none() {
                     self.operations[operated.kind as usize] += 1;
                 }

@@ -195,71 +195,31 @@ mod tests {
             forwarder: "10.9.0.1:40000".parse().ok(),
         };
         let host = ["192.0.2.1", "10.9.0.1"].map(|ip| ip.parse::<Ipv4Addr>().unwrap());
-        // The source and destination of the first packet, then those of the reply.
-        for (addresses, is_stale, case) in [
-            (
-                "192.0.2.9:5 192.0.2.1:700 10.9.0.3:70 192.0.2.9:5",
-                false,
-                "current task",
-            ),
-            (
-                "192.0.2.9:5 192.0.2.1:700 10.9.0.2:70 192.0.2.9:5",
-                true,
-                "previous task",
-            ),
-            (
-                "192.0.2.9:5 192.0.2.1:700 192.0.2.1:700 192.0.2.9:5",
-                true,
-                "before the mapping",
-            ),
-            (
-                "192.0.2.9:5 192.0.2.1:701 10.9.0.2:70 192.0.2.9:5",
-                true,
-                "removed mapping",
-            ),
-            (
-                "192.0.2.1:5 192.0.2.9:700 192.0.2.9:700 192.0.2.1:5",
-                false,
-                "another host",
-            ),
-            (
-                "10.9.0.2:5 192.0.2.9:700 192.0.2.9:700 192.0.2.1:5",
-                false,
-                "outbound",
-            ),
-            (
-                "10.9.0.2:5 192.0.2.9:700 192.0.2.9:700 10.9.0.2:5",
-                true,
-                "outbound without NAT",
-            ),
-            (
-                "10.9.0.2:5 10.9.0.3:70 10.9.0.3:70 10.9.0.2:5",
-                false,
-                "between tasks",
-            ),
-            (
-                "10.9.0.2:5 192.0.2.1:9 192.0.2.1:9 10.9.0.2:5",
-                false,
-                "to the host",
-            ),
-            (
-                "10.9.0.2:5 10.9.0.1:53 10.9.0.1:40000 10.9.0.2:5",
-                false,
-                "current forwarder",
-            ),
-            (
-                "10.9.0.2:5 10.9.0.1:53 10.9.0.1:39999 10.9.0.2:5",
-                true,
-                "previous forwarder",
-            ),
-        ] {
+        // The source and destination of the first packet, those of the reply, and the case.
+        let stale = [
+            "192.0.2.9:5 192.0.2.1:700 10.9.0.2:70 192.0.2.9:5, previous task",
+            "192.0.2.9:5 192.0.2.1:700 192.0.2.1:700 192.0.2.9:5, before the mapping",
+            "192.0.2.9:5 192.0.2.1:701 10.9.0.2:70 192.0.2.9:5, removed mapping",
+            "10.9.0.2:5 192.0.2.9:700 192.0.2.9:700 10.9.0.2:5, outbound without NAT",
+            "10.9.0.2:5 10.9.0.1:53 10.9.0.1:39999 10.9.0.2:5, previous forwarder",
+        ];
+        let current = [
+            "192.0.2.9:5 192.0.2.1:700 10.9.0.3:70 192.0.2.9:5, current task",
+            "192.0.2.1:5 192.0.2.9:700 192.0.2.9:700 192.0.2.1:5, another host",
+            "10.9.0.2:5 192.0.2.9:700 192.0.2.9:700 192.0.2.1:5, outbound",
+            "10.9.0.2:5 10.9.0.3:70 10.9.0.3:70 10.9.0.2:5, between tasks",
+            "10.9.0.2:5 192.0.2.1:9 192.0.2.1:9 10.9.0.2:5, to the host",
+            "10.9.0.2:5 10.9.0.1:53 10.9.0.1:40000 10.9.0.2:5, current forwarder",
+        ];
+        for line in stale.iter().chain(&current) {
+            let (addresses, case) = line.split_once(", ").unwrap();
             let mut addresses = addresses.split(' ').map(|text| text.parse().unwrap());
             let [original, reply] = [(); 2].map(|()| Tuple {
                 source: addresses.next().unwrap(),
                 destination: addresses.next().unwrap(),
             });
             let found = routes.is_stale(Flow { original, reply }, |ip| host.contains(&ip));
-            assert_eq!(found, is_stale, "{case}");
+            assert_eq!(found, stale.contains(line), "{case}");
         }
     }
 }
