@@ -254,6 +254,12 @@ catalogue! {
         "Checks that failed on the host address of a task and passed on loopback.";
     AGENT_FIREWALL_REPAIRS = Kind::Counter, "shoal_agent_firewall_repairs_total", ["part"],
         "Times that this agent restored the firewall settings of its bridge, by part: nftables, iptables or sysctl.";
+    AGENT_IMAGE_PULLS = Kind::Counter, "shoal_agent_image_pulls_total", [],
+        "Image pulls that this agent started, from a registry or a local directory.";
+    AGENT_IMAGE_PULL_FAILURES = Kind::Counter, "shoal_agent_image_pull_failures_total", [],
+        "Image pulls of this agent that failed or were interrupted.";
+    AGENT_REGISTRY_RETRIES = Kind::Counter, "shoal_agent_registry_retries_total", [],
+        "Registry requests that this agent repeated after a transient error or a rate limit.";
     AGENT_CLOCK_UNTRUSTED = Kind::Gauge, "shoal_agent_clock_untrusted", [],
         "Whether the clock of this agent is before the last time that it knew, or far from those of others: 1 or 0.";
     TASK_CPU = Kind::Scraped, "shoal_task_cpu_seconds_total", ["framework", "task"],

@@ -109,6 +109,20 @@ fn tasks() -> Row {
                 of_agents(&rate(&catalogue::AGENT_FIREWALL_REPAIRS, &[])),
             ),
             lines(
+                "Image pulls",
+                Unit::PerSecond,
+                "started on {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_IMAGE_PULLS, &[])),
+            )
+            .with(
+                "failed on {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_IMAGE_PULL_FAILURES, &[])),
+            )
+            .with(
+                "registry retries on {{instance}}",
+                of_agents(&rate(&catalogue::AGENT_REGISTRY_RETRIES, &[])),
+            ),
+            lines(
                 "Stray processes",
                 Unit::PerSecond,
                 "{{instance}}",

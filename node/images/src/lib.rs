@@ -49,6 +49,7 @@ use shoal_api::isolation::CapabilitySet;
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{ContainerId, Image};
 use shoal_host::cancel::Cancel;
+use shoal_telemetry::metrics::{catalogue, counter};
 
 use self::allowance::Allowance;
 use self::layers::{Layers, digest_in, names_of};
@@ -163,7 +164,11 @@ impl Images {
             Some(known) => known,
             None => {
                 self.layers.make().map_err(disk)?;
-                (self.pull(wanted, &name, first, &allowance)).map_err(&failed)?
+                counter(&catalogue::AGENT_IMAGE_PULLS, &[]).increment(1);
+                self.pull(wanted, &name, first, &allowance).map_err(|why| {
+                    counter(&catalogue::AGENT_IMAGE_PULL_FAILURES, &[]).increment(1);
+                    failed(why)
+                })?
             }
         };
         self.touch(&name);

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use http::header::RETRY_AFTER;
 use jiff::fmt::rfc2822::DateTimeParser;
 use shoal_http::client::{self, Response};
+use shoal_telemetry::metrics::{catalogue, counter};
 
 use crate::limits;
 
@@ -81,6 +82,7 @@ impl Retries {
             let why = format!("{error} (after {} attempts)", self.0);
             return Err(Failure::Transient(why, asked));
         }
+        counter(&catalogue::AGENT_REGISTRY_RETRIES, &[]).increment(1);
         tracing::info!(error, ?pause, "retrying a registry request");
         Ok(pause)
     }
