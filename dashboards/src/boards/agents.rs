@@ -2,7 +2,7 @@
 
 use shoal_catalogue as catalogue;
 
-use crate::panel::{Board, Row, Unit, areas, lines, row};
+use crate::panel::{Board, Panel, Row, Unit, areas, lines, row};
 use crate::query::{rate, shown};
 
 /// The dashboard.
@@ -108,20 +108,7 @@ fn tasks() -> Row {
                 "{{part}} on {{instance}}",
                 of_agents(&rate(&catalogue::AGENT_FIREWALL_REPAIRS, &[])),
             ),
-            lines(
-                "Image pulls",
-                Unit::PerSecond,
-                "started on {{instance}}",
-                of_agents(&rate(&catalogue::AGENT_IMAGE_PULLS, &[])),
-            )
-            .with(
-                "failed on {{instance}}",
-                of_agents(&rate(&catalogue::AGENT_IMAGE_PULL_FAILURES, &[])),
-            )
-            .with(
-                "registry retries on {{instance}}",
-                of_agents(&rate(&catalogue::AGENT_REGISTRY_RETRIES, &[])),
-            ),
+            image_pulls(),
             lines(
                 "Stray processes",
                 Unit::PerSecond,
@@ -129,6 +116,23 @@ fn tasks() -> Row {
                 of_agents(&rate(&catalogue::AGENT_STRAYS, &[])),
             ),
         ],
+    )
+}
+
+fn image_pulls() -> Panel {
+    lines(
+        "Image pulls",
+        Unit::PerSecond,
+        "started on {{instance}}",
+        of_agents(&rate(&catalogue::AGENT_IMAGE_PULLS, &[])),
+    )
+    .with(
+        "failed on {{instance}}",
+        of_agents(&rate(&catalogue::AGENT_IMAGE_PULL_FAILURES, &[])),
+    )
+    .with(
+        "registry retries on {{instance}}",
+        of_agents(&rate(&catalogue::AGENT_REGISTRY_RETRIES, &[])),
     )
 }
 

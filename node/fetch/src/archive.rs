@@ -78,7 +78,7 @@ fn no_archive() -> io::Error {
 }
 
 /// Reads past the end of a tar archive, so that the decoder checks its checksum. Some writers pad the compressed file,
-/// which is no error; the gzip decoder cannot tell that from damage.
+/// which is no error; the gzip decoder cannot distinguish that from damage.
 fn verify(compression: Compression, mut rest: impl Read) -> io::Result<()> {
     if compression == Compression::Gzip {
         return Ok(());
