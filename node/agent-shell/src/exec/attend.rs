@@ -174,9 +174,10 @@ pub(crate) async fn send(
 
 /// Starts a command that is heard and may be spoken to.
 pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> io::Result<Begun> {
+    let owner = entry.identity.as_ref().map(|user| user.uid);
     let (ends, given) = match size {
-        Some(size) => Ends::terminal(size, entry.identity.as_ref().map(|who| who.uid))?,
-        None => Ends::pipes()?,
+        Some(size) => Ends::terminal(size, owner)?,
+        None => Ends::pipes(owner)?,
     };
     let (child, control) = send(program, entry, given).await?;
     let (pieces, written) = mpsc::channel(limits::EXEC_PIECES);

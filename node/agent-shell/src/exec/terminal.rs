@@ -34,13 +34,18 @@ pub struct Ends {
 pub type Given = [OwnedFd; 3];
 
 impl Ends {
-    /// Pipes.
+    /// Pipes. They belong to `owner`, so that the command can open `/dev/stdout`.
     ///
     /// # Errors
     /// There are no descriptors left.
-    pub fn pipes() -> io::Result<(Ends, Given)> {
+    pub fn pipes(owner: Option<u32>) -> io::Result<(Ends, Given)> {
         let pipe = || pipe_with(PipeFlags::CLOEXEC);
         let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
+        if let Some(owner) = owner {
+            for given in [&stdin, &stdout, &stderr] {
+                rustix::fs::fchown(given, Some(Uid::from_raw(owner)), None)?;
+            }
+        }
         let ends = Ends {
             input: File::from(input),
             output: File::from(output),
@@ -143,4 +148,19 @@ fn is_wanted(output: &File, to: &mpsc::Sender<Frame>) -> bool {
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pipes_of_a_command_belong_to_its_user() {
+        if !rustix::process::getuid().is_root() {
+            return shoal_testkit::skip("needs root to give pipes to another user");
+        }
+        let (_ends, given) = Ends::pipes(Some(4100)).unwrap();
+        let owners = given.map(|pipe| rustix::fs::fstat(pipe).unwrap().st_uid);
+        assert_eq!(owners, [4100; 3]);
+    }
 }
