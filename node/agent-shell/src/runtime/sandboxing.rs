@@ -145,10 +145,10 @@ fn writes(view: &View<'_>) -> Vec<Place> {
 /// The same for what runs beside a task, whose first process has this status: that may have been started by an agent
 /// that was told something else.
 pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
-    if seclusion.filter.is_empty() && status.lines().any(|line| line == "Seccomp:\t2") {
+    let own = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    if seclusion.filter.is_empty() && has_own_filter(status, &own) {
         seclusion.filter = shoal_seccomp::filter();
     }
-    let own = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let (theirs, own) = (set_of(status, "CapBnd"), set_of(&own, "CapBnd"));
     if let Some(theirs) = theirs.filter(|_| theirs != own && seclusion.capabilities.is_none()) {
         seclusion.capabilities = Some(protocol::Capabilities {
@@ -159,9 +159,31 @@ pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
     seclusion
 }
 
+/// Whether a task has a seccomp filter beyond those that it inherits from the agent, for example from systemd. Before
+/// Linux 5.9 filters cannot be counted, so any filter counts as the task's own.
+fn has_own_filter(task_status: &str, agent_status: &str) -> bool {
+    let number = |status: &str, key: &str| -> Option<u32> {
+        let value = status.lines().find_map(|line| line.strip_prefix(key))?;
+        value.trim().parse().ok()
+    };
+    let filters = |status| number(status, "Seccomp_filters:");
+    let is_inherited =
+        filters(task_status).is_some() && filters(task_status) == filters(agent_status);
+    number(task_status, "Seccomp:") == Some(2) && !is_inherited
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_inherited_seccomp_filter_is_not_the_tasks_own() {
+        let counted = |count: u32| format!("Seccomp:\t2\nSeccomp_filters:\t{count}\n");
+        assert!(!has_own_filter(&counted(1), &counted(1)));
+        assert!(has_own_filter(&counted(2), &counted(1)));
+        assert!(has_own_filter("Seccomp:\t2\n", "Seccomp:\t2\n"));
+        assert!(!has_own_filter("Seccomp:\t0\n", "Seccomp:\t0\n"));
+    }
 
     #[test]
     fn a_capability_that_the_kernel_lacks_is_named() {
