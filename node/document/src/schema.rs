@@ -29,6 +29,10 @@ pub enum Type {
     Cpus,
     /// A number of MiB, or a size such as `2GB`.
     Megabytes,
+    /// [`Type::Cpus`], or `unlimited`.
+    CpuLimit,
+    /// [`Type::Megabytes`], or `unlimited`.
+    MemoryLimit,
     /// A number of seconds, or a duration such as `10m` or `PT10M`.
     Seconds,
     /// A list. The path `*` below it describes the elements.
@@ -47,6 +51,8 @@ impl Type {
             Type::Count => "a whole number that is 0 or more",
             Type::Cpus => "a number of CPUs such as 0.5",
             Type::Megabytes => "a number of MiB or a size such as \"2GB\"",
+            Type::CpuLimit => "a number of CPUs or \"unlimited\"",
+            Type::MemoryLimit => "a number of MiB, a size such as \"2GB\" or \"unlimited\"",
             Type::Seconds => "a number of seconds or a duration such as \"10m\"",
             Type::List => "a list",
             Type::Object => "an object",
@@ -76,8 +82,11 @@ impl Type {
                 let count = shortest(number(|_| None)?.as_f64()?);
                 count.is_u64().then_some(count)
             }
-            Type::Cpus => number(scalar::cpus),
-            Type::Megabytes => number(scalar::megabytes),
+            Type::CpuLimit | Type::MemoryLimit if text.eq_ignore_ascii_case("unlimited") => {
+                Some(Value::from("unlimited"))
+            }
+            Type::Cpus | Type::CpuLimit => number(scalar::cpus),
+            Type::Megabytes | Type::MemoryLimit => number(scalar::megabytes),
             Type::Seconds => number(scalar::seconds),
             Type::List | Type::Object => None,
         }

@@ -60,8 +60,8 @@ const OF_APPS: &[(&str, Type)] = &[
     ("/readinessChecks/*/name", Type::Any),
     ("/readinessChecks/*/preserveLastResponse", Type::Any),
     ("/requirePorts", Type::Any),
-    ("/resourceLimits/cpus", Type::Any),
-    ("/resourceLimits/mem", Type::Any),
+    ("/resourceLimits/cpus", Type::CpuLimit),
+    ("/resourceLimits/mem", Type::MemoryLimit),
     ("/storeUrls", Type::Ignored("use `fetch`")),
     // Status, which an exported app contains.
     ("/deployments", Type::Any),
@@ -83,8 +83,8 @@ const OF_PODS: &[(&str, Type)] = &[
     ("/containers/*/environment/*/secret", Type::String),
     ("/containers/*/image/pullConfig", Type::Any),
     ("/containers/*/image/pullConfig/secret", Type::String),
-    ("/containers/*/resourceLimits/cpus", Type::Any),
-    ("/containers/*/resourceLimits/mem", Type::Any),
+    ("/containers/*/resourceLimits/cpus", Type::CpuLimit),
+    ("/containers/*/resourceLimits/mem", Type::MemoryLimit),
     ("/environment/*/secret", Type::String),
     (
         "/scaling/maxInstances",

@@ -73,7 +73,7 @@ fn has_trigger(job: &Job) -> bool {
     is_set(job.get("schedule")) || is_set(job.get("parents"))
 }
 
-/// What the job loses by an unknown key, if that is its command or its schedule.
+/// What the job loses by an unknown key, if that is its command, its image or its schedule.
 fn loss(job: &Job, key: &UnknownKey) -> Option<&'static str> {
     let has_command = is_set(job.get("command"));
     // A key that resembles no known key can be anything, unless it is marked as a comment.
@@ -84,6 +84,9 @@ fn loss(job: &Job, key: &UnknownKey) -> Option<&'static str> {
     };
     if !has_command && key.suggestion.as_deref() == Some("command") {
         return Some("the job has no command");
+    }
+    if !has_image(job) && key.suggestion.as_deref() == Some("image") {
+        return Some("the job has no image and would run on the host");
     }
     let loses_trigger = !has_trigger(job) && may_be(&["schedule", "parents"]);
     loses_trigger.then_some("the job has no `schedule` or `parents` and would run at once")

@@ -48,6 +48,23 @@ fn keys_that_the_parser_reads_indirectly_are_known() {
 }
 
 #[test]
+fn resource_limits_take_units() {
+    let read = documents("id: a\ncmd: x\nresourceLimits: {cpus: 1500m, mem: 2GB}");
+    assert_eq!(
+        read[0]["resourceLimits"],
+        json!({ "cpus": 1.5, "mem": 2048 })
+    );
+}
+
+#[test]
+fn a_job_does_not_lose_its_image_to_an_unknown_key() {
+    let errors = outcome("name: a\ncommand: x\ncontainer: {docker: {image: b}}")
+        .1
+        .errors;
+    assert!(errors[0].ends_with("would run on the host)"), "{errors:?}");
+}
+
+#[test]
 fn values_of_jobs_are_read_as_meant() {
     let read = documents(
         "name = 'a'\ncommand = 'x'\ndisk = '1GB'\nmaxCompletionTime = '1h'\nsoftError = 'TRUE'",
