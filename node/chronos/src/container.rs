@@ -59,6 +59,19 @@ fn objects<'a>(given: &'a Object, key: &str) -> impl Iterator<Item = &'a Object>
     list(given, key).iter().filter_map(Value::as_object)
 }
 
+/// Whether the container names networks that its `network` mode keeps it from joining.
+pub fn ignores_named_networks(container: &Object) -> bool {
+    let named = named_networks(container).unwrap_or_default();
+    let has_name = |network: &Network| network.name.is_some();
+    match network(container) {
+        Ok(Some(Demand::Networks(joined))) => {
+            named.iter().any(has_name) && !joined.iter().any(has_name)
+        }
+        Ok(_) => !named.is_empty(),
+        Err(_) => false,
+    }
+}
+
 fn network(container: &Object) -> Result<Option<Demand>, String> {
     let mode = text(container, "network");
     let is_mesos = text(container, "type").eq_ignore_ascii_case("MESOS");

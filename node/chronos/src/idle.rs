@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 use shoal_builtin::jobs::calendar;
 
+use crate::container::ignores_named_networks;
 use crate::job::{flag, list, text};
 use crate::schema::schema;
 use crate::secret;
@@ -15,7 +16,7 @@ pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let schema = schema();
     let unknown = given.keys().filter(|key| !schema.has_key(key));
     found.extend(unknown.map(|key| format!("{key} is not a known key")));
-    if is_said("untrustedClock") && text(given, "delivery") != "local" {
+    if is_said("untrustedClock") && !text(given, "delivery").eq_ignore_ascii_case("local") {
         found.push("untrustedClock is for jobs whose delivery is 'local'".to_owned());
     }
     let container = given.get("container").filter(|value| value.is_object());
@@ -23,6 +24,14 @@ pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let is_bare = |container: &Value| container["image"].as_str().unwrap_or_default() == "";
     if container.is_some_and(is_bare) && !has_secrets {
         found.push("container does nothing without an image".to_owned());
+    }
+    if container
+        .and_then(Value::as_object)
+        .is_some_and(ignores_named_networks)
+    {
+        let why =
+            "container.networkName and networkInfos are not joined; set container.network to USER";
+        found.push(why.to_owned());
     }
     if flag(given, "shell", true) && !list(given, "arguments").is_empty() {
         let why = "arguments do nothing where a shell runs the command: they belong into command";
@@ -68,6 +77,15 @@ mod tests {
         assert_eq!(idle.len(), begins.len(), "{idle:?}");
         for (found, begin) in idle.iter().zip(begins) {
             assert!(found.starts_with(begin), "{found}");
+        }
+    }
+
+    #[test]
+    fn a_named_network_that_is_not_joined_is_reported() {
+        for (mode, notes) in [("", 1), ("BRIDGE", 1), ("USER", 0)] {
+            let container = json!({ "image": "b", "network": mode, "networkName": "lab" });
+            let job = json!({ "name": "a", "command": "x", "container": container });
+            assert_eq!(idle(job.as_object().unwrap()).len(), notes, "{mode}");
         }
     }
 

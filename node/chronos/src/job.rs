@@ -258,7 +258,9 @@ fn one_of<T: Copy>(
     if word.is_empty() {
         return Ok(None);
     }
-    let found = known.iter().find(|(own, _)| *own == word);
+    let found = known
+        .iter()
+        .find(|(own, _)| own.eq_ignore_ascii_case(&word));
     let words = || known.iter().map(|(own, _)| *own).collect::<Vec<_>>();
     match found {
         Some((_, value)) => Ok(Some(*value)),
@@ -721,7 +723,7 @@ mod tests {
             given[key] = value;
             job(given, Dialect::Three).map(|job| job.spec.delivery)
         };
-        assert_eq!(local("overlap", json!("queue")), Ok(Delivery::Local));
+        assert_eq!(local("overlap", json!("Queue")), Ok(Delivery::Local));
         assert!(local("concurrent", json!(true)).is_err());
         assert!(local("parents", json!(["b"])).is_err());
         assert!(local("async", json!(true)).is_err());
