@@ -215,7 +215,17 @@ fn run_now(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<(),
         true => request.arguments = Some(flags.arguments.join(" ")),
         false => request.argv.clone_from(&flags.arguments),
     }
-    client.post(&format!("/shoal/v1/jobs/{job}/run"), &json!(request))?;
+    let sent = client.post(&format!("/shoal/v1/jobs/{job}/run"), &json!(request));
+    sent.map_err(
+        |failure| match failure.error.contains("unknown field `argv`") {
+            true => Failure::new(
+                Exit::Failed,
+                "the master is too old to pass these arguments as typed",
+                "upgrade it, or pass quoted shell text with --shell",
+            ),
+            false => failure,
+        },
+    )?;
     // The answer says only that it was heard.
     let after = client.get(&runs).unwrap_or_default();
     if let Some(why) = left_out(&before, &after) {
