@@ -7,6 +7,7 @@ use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use rustix::fs::Mode;
 
@@ -24,12 +25,19 @@ pub fn prepare(data: &Path) {
     if let Err(error) = open_data(data, 0o755 & !umask.bits()) {
         tracing::warn!(data = %data.display(), %error, "cannot give the users of tasks access to their sandboxes");
     }
-    if let Some(directory) = closed_ancestor(data) {
-        tracing::warn!(
-            directory = %directory.display(),
-            "tasks of other users than root cannot use $MESOS_SANDBOX: run `chmod o+x` on the directory, or move `data`"
-        );
-    }
+}
+
+/// Warns if a task that is not root cannot reach `data`. It checks only for the first such task.
+pub(super) fn warn_if_unreachable(data: &Path) {
+    static CHECKED: Once = Once::new();
+    CHECKED.call_once(|| {
+        if let Some(directory) = closed_ancestor(data) {
+            tracing::warn!(
+                directory = %directory.display(),
+                "non-root tasks cannot use $MESOS_SANDBOX: run `chmod o+x` on the directory, or move `data`"
+            );
+        }
+    });
 }
 
 /// The first directory above `data` that other users cannot pass through.

@@ -513,6 +513,9 @@ impl Workshop {
             made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
         }
         volumes.extend(shared);
+        if identity.is_some() {
+            access::warn_if_unreachable(&self.sandboxes.root);
+        }
         if identity.is_some() || spawn.task.task.is_executor() {
             for target in volumes.iter().map(PathBuf::as_path).chain([sandbox]) {
                 let opened = access::open_way(&self.sandboxes.root, target);
