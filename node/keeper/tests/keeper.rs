@@ -256,15 +256,15 @@ fn orphans_are_reaped() {
     let keeper = Keeper::start();
     let gate = keeper.gate("gate");
     let mut client = keeper.subscribe();
-    let script = "setsid sh -c 'echo $$ > orphan; echo > ready; read x < gate' & read x < ready";
-    let ready = keeper.gate("ready");
-    keeper.spawn(&mut client, "t", &shell(&keeper, script));
-    assert_eq!(ended(&mut client, "t"), End::Code(0));
-    drop(ready);
+    let (_ready, _hold) = (keeper.gate("ready"), keeper.gate("hold"));
+    // The task keeps running, because its orphans are killed when it ends.
+    let orphan = "setsid sh -c 'echo $$ > orphan; echo > ready; read x < gate'";
+    let script = format!("({orphan} & read x < ready); read x < hold");
+    keeper.spawn(&mut client, "t", &shell(&keeper, &script));
+    keeper.until("the orphan is the keeper's", || keeper.children() == 2);
     let orphan: u32 = keeper.read("orphan").trim().parse().unwrap();
-    keeper.until("the orphan is the keeper's", || keeper.children() == 1);
     gate.open();
-    keeper.until("the orphan is reaped", || keeper.children() == 0);
+    keeper.until("the orphan is reaped", || keeper.children() == 1);
     assert!(!alive(orphan));
 }
 
