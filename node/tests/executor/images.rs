@@ -11,7 +11,7 @@ use shoal_images::{Place, Sources};
 use super::isolation::{isolated, launch, run_in, until};
 use super::*;
 
-/// Puts an image into a folder, as `docker save` writes it. The program `capable` gets `cap_net_bind_service=ep`.
+/// Puts an image into a directory, as `docker save` writes it. The program `capable` gets `cap_net_bind_service=ep`.
 fn save(folder: &Path, capable: Option<&str>) {
     let programs = ["/bin/sh", "/bin/cat", "/bin/grep", "/bin/sleep"];
     let needed = std::process::Command::new("ldd").args(programs).output();
