@@ -231,6 +231,9 @@ fn assert_contains(actual: &Value, recorded: &Value, path: &str, ignored: &[&str
         for (at, (item, recorded)) in items.iter().zip(recorded).enumerate() {
             assert_contains(item, recorded, &format!("{path}[{at}]"), ignored);
         }
+    } else if actual.is_u64() && recorded.is_f64() {
+        // `7` and `7.0` are the same JSON number.
+        assert_eq!(actual.as_f64(), recorded.as_f64(), "{path}");
     } else {
         assert_eq!(actual, recorded, "{path}");
     }
