@@ -259,15 +259,14 @@ fn a_name_that_a_living_node_has_is_refused() {
 
 #[test]
 fn the_unit_for_systemd_starts_a_node() {
-    let unit =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/how-to/shoal.service");
+    let unit = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/shoal.service");
     let unit = std::fs::read_to_string(unit).expect("the unit is there");
     let place = Place::new("n", "");
     let file = place.file().display().to_string();
     let mut ran = 0;
     for line in unit.lines().filter(|line| line.starts_with("Exec")) {
         let (_, command) = line.split_once('=').expect("a key has a value");
-        let Some(arguments) = command.strip_prefix("/usr/local/bin/shoal ") else {
+        let Some(arguments) = command.strip_prefix("/usr/bin/shoal ") else {
             assert_eq!(command, "/bin/kill -HUP $MAINPID");
             continue;
         };
@@ -287,11 +286,8 @@ fn the_unit_for_systemd_starts_a_node() {
     assert_eq!(ran, 3, "it checks, starts and reloads: {unit}");
 
     let copy = place.data().with_file_name("shoal.service");
-    std::fs::write(
-        &copy,
-        unit.replace("/usr/local/bin/shoal", crate::process::SHOAL),
-    )
-    .expect("it can be written");
+    std::fs::write(&copy, unit.replace("/usr/bin/shoal", crate::process::SHOAL))
+        .expect("it can be written");
     let verified = std::process::Command::new("systemd-analyze")
         .arg("verify")
         .arg(&copy)
