@@ -9,4 +9,5 @@ pub mod limits;
 pub mod metrics;
 pub mod notify;
 pub mod outputs;
+pub mod records;
 pub mod status_cache;

@@ -92,3 +92,5 @@ pub struct Bound {
     /// More than this never.
     pub most: usize,
 }
+/// Attempts to commit a transaction of records while other masters commit theirs.
+pub const RECORD_ATTEMPTS: usize = 32;

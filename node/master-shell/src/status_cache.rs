@@ -5,10 +5,11 @@ use std::sync::{Arc, RwLock};
 use shoal_api::Timestamp;
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
-use shoal_master::{Leadership, MasterInfo};
+use shoal_master::{Leadership, MasterInfo, State};
 use tokio::sync::watch;
 
 use crate::events::ring::Ring;
+use crate::records::AppliedRecords;
 
 /// The board. Written by the drives, read by anybody; each reading is of one moment.
 #[derive(Debug)]
@@ -21,6 +22,7 @@ pub struct Board {
     elected: RwLock<Option<Timestamp>>,
     events: Ring,
     disk_full: watch::Sender<bool>,
+    records: watch::Sender<AppliedRecords>,
 }
 
 impl Board {
@@ -35,6 +37,7 @@ impl Board {
             elected: RwLock::default(),
             events: Ring::default(),
             disk_full: watch::Sender::new(false),
+            records: watch::Sender::default(),
         }
     }
 
@@ -51,6 +54,23 @@ impl Board {
     /// Sets [`Board::is_disk_full`].
     pub fn set_disk_full(&self, is_full: bool) {
         self.disk_full.send_replace(is_full);
+    }
+
+    /// Follows the records as the master on this node applies them. They can lag behind the leader's.
+    pub fn watch_records(&self) -> watch::Receiver<AppliedRecords> {
+        self.records.subscribe()
+    }
+
+    /// Publishes the records of a state, if they have changed.
+    pub fn set_records(&self, state: &State) {
+        let version = (state.incarnation(), state.records.revision());
+        self.records.send_if_modified(|shown| {
+            let is_changed = (shown.incarnation, shown.records.revision()) != version;
+            if is_changed {
+                (shown.incarnation, shown.records) = (version.0, state.records.clone());
+            }
+            is_changed
+        });
     }
 
     /// Recent events of the ledger, as the master on this node applied it.

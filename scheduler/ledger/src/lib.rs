@@ -1,5 +1,5 @@
 //! What a ledger is: entries of commands, tables that share structure between versions, a hash of
-//! the whole state, the window that applies a request once, and snapshots.
+//! the whole state, the window that applies a request once, snapshots, and a store of opaque records.
 //!
 //! What deliberately does not live here: any module (agents, offers, services, jobs), which knows
 //! its own commands and rows; consensus, which decides the order of entries; and the disk.
@@ -12,6 +12,7 @@ pub mod limits;
 pub mod module;
 pub mod outcomes;
 pub mod proto;
+pub mod records;
 pub mod snapshot;
 pub mod sorted;
 pub mod table;

@@ -78,6 +78,7 @@ impl Master {
             | Outcome::RunCreated(_)
             | Outcome::Deployed(_)
             | Outcome::JobsChanged(_)
+            | Outcome::RecordsChanged(_)
             | Outcome::RunKilled(_)
             | Outcome::SlotsTaken
             | Outcome::Charter

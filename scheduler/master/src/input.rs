@@ -147,6 +147,8 @@ pub enum Request {
     OrderAgent(AgentOrder),
     /// Start a migrating drain or a rebalance, for an operator.
     Drain(crate::drains::DrainCommand),
+    /// Commit a transaction of records.
+    ChangeRecords(shoal_ledger::records::Transaction),
     /// Change quotas of roles, for an operator.
     ChangeQuotas(QuotaChange),
     /// Plan a maintenance of machines, begin it or end it, for an operator.
@@ -283,6 +285,9 @@ pub enum Refused {
     /// send this to each other.
     #[error("the disk is full on {0}, so no majority of masters can write; free space there")]
     QuorumDiskFull(Arc<str>),
+    /// The records changed after the transaction read them.
+    #[error("another request changed the same records; retry")]
+    Conflict,
 }
 
 impl Refused {
@@ -314,6 +319,7 @@ impl Refused {
             | Refused::NeedsLevel(_)
             | Refused::StalledByFullDisk(_)
             | Refused::QuorumDiskFull(_)
+            | Refused::Conflict
             | Refused::Quorum(_) => false,
         }
     }

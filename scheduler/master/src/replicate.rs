@@ -408,6 +408,8 @@ fn answer_of(outcome: Outcome) -> Answer {
         Outcome::Deployed(Ok(None)) | Outcome::JobsChanged(Ok(())) => Answer::Done,
         Outcome::JobsChanged(Err(refusal)) => Answer::Refused(Refused::Job(refusal)),
         Outcome::Deployed(Err(refusal)) => Answer::Refused(Refused::Service(refusal)),
+        Outcome::RecordsChanged(true) => Answer::Done,
+        Outcome::RecordsChanged(false) => Answer::Refused(Refused::Conflict),
         Outcome::SlotsTaken | Outcome::Malformed => {
             Answer::Refused(Refused::Offers(shoal_offers::Refusal::Malformed))
         }

@@ -69,6 +69,7 @@ impl Master {
             }
             Request::OrderAgent(order) => self.order(ask, OffersCommand::AgentOrdered(order)),
             Request::Drain(command) => self.founded(ask, LedgerCommand::Drains(command)),
+            Request::ChangeRecords(writes) => self.founded(ask, LedgerCommand::Records(writes)),
             Request::ChangeQuotas(change) => self.order(ask, OffersCommand::QuotasChanged(change)),
             Request::Maintain(order) => {
                 let command = MaintenanceCommand::Ordered(order);

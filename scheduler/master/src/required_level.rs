@@ -28,7 +28,7 @@ impl LedgerCommand {
             LedgerCommand::Jobs(command) => of_jobs(command),
             LedgerCommand::Charter(command) => of_charter(command),
             LedgerCommand::LevelRaised(level) => *level,
-            LedgerCommand::Drains(_) => FormatLevel(2),
+            LedgerCommand::Drains(_) | LedgerCommand::Records(_) => FormatLevel(2),
         }
     }
 }

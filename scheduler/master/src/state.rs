@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use prost::Message;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shoal_api::call::Filters;
@@ -19,6 +20,7 @@ use shoal_api::{
 };
 use shoal_builtin::{Jobs, JobsCommand, Runs, RunsCommand, Services, ServicesCommand};
 use shoal_ledger::hash::append_postcard;
+use shoal_ledger::records::{Records, Transaction};
 use shoal_ledger::{
     Admission, Command, DecodeError, Entry, Header, Module, ModuleNumber, Outcomes, Snapshot,
     SnapshotError, StateHash, Violation, Writer,
@@ -57,6 +59,8 @@ pub enum LedgerCommand {
     LevelRaised(FormatLevel),
     /// Migrating drains and rebalancing.
     Drains(DrainCommand),
+    /// Certificates, tokens and secrets.
+    Records(Transaction),
 }
 
 impl LedgerCommand {
@@ -76,6 +80,9 @@ impl LedgerCommand {
             Charter::NUMBER => decoded(level, body).map(LedgerCommand::Charter),
             Format::NUMBER => Format::decode(body).map(LedgerCommand::LevelRaised),
             Drains::NUMBER => DrainCommand::decode(body).map(LedgerCommand::Drains),
+            Records::NUMBER => Transaction::decode(body.clone())
+                .ok()
+                .map(LedgerCommand::Records),
             ModuleNumber(_) => None,
         };
         // The release of that level cannot decode a newer command, and all replicas must agree.
@@ -115,6 +122,7 @@ impl LedgerCommand {
             LedgerCommand::Charter(command) => (Charter::NUMBER, encoded(&command)),
             LedgerCommand::LevelRaised(level) => (Format::NUMBER, Format::encode(level)),
             LedgerCommand::Drains(command) => (Drains::NUMBER, command.encode()),
+            LedgerCommand::Records(writes) => (Records::NUMBER, writes.encode_to_vec().into()),
         }
     }
 }
@@ -154,6 +162,8 @@ pub enum Outcome {
     Deployed(Result<Option<Deployed>, ServiceRefusal>),
     /// Jobs were changed, or not.
     JobsChanged(Result<(), JobRefusal>),
+    /// Whether a transaction of records was applied.
+    RecordsChanged(bool),
 }
 
 /// One applied command.
@@ -188,6 +198,8 @@ pub struct State {
     pub jobs: Jobs,
     /// Migrating drains.
     pub drains: Drains,
+    /// Certificates, tokens and secrets.
+    pub records: Records,
     format: Format,
     outcomes: Outcomes,
     pub(crate) plants: Plants,
@@ -245,6 +257,7 @@ impl State {
             .with(self.jobs.hash())
             .with(self.format.hash())
             .with(self.drains.hash())
+            .with(self.records.hash())
             .with(self.outcomes.hash())
     }
 
@@ -267,6 +280,7 @@ impl State {
         self.jobs.check()?;
         self.format.check()?;
         self.check_drains()?;
+        self.records.check()?;
         self.outcomes.check()
     }
 
@@ -340,6 +354,7 @@ impl State {
         self.charter.write(&mut writer);
         self.format.write(&mut writer);
         self.drains.write(&mut writer);
+        self.records.write(&mut writer);
         writer.finish(self.hash())
     }
 
@@ -359,6 +374,7 @@ impl State {
             jobs: Jobs::read(&mut snapshot)?,
             charter: Charter::read(&mut snapshot)?,
             drains: Drains::read(&mut snapshot)?,
+            records: Records::read(&mut snapshot)?,
             plants,
             scratch: Vec::new(),
             room: BytesMut::new(),
@@ -498,6 +514,9 @@ impl Join<'_> {
             }
             Some(LedgerCommand::Jobs(command)) => self.apply_jobs(command),
             Some(LedgerCommand::Drains(command)) => self.apply_drains(command),
+            Some(LedgerCommand::Records(writes)) => {
+                Outcome::RecordsChanged(self.state.records.apply(writes))
+            }
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
             Some(LedgerCommand::LevelRaised(level)) => {
                 self.state.format.raise(level);

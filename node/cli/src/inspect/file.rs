@@ -249,6 +249,8 @@ fn module(section: SectionId) -> &'static str {
         "format"
     } else if number == shoal_master::drains::Drains::NUMBER {
         "drains"
+    } else if number == shoal_ledger::records::Records::NUMBER {
+        "records"
     } else if number == Outcomes::NUMBER {
         "outcomes"
     } else {

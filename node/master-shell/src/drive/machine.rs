@@ -345,6 +345,7 @@ impl Machine {
             let Some(output) = output else { break };
             self.carry_out(output);
         }
+        self.board.set_records(self.master.state());
         self.send_raft();
         let letters = match self.end {
             Some(_) => self.letters.all(),

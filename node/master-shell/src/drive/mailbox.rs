@@ -207,6 +207,8 @@ impl<T> Inbound<T> {
 pub struct Mailbox {
     mail: mpsc::Sender<Mail>,
     conns: Arc<AtomicU64>,
+    /// Held during each [`crate::records::update`].
+    pub(crate) record_writers: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The machine's side.
@@ -226,6 +228,7 @@ pub fn mailbox() -> (Mailbox, mpsc::UnboundedSender<Reply>, Waiting) {
     let mailbox = Mailbox {
         mail,
         conns: Arc::new(AtomicU64::new(1)),
+        record_writers: Arc::default(),
     };
     let waiting = Waiting {
         mail: waiting,
