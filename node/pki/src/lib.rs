@@ -1,0 +1,27 @@
+//! The keys and certificates of a TLS cluster: its CA, node identities, sealed values, and each node's trust store.
+//!
+//! This crate opens no socket. `docs/internals/security.md` describes the design.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod authority;
+pub mod bundle;
+pub mod certificate;
+pub mod cluster_key;
+mod error;
+pub mod founding;
+pub mod limits;
+pub mod records;
+pub mod store;
+pub mod token;
+
+pub use authority::{Authority, Ca};
+pub use bundle::Bundle;
+pub use certificate::{CertificateInfo, NodeIdentity, NodeKey};
+pub use cluster_key::ClusterKey;
+pub use error::PkiError;
+pub use store::TrustStore;
+
+#[cfg(test)]
+mod tests;
