@@ -15,3 +15,4 @@ pub mod facts;
 pub mod limits;
 pub mod node;
 pub mod reload;
+mod security;

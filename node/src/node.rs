@@ -35,6 +35,7 @@ use shoal_master_shell::outputs;
 use shoal_master_shell::status_cache::Board;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
+use shoal_pki::TrustStore;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_mesos::agent::relayed;
@@ -43,7 +44,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::{dispatch, duplicate, facts, limits};
+use crate::{dispatch, duplicate, facts, limits, security};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -51,19 +52,20 @@ use crate::{dispatch, duplicate, facts, limits};
 /// # Errors
 /// What keeps it from running.
 pub async fn run(
-    config: NodeConfig,
+    mut config: NodeConfig,
     lifeline: Option<OwnedFd>,
     mut stop: Stop,
     reload: impl FnOnce(Gossip, Handlers, Arc<Keys>),
 ) -> Result<(), Failure> {
     descriptors::raise();
     let isolation = isolation(&config)?;
+    let trust = security::open(&mut config)?;
     let found = keyring::find(&config.data, &config.keys)?;
     tokio::select! {
         checked = duplicate::refuse(&config, found.secrecy.clone()) => checked?,
         () = stop.wanted() => return Ok(()),
     }
-    let (mut node, handlers) = Node::open(config, isolation, found).await?;
+    let (mut node, handlers) = Node::open(config, isolation, found, trust).await?;
     shoal_telemetry::log::file::start(&facts::log_dir(&node.config));
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
     let outcome = node.live(lifeline, stop).await;
@@ -193,6 +195,7 @@ impl Node {
         config: NodeConfig,
         isolation: Arc<Isolation>,
         found: keyring::Found,
+        trust: Option<TrustStore>,
     ) -> Result<(Node, Handlers), Failure> {
         shoal_telemetry::metrics::registry();
         let started = clock::calendar();
@@ -204,7 +207,7 @@ impl Node {
         introduce_metrics(&config);
         let seed = entropy::draw().map_err(|error| refused(&error))?;
         let dice = Dice::new((seed >> 64) as u64 ^ seed as u64);
-        let me = introduce(&config, &data);
+        let me = introduce(&config, &data, trust);
         let socket = gossip::bind(config.gossip);
         let socket = socket.map_err(|error| cannot_listen("--gossip", config.gossip, &error))?;
         let peer = match config.roles.master {
@@ -230,6 +233,9 @@ impl Node {
         } = start_gossip(socket, told, given, &config)?;
         let (leave, leaving) = stop::pair();
         let api = new_api(&config, &isolation, started, &gossip, &keys, leave);
+        if let Some(trust) = &me.trust {
+            api.trust.get_or_init(|| trust.clone());
+        }
         let listeners = serve(http, agent_http, &api);
         answer_names(names, &config, &api);
         tokio::spawn(show_members(gossip.watch_members(), Arc::clone(&api)));
@@ -360,6 +366,7 @@ impl Node {
         let cluster = found.cluster;
         // Set once; a second value would be another cluster's, which the data refuses.
         let _known = self.me.cluster.set(cluster);
+        let (security, for_security) = mpsc::channel(limits::PEER_HANDSHAKES);
         let parts = MasterParts {
             settings: self.config.master_settings(),
             me: &self.me,
@@ -371,12 +378,14 @@ impl Node {
             changes,
             gossip: self.gossip.clone(),
             tunnels: self.api.tunnels.clone(),
+            security,
         };
         let running = drive::start(parts)?;
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }
         self.start_leader_tasks(&running.mailbox, &stop);
+        security::start_master(&self.api, &running.mailbox, for_security, &stop);
         let started = self.api.board.started();
         let tags = tags::of(
             &self.config.advertised(),
@@ -557,7 +566,7 @@ fn introduce_metrics(config: &NodeConfig) {
     });
 }
 
-fn introduce(config: &NodeConfig, data: &DataDirectory) -> Identity {
+fn introduce(config: &NodeConfig, data: &DataDirectory, trust: Option<TrustStore>) -> Identity {
     let identity = data.identity();
     let cluster = OnceLock::new();
     if let Some(known) = identity.cluster {
@@ -571,6 +580,7 @@ fn introduce(config: &NodeConfig, data: &DataDirectory) -> Identity {
         name: config.name.clone(),
         cluster: Arc::new(cluster),
         level: shoal_peer::SharedLevel::new(identity.level),
+        trust,
     }
 }
 

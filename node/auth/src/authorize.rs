@@ -128,6 +128,8 @@ impl Policy {
                 self.ask(List::RegisterAgents, None, Object::Everything)
             }
             Action::Connect(Purpose::Raft | Purpose::Forward | Purpose::Bootstrap) => Ok(()),
+            // These are authenticated by a certificate or a join token.
+            Action::Connect(Purpose::Enroll | Purpose::Trust | Purpose::Secrets) => Ok(()),
             Action::Ruled(list) => self.ask(list, caller.principal.as_ref(), object),
         }
     }

@@ -15,16 +15,25 @@ pub enum Purpose {
     Bootstrap,
     /// What a master asks an agent, which opened it for that.
     Tunnel,
+    /// A machine with a join token requests its first certificate.
+    Enroll,
+    /// A node follows the bundle, and renews its certificate.
+    Trust,
+    /// An agent fetches the secrets of its tasks.
+    Secrets,
 }
 
 impl Purpose {
     /// All of them.
-    pub const ALL: [Purpose; 5] = [
+    pub const ALL: [Purpose; 8] = [
         Purpose::Raft,
         Purpose::Forward,
         Purpose::Session,
         Purpose::Bootstrap,
         Purpose::Tunnel,
+        Purpose::Enroll,
+        Purpose::Trust,
+        Purpose::Secrets,
     ];
 
     /// The number in a handshake.
@@ -35,6 +44,9 @@ impl Purpose {
             Purpose::Session => 3,
             Purpose::Bootstrap => 4,
             Purpose::Tunnel => 5,
+            Purpose::Enroll => 6,
+            Purpose::Trust => 7,
+            Purpose::Secrets => 8,
         }
     }
 
@@ -46,6 +58,9 @@ impl Purpose {
             Purpose::Session => "session",
             Purpose::Bootstrap => "bootstrap",
             Purpose::Tunnel => "tunnel",
+            Purpose::Enroll => "enroll",
+            Purpose::Trust => "trust",
+            Purpose::Secrets => "secrets",
         }
     }
 

@@ -233,6 +233,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
         name: Name::new("bench").expect("the name is well formed"),
         cluster,
         level: Default::default(),
+        trust: None,
     }
 }
 

@@ -46,6 +46,7 @@ impl Guest {
             name: Name::new("bench").expect("the name is well formed"),
             cluster: no_cluster(),
             level: Default::default(),
+            trust: None,
         };
         Ok(Guest {
             identity,
@@ -159,6 +160,7 @@ impl Played {
             name: Name::new(&format!("bench-{number}")).expect("the name is well formed"),
             cluster: no_cluster(),
             level: Default::default(),
+            trust: None,
         };
         Ok(Played {
             identity,

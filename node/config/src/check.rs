@@ -20,7 +20,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     // Nobody is told where DNS is answered.
     let dns = settings.dns.map(|address| ("dns", address));
     let all: Vec<(&'static str, SocketAddr)> = listeners.iter().copied().chain(dns).collect();
-    if !settings.insecure {
+    if !settings.insecure && !settings.tls {
         // Whoever has no key can do nothing on the gossip's port, if all must have one.
         let sealed = settings.gossip_encryption.0 == Policy::Required;
         let mut reachable = all.clone();

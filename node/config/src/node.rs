@@ -132,6 +132,8 @@ pub struct NodeConfig {
     pub keys: keyring::Given,
     /// Whether strangers may reach it.
     pub insecure: bool,
+    /// Whether it uses its trust store.
+    pub tls: bool,
 }
 
 impl NodeConfig {
@@ -240,6 +242,7 @@ impl NodeConfig {
             rejoin_after_leave: settings.rejoin_after_leave,
             keys,
             insecure: settings.insecure,
+            tls: settings.tls,
         })
     }
 }

@@ -83,6 +83,25 @@ impl Connection {
         Ok(self)
     }
 
+    /// Sends one protobuf message as a frame.
+    ///
+    /// # Errors
+    /// The connection broke.
+    pub async fn send(&mut self, message: &impl Message) -> io::Result<()> {
+        let mut payloads = vec![message.encode_to_vec().into()];
+        self.writer.write(&mut payloads).await
+    }
+
+    /// Receives one protobuf message. Safe to cancel.
+    ///
+    /// # Errors
+    /// The connection closed or broke, or the frame is not such a message.
+    pub async fn receive<M: Message + Default>(&mut self) -> Result<M, ReadError> {
+        let payload = self.reader.next().await?;
+        let payload = payload.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        M::decode(payload).map_err(|_| ReadError::Malformed)
+    }
+
     /// The bare connection, for what is no frames.
     ///
     /// # Errors

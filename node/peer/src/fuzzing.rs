@@ -26,6 +26,7 @@ fn me(node: u128) -> Identity {
         name: Name::new("n1").expect("a name"),
         cluster,
         level: Default::default(),
+        trust: None,
     }
 }
 

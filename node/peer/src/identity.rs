@@ -6,6 +6,7 @@ use bytes::Bytes;
 use shoal_api::{ClusterId, Generation, Name, NodeId, Protocol, RaftId};
 use shoal_auth::purpose::Purpose;
 use shoal_host::roles::NodeRoles;
+use shoal_pki::{CertificateInfo, TrustStore};
 
 use crate::frame::{Handshake, MAGIC, PROTOCOL_MAX};
 use crate::level::SharedLevel;
@@ -27,6 +28,8 @@ pub struct Identity {
     pub cluster: Arc<OnceLock<ClusterId>>,
     /// The format level of its ledger.
     pub level: SharedLevel,
+    /// Its certificate and trusted CAs, if it uses TLS.
+    pub trust: Option<TrustStore>,
 }
 
 impl Identity {
@@ -74,6 +77,11 @@ pub struct PeerIdentity {
     pub cluster: Option<ClusterId>,
     /// The newest protocol that both ends speak.
     pub protocol: Protocol,
+    /// The certificate whose key it proved to hold. `None` on a plain connection and for [`Purpose::Enroll`].
+    pub certificate: Option<CertificateInfo>,
+    /// Whether that certificate is unexpired and signed by a trusted CA. Only [`Purpose::Trust`] admits one that is
+    /// not, and its service must then compare the key with the node's record.
+    pub is_verified: bool,
 }
 
 /// Why a handshake is refused. The connection is closed.
@@ -172,6 +180,8 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
         raft: (handshake.raft_id != 0).then_some(RaftId(handshake.raft_id)),
         roles: NodeRoles::from_bits(handshake.roles),
         name: Name::new(&handshake.name).ok(),
+        certificate: None,
+        is_verified: false,
         cluster,
         protocol: Protocol(max.min(PROTOCOL_MAX)),
     })
@@ -195,6 +205,7 @@ pub mod tests {
             name: Name::new(&format!("n{node}")).unwrap(),
             cluster: id,
             level: SharedLevel::default(),
+            trust: None,
         }
     }
 

@@ -28,7 +28,11 @@ impl SharedLevel {
                 let level = FormatLevel(self.0.load(Ordering::Relaxed));
                 level.max(FormatLevel::FIRST).protocol()
             }
-            Purpose::Session | Purpose::Tunnel => Protocol::FIRST,
+            Purpose::Session
+            | Purpose::Tunnel
+            | Purpose::Enroll
+            | Purpose::Trust
+            | Purpose::Secrets => Protocol::FIRST,
         }
     }
 }

@@ -20,7 +20,11 @@ fn agent(roles: NodeRoles) -> bool {
     roles.agent
 }
 
-const TABLE: [Rule; 5] = [
+fn any(_: NodeRoles) -> bool {
+    true
+}
+
+const TABLE: [Rule; 8] = [
     Rule {
         purpose: Purpose::Raft,
         dials: master,
@@ -43,6 +47,21 @@ const TABLE: [Rule; 5] = [
     },
     Rule {
         purpose: Purpose::Tunnel,
+        dials: agent,
+        listens: master,
+    },
+    Rule {
+        purpose: Purpose::Enroll,
+        dials: any,
+        listens: master,
+    },
+    Rule {
+        purpose: Purpose::Trust,
+        dials: any,
+        listens: master,
+    },
+    Rule {
+        purpose: Purpose::Secrets,
         dials: agent,
         listens: master,
     },

@@ -1,6 +1,7 @@
 //! The `shoal` command line: reads flags, hands each command to its own file, maps the outcome to
 //! an exit code.
 
+pub mod cluster;
 pub mod config;
 pub mod direct;
 pub mod doctor;
@@ -101,6 +102,7 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Stats(flags) => top::stats(&client()?, form, flags),
         Command::Top(flags) => top::top(&client()?, form, flags),
         Command::Doctor(flags) => return doctor::run(&client()?, form, flags),
+        Command::Cluster { command } => return cluster::run(&client, form, command),
         Command::Config { command } => return config::run(form, command),
         Command::Dashboards(flags) => dashboards::write(flags),
         Command::Members(command) => members::run(&client()?, form, command),

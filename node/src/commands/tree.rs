@@ -22,6 +22,7 @@ use shoal_cli::trash::TrashCommand;
 use shoal_cli::upgrade::UpgradeCommand;
 use shoal_config::settings::flags::NodeFlags;
 
+use super::cluster::ClusterCommand;
 use super::config::ConfigCommand;
 use super::pages::{CompletionsFlags, ManFlags};
 use crate::dev::flags::DevFlags;
@@ -73,6 +74,12 @@ pub struct Flags {
 pub enum Command {
     /// Run one node of a cluster.
     Node(Box<NodeFlags>),
+    /// Create, join and manage a secure cluster.
+    Cluster {
+        /// What to do.
+        #[command(subcommand)]
+        command: ClusterCommand,
+    },
     /// Run a whole cluster on this machine, for development.
     Dev(DevFlags),
     /// Serve the web service of `shoal dev --demo`.

@@ -116,6 +116,7 @@ fn identity(node: u128, roles: u32) -> Identity {
         name: Name::new(&format!("n{node}")).unwrap(),
         cluster,
         level: Default::default(),
+        trust: None,
     }
 }
 

@@ -280,6 +280,7 @@ mod tests {
         ("gossip_key", "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="),
         ("gossip_key_file", "/k"),
         ("insecure", "true"),
+        ("tls", "true"),
         ("tags", "db=mongo,rack=a"),
         ("event_handlers", "user:deploy=/bin/true"),
         ("replay_events", "true"),

@@ -232,6 +232,8 @@ settings! {
         "a file with keys of the cluster, the one to seal with first; a node that keeps keys already takes those that are new beside one that it knows, to open with";
     insecure: bool, Value("false"), Restart,
         "allow listening on addresses that other machines can reach, without authentication";
+    tls: bool, Value("false"), Restart,
+        "use the certificate from `shoal cluster init` or `shoal cluster join` on every port, and require API tokens";
     tags: GivenTags, Unset("none"), Live,
         "tags that other members find the node by; `shoal tags` changes them while it runs";
     event_handlers: Vec<HandlerSpec>, Unset("none"), Live,

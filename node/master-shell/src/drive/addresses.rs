@@ -179,6 +179,7 @@ mod tests {
             name: Name::new("me").unwrap(),
             cluster: Arc::new(OnceLock::new()),
             level: Default::default(),
+            trust: None,
         };
         Addresses::new(me, Handle::current(), mpsc::channel(1).0)
     }

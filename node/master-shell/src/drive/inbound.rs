@@ -24,6 +24,7 @@ pub async fn serve(
     mailbox: Mailbox,
     tunnels: Tunnels,
     masters: Handle,
+    security: mpsc::Sender<Connection>,
 ) {
     let here = Handle::current();
     while let Some(connection) = accepted.recv().await {
@@ -31,6 +32,11 @@ pub async fn serve(
         let runtime = match connection.purpose {
             Purpose::Raft | Purpose::Forward => &masters,
             Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap => &here,
+            Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
+                // The connection closes if the services are not running or are behind. Its client retries.
+                drop(security.try_send(connection));
+                continue;
+            }
         };
         runtime.spawn(async move {
             let open = gauge(&catalogue::PEER_CONNECTIONS, &[connection.purpose.label()]);
@@ -42,6 +48,9 @@ pub async fn serve(
                 Purpose::Tunnel => tunnels.arrived(connection).await,
                 // A founded quorum has no promises to make.
                 Purpose::Bootstrap => {}
+                Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
+                    unreachable!("passed on above")
+                }
             }
             open.decrement(1.0);
         });

@@ -49,6 +49,8 @@ pub struct MasterParts<'a> {
     pub gossip: Gossip,
     /// Where connections of agents are waited for.
     pub tunnels: Tunnels,
+    /// Receives the connections for the security services.
+    pub security: mpsc::Sender<Connection>,
 }
 
 /// A running master.
@@ -110,7 +112,13 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         board: Arc::clone(&parts.board),
     };
     let ended = machine::start(runtime, parts_of_machine).map_err(refused)?;
-    let serving = inbound::serve(parts.connections, mailbox.clone(), parts.tunnels, masters);
+    let serving = inbound::serve(
+        parts.connections,
+        mailbox.clone(),
+        parts.tunnels,
+        masters,
+        parts.security,
+    );
     tokio::spawn(serving);
     tokio::spawn(inbound::links(events, mailbox.clone()));
     tokio::spawn(feed::run(parts.gossip, parts.changes, mailbox.clone()));

@@ -136,6 +136,7 @@ fn of_master(ours: &Ours) -> Wanted {
             MachineVerb::Up => List::StopMaintenances,
         }),
         Ours::Backup => part("backup"),
+        Ours::Security(_) => part("security"),
         Ours::UpgradeFinalize => part("quorum"),
         Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => part("quorum"),
     }

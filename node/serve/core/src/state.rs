@@ -13,6 +13,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
 use shoal_master_shell::status_cache::Board;
+use shoal_pki::TrustStore;
 use tokio::sync::Semaphore;
 
 use crate::facts::Facts;
@@ -35,6 +36,8 @@ pub struct Api {
     pub agent: OnceLock<Window>,
     /// The gossip's keys, from the start on.
     pub keys: OnceLock<Arc<Keys>>,
+    /// The node's certificate and bundle, if it uses TLS. Set before anything is served.
+    pub trust: OnceLock<TrustStore>,
     /// How the node was started.
     pub facts: Facts,
     /// Room for listings that are being written or sent.
@@ -74,6 +77,7 @@ impl Api {
             leave: OnceLock::new(),
             agent: OnceLock::new(),
             keys: OnceLock::new(),
+            trust: OnceLock::new(),
             facts,
             listings: Arc::new(Semaphore::new(limits::LISTINGS)),
             lines: lines::Lines::default(),

@@ -7,6 +7,7 @@ use shoal_mesos::operator::form::Form;
 use super::chronos::Chronos;
 use super::marathon::Marathon;
 use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
+use super::security::SecurityRoute;
 
 /// Which listener a request came in by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,6 +182,8 @@ pub enum Ours {
     Migrations,
     /// Spread the instances of services evenly.
     Rebalance,
+    /// Certificates, tokens, secrets, the audit log and scheduled backups.
+    Security(SecurityRoute),
     /// When machines are away.
     Maintenance,
     /// Order something of a machine.
@@ -424,6 +427,7 @@ impl Ours {
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
             Ours::Trash(_) => "trash",
+            Ours::Security(route) => route.label(),
             Ours::Backup => "backup",
             Ours::Upgrade | Ours::UpgradeFinalize => "upgrade",
             Ours::Quorum | Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => {
@@ -436,6 +440,7 @@ impl Ours {
     pub fn changes(&self) -> bool {
         match self {
             Ours::Deployments(which) => matches!(which, Deployments::Steer(..)),
+            Ours::Security(route) => route.changes(),
             Ours::Trash(route) => matches!(route, TrashRoute::Restore(_) | TrashRoute::Purge(_)),
             Ours::Runs
             | Ours::RunKill(_)

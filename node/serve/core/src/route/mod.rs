@@ -8,6 +8,7 @@ pub mod chronos;
 pub mod endpoint;
 pub mod marathon;
 pub mod orders;
+pub mod security;
 
 use chronos::Chronos;
 use marathon::{Marathon, PATTERNS};
@@ -141,9 +142,10 @@ pub fn paths() -> impl Iterator<Item = (Door, String)> {
     let of_agent = AGENT_ROUTES
         .iter()
         .map(|(path, _)| (Door::Agent, format!("/{path}")));
-    let ours = OURS
-        .iter()
-        .map(|(path, _)| (Door::Node, format!("/shoal/v1/{path}")));
+    let ours = OURS.iter().map(|(path, _)| path);
+    let ours = ours
+        .chain(security::ROUTES.iter().map(|(path, _)| path))
+        .map(|path| (Door::Node, format!("/shoal/v1/{path}")));
     let exact = EXACT
         .iter()
         .map(|(path, _)| (Door::Node, (*path).to_owned()));
@@ -328,9 +330,14 @@ fn maintain(verb: MachineVerb, machine: String) -> Endpoint {
 }
 
 fn shoal(rest: &str) -> Option<Endpoint> {
-    OURS.iter().find_map(|(pattern, endpoint)| {
-        let name = matched(pattern, rest)?;
-        Some(endpoint(decode(name)?))
+    let secure = || find(security::ROUTES, rest).map(|route| Endpoint::Ours(Ours::Security(route)));
+    find(OURS, rest).or_else(secure)
+}
+
+fn find<T>(routes: &[(&str, impl Fn(String) -> T)], path: &str) -> Option<T> {
+    routes.iter().find_map(|(pattern, make)| {
+        let name = matched(pattern, path)?;
+        Some(make(decode(name)?))
     })
 }
 

@@ -16,6 +16,7 @@ mod roles;
 mod rollouts;
 mod runs;
 mod scaling;
+mod security;
 mod targets;
 mod tasks;
 mod timeline;
@@ -149,6 +150,7 @@ impl Call<'_> {
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
             Ours::Trash(route) => self.trash(route).await,
+            Ours::Security(route) => self.security(route).await,
             Ours::Quorum => self.quorum().await,
             Ours::Backup => self.backup().await,
             Ours::QuorumRemove => self.quorum_remove().await,
@@ -285,7 +287,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         Refused::NoRoom | Refused::QuorumDiskFull(_) | Refused::StalledByFullDisk(_) => {
             "tasks keep running; `shoal doctor` on that master shows its free space, and SHOAL_ADDR takes several masters"
         }
-        Refused::Busy => "ask again in a moment",
+        Refused::Busy | Refused::Conflict => "ask again in a moment",
         Refused::Run(RunRefusal::TooMany(_)) => "wait until some of them have ended",
         Refused::NoSuchTask(_) => "`shoal tasks --all` lists tasks",
         Refused::TaskEnded(_) => "`shoal explain` tells how",
@@ -322,7 +324,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         Refused::Job(JobRefusal::NotFound(_)) => StatusCode::NOT_FOUND,
         Refused::Job(_) => StatusCode::BAD_REQUEST,
         Refused::Offers(_) | Refused::Quorum(_) | Refused::TaskEnded(_) => StatusCode::CONFLICT,
-        Refused::NeedsLevel(_) => StatusCode::CONFLICT,
+        Refused::NeedsLevel(_) | Refused::Conflict => StatusCode::CONFLICT,
     };
     reply::problem(status, refused.to_string(), "", hint)
 }

@@ -1,0 +1,12 @@
+//! The security services of a TLS cluster: what masters answer on the peer port, and what keeps each node's trust
+//! store current.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod limits;
+pub mod master;
+mod seed;
+mod serve;
+
+pub use serve::start;

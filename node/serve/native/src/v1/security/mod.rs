@@ -1,0 +1,57 @@
+//! Dispatches the security routes, and holds what their handlers share.
+
+mod audit;
+mod backups;
+mod cluster;
+mod join_tokens;
+mod secrets;
+mod tokens;
+
+use http::StatusCode;
+use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::{Records, Transaction};
+use shoal_master_shell::records;
+use shoal_pki::{ClusterKey, PkiError, TrustStore};
+use shoal_serve_core::route::security::SecurityRoute;
+
+use super::{Call, Outcome, refusal};
+
+impl Call<'_> {
+    pub(super) async fn security(&self, route: SecurityRoute) -> Outcome {
+        match route {
+            SecurityRoute::Cluster(route) => self.cluster(route).await,
+            SecurityRoute::JoinTokens(route) => self.join_tokens(route).await,
+            SecurityRoute::Tokens(route) => self.tokens(route).await,
+            SecurityRoute::Secrets(route) => self.secrets(route).await,
+            SecurityRoute::Audit => self.audit().await,
+            SecurityRoute::Backups => self.backups().await,
+        }
+    }
+
+    /// This master's trust store and the cluster key.
+    fn trust(&self) -> Result<(&TrustStore, &ClusterKey), Box<Reply>> {
+        let trust = self.api.trust.get();
+        let both = trust.and_then(|trust| Some((trust, trust.cluster_key()?)));
+        both.ok_or_else(|| {
+            let hint = "create a cluster with `shoal cluster init`, or migrate this one: docs/how-to/migrate-to-tls.md";
+            problem(StatusCode::CONFLICT, "this master does not use TLS", hint)
+        })
+    }
+
+    /// Changes the records; see [`records::update`].
+    async fn update_records<T>(
+        &self,
+        change: impl FnMut(&Records, &mut Transaction) -> Result<T, Box<Reply>>,
+    ) -> Result<T, Box<Reply>> {
+        let updated = records::update(self.master, change).await;
+        updated.map_err(|refused| Box::new(refusal(&refused)))?
+    }
+}
+
+fn problem(status: StatusCode, error: impl Into<String>, hint: &str) -> Box<Reply> {
+    Box::new(reply::problem(status, error.into(), "", hint))
+}
+
+fn pki_problem(error: PkiError) -> Box<Reply> {
+    problem(StatusCode::INTERNAL_SERVER_ERROR, error.to_string(), "")
+}
