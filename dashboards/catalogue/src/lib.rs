@@ -278,6 +278,14 @@ catalogue! {
         "Bytes free on the file system that holds the data of this node.";
     PROCESS_WRITTEN = Kind::Scraped, "shoal_process_written_bytes_total", [],
         "Bytes that this process had written to disks.";
+    CERTIFICATE_EXPIRY = Kind::Gauge, "shoal_certificate_expiry_timestamp_seconds", [],
+        "When this node's certificate expires, in seconds since 1970; 0 without TLS.";
+    CERTIFICATE_RENEWALS = Kind::Counter, "shoal_certificate_renewals_total", [],
+        "New certificates that this node has installed.";
+    CA_EXPIRY = Kind::Gauge, "shoal_ca_expiry_timestamp_seconds", [],
+        "When the cluster's CA expires, in seconds since 1970; 0 without TLS.";
+    TRUST_BUNDLE_AGE = Kind::Gauge, "shoal_trust_bundle_age_seconds", [],
+        "Seconds since a master with a quorum confirmed this node's trust bundle, or since the node started.";
     CONFIG_RELOADS = Kind::Counter, "shoal_config_reloads_total", ["outcome"],
         "How often the configuration was read again on HUP, by whether it was applied or refused.";
     CONFIG_WAITING = Kind::Gauge, "shoal_config_waiting_keys", [],

@@ -1,6 +1,7 @@
 //! The alerts, by what they watch.
 
 mod agents;
+mod certificates;
 mod gossip;
 mod ledger;
 mod nodes;
@@ -29,6 +30,7 @@ pub fn all() -> Vec<Group> {
         group("shoal-agents", agents::alerts()),
         group("shoal-gossip", gossip::alerts()),
         group("shoal-nodes", nodes::alerts()),
+        group("shoal-certificates", certificates::alerts()),
     ]
 }
 
