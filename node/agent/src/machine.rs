@@ -84,6 +84,8 @@ pub struct Agent {
     pub(crate) reads: usize,
     /// It was told that it is gone for ever: its tasks end, then it does.
     pub(crate) gone: Option<SessionRefusal>,
+    /// The cluster revoked this node.
+    pub(crate) evicted: bool,
     /// Whether it can write to its disk.
     pub(crate) room: Room,
     pub(crate) lending: Lending,
@@ -143,6 +145,7 @@ impl Agent {
             counters: Counters::default(),
             reads: 0,
             gone: None,
+            evicted: false,
             room: Room::Free,
             lending: Lending::default(),
             pins,
@@ -207,11 +210,13 @@ impl Agent {
                 piece,
             } => self.file_read(connection, request, piece),
             Input::VolumeTrashed(volume) => self.volume_trashed(volume),
+            Input::Evicted => self.evicted = true,
             Input::Shutdown { restarting } => {
                 self.stopping = true;
                 self.leave(restarting);
             }
         }
+        self.leave_if_evicted();
         self.end_if_over();
     }
 

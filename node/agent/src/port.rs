@@ -138,6 +138,8 @@ pub enum Input {
     },
     /// The answer to [`Output::TrashVolume`], once the move is on disk.
     VolumeTrashed(VolumeKey),
+    /// The cluster revoked this node: kill all tasks. [`Output::Fatal`] follows when none runs.
+    Evicted,
     /// Stop: tasks keep running. [`Output::Stopped`] follows once everything said is on disk.
     Shutdown {
         /// Ask the master to keep the lease for that much longer, at most 60 s.

@@ -517,6 +517,15 @@ impl Agent {
         self.attempt_failed();
     }
 
+    /// Treats an eviction like being marked gone, once the keeper has reported which tasks run.
+    pub(crate) fn leave_if_evicted(&mut self) {
+        if self.evicted && self.gone.is_none() && self.keeper != Keeper::Unheard {
+            let refusal = SessionRefusal::Invalid(Arc::from("its node was evicted"));
+            self.gone = Some(refusal.clone());
+            self.end_all(refusal);
+        }
+    }
+
     /// Nobody wants any more what it runs: everything is to end, each in its own time.
     fn end_all(&mut self, refusal: SessionRefusal) {
         self.output(Output::Session(SessionChange::Refused(refusal)));

@@ -266,6 +266,13 @@ impl Executor {
         });
     }
 
+    /// Kills all tasks because the cluster revoked this node, and waits until the agent has stopped.
+    pub async fn evict(&mut self) {
+        // The send fails only if the agent has stopped already.
+        drop(self.events.send(Input::Evicted).await);
+        drop(self.ended().await);
+    }
+
     /// Waits until it has stopped.
     ///
     /// # Errors

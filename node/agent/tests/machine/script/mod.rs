@@ -218,6 +218,7 @@ fn input(command: &str, words: &Words<'_>) -> Input {
             "readonly" => Room::ReadOnly,
             other => panic!("no such room: {other}"),
         }),
+        "evicted" => Input::Evicted,
         "shutdown" => Input::Shutdown {
             restarting: words.duration("restarting"),
         },
