@@ -95,7 +95,6 @@ impl Authority {
         let generation = self.cas.last().map_or(1, |ca| ca.generation + 1);
         let pair = KeyPair::generate()?;
         let mut params = params(&self.name_of(generation), now, limits::CA_LIFETIME)?;
-        params.not_before = OffsetDateTime::UNIX_EPOCH;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&pair)?.der().to_vec();
@@ -212,7 +211,8 @@ fn params(name: &str, now: Timestamp, lifetime: Duration) -> Result<CertificateP
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params.serial_number = Some(serial_number());
-    params.not_before = (now - limits::CERTIFICATE_BACKDATING).max(OffsetDateTime::UNIX_EPOCH);
+    // No client sees it as not yet valid, even if the clock of the issuing master is far ahead.
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.not_after = now + lifetime;
     params.use_authority_key_identifier_extension = true;
     Ok(params)

@@ -24,7 +24,7 @@ pub struct Bundle {
     /// The CAs, without their private keys.
     #[prost(message, required, tag = "3")]
     pub authority: Authority,
-    /// The gossip keys, 32 bytes each. The first one encrypts.
+    /// The gossip keys, 32 bytes each or empty; see [`GossipKeys::sealed`].
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub gossip_keys: Vec<Vec<u8>>,
     /// The ids of evicted nodes.

@@ -39,10 +39,13 @@ impl Founding {
         let cluster_key = ClusterKey::generate();
         let mut authority = Authority::create(&cluster_key, now)?;
         authority.permissive = permissive;
-        let sealed = vec![GossipKeys::generate(&cluster_key)];
+        let gossip = GossipKeys {
+            sealed: vec![GossipKeys::generate(&cluster_key)],
+            ..GossipKeys::default()
+        };
         let mut founding = Founding::on(Default::default(), cluster_key, authority, "admin", now);
         founding.seed.put(Authority::NAME, &founding.authority);
-        founding.seed.put(GossipKeys::NAME, &GossipKeys { sealed });
+        founding.seed.put(GossipKeys::NAME, &gossip);
         Ok(founding)
     }
 

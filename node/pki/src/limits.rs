@@ -6,8 +6,6 @@ const DAY: u64 = 24 * 60 * 60;
 
 /// How long a node's certificate is valid.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * DAY);
-/// How far a certificate is backdated, for clients whose clock is behind.
-pub const CERTIFICATE_BACKDATING: Duration = Duration::from_secs(DAY);
 /// How long a CA certificate is valid.
 pub const CA_LIFETIME: Duration = Duration::from_secs(3_650 * DAY);
 /// Host names and addresses in one certificate.

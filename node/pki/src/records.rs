@@ -38,6 +38,9 @@ pub struct NodeRecord {
     /// When it was evicted.
     #[prost(int64, optional, tag = "8")]
     pub evicted: Option<i64>,
+    /// Whether it is a master that the leader must remove from the quorum and then evict.
+    #[prost(bool, tag = "12")]
+    pub evicting: bool,
 }
 
 impl Record for NodeRecord {
@@ -136,9 +139,16 @@ impl ApiTokenRecord {
 /// The gossip keyring. There is one record, named [`GossipKeys::NAME`].
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct GossipKeys {
-    /// The keys, each sealed with the cluster key. The first one encrypts.
+    /// The keys, each sealed with the cluster key. The first one encrypts. An empty entry stands for the keys that
+    /// each node was configured with before a migration.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub sealed: Vec<Vec<u8>>,
+    /// Whether the last key encrypts from the next stage of a rotation on.
+    #[prost(bool, tag = "2")]
+    pub is_last_staged: bool,
+    /// Whether the next stage adds a new key.
+    #[prost(bool, tag = "3")]
+    pub rotation_queued: bool,
 }
 
 impl Record for GossipKeys {
@@ -160,7 +170,10 @@ impl GossipKeys {
     /// # Errors
     /// The cluster key is wrong.
     pub fn open(&self, key: &ClusterKey) -> Result<Vec<Vec<u8>>, PkiError> {
-        let open = |sealed: &Vec<u8>| Ok(key.open(GossipKeys::CONTEXT, sealed)?.to_vec());
+        let open = |sealed: &Vec<u8>| match sealed.is_empty() {
+            true => Ok(Vec::new()),
+            false => Ok(key.open(GossipKeys::CONTEXT, sealed)?.to_vec()),
+        };
         self.sealed.iter().map(open).collect()
     }
 }
