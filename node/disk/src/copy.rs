@@ -67,7 +67,7 @@ impl DataDirectory {
             .expect("there are fewer directories than numbers");
         fs::create_dir(&aside).map_err(io_error(folder, "create a directory for the old data"))?;
         // The identity moves last, so that a new node never inherits data.
-        for name in [MASTER, AGENT, HALTED, COPY, IDENTITY] {
+        for name in [MASTER, AGENT, "tls", HALTED, COPY, IDENTITY] {
             let moved = match fs::rename(folder.join(name), aside.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 moved => moved.and_then(|()| sync_folder(folder)),
