@@ -36,6 +36,7 @@ use shoal_master_shell::status_cache::Board;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
 use shoal_pki::TrustStore;
+use shoal_security::trust::Local;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_mesos::agent::relayed;
@@ -52,15 +53,15 @@ use crate::{dispatch, duplicate, facts, limits, security};
 /// # Errors
 /// What keeps it from running.
 pub async fn run(
-    mut config: NodeConfig,
+    config: NodeConfig,
     lifeline: Option<OwnedFd>,
     mut stop: Stop,
     reload: impl FnOnce(Gossip, Handlers, Arc<Keys>),
 ) -> Result<(), Failure> {
     descriptors::raise();
     let isolation = isolation(&config)?;
-    let trust = security::open(&mut config)?;
-    let found = keyring::find(&config.data, &config.keys)?;
+    let trust = security::open(&config)?;
+    let found = security::gossip_keys(&config, trust.as_ref())?;
     tokio::select! {
         checked = duplicate::refuse(&config, found.secrecy.clone()) => checked?,
         () = stop.wanted() => return Ok(()),
@@ -83,13 +84,14 @@ struct Started {
 /// Starts the gossip, and what answers for its keys.
 fn start_gossip(
     socket: gossip::Socket,
-    told: GossipConfig,
+    mut told: GossipConfig,
+    found: keyring::Found,
     given: Given,
     config: &NodeConfig,
 ) -> Result<Started, Failure> {
-    let secrecy = told.secrecy.clone();
+    told.secrecy = found.secrecy.clone();
     let running = gossip::start(socket, told, given).map_err(|error| refused(&error))?;
-    let keys = Arc::new(Keys::new(&config.data, secrecy, running.gossip.clone()));
+    let keys = Arc::new(Keys::new(&config.data, found, running.gossip.clone()));
     tokio::spawn(keyring::cluster::serve(
         running.inner,
         Arc::clone(&keys),
@@ -175,6 +177,8 @@ struct Node {
     api: Arc<Api>,
     gossip: Gossip,
     keys: Arc<Keys>,
+    /// Keeps the trust store current, if the node uses TLS.
+    local: Option<Local>,
     changes: Option<mpsc::Receiver<gossip::Change>>,
     peer: Option<TcpListener>,
     /// Somebody wants the node to leave.
@@ -203,7 +207,7 @@ impl Node {
         if config.roles.master {
             data.renew_voter(mint)?;
         }
-        let secrecy = found.keep(&config.data)?;
+        let found = found.keep(&config.data)?;
         introduce_metrics(&config);
         let seed = entropy::draw().map_err(|error| refused(&error))?;
         let dice = Dice::new((seed >> 64) as u64 ^ seed as u64);
@@ -223,14 +227,13 @@ impl Node {
         let memory = Memory::load(&config.data);
         let mut told = gossip_config(&config, &data, &me, started, &dice)?;
         told.clocks = memory.clocks();
-        told.secrecy = secrecy;
         let mut given = memory.tags.clone();
         given.configure(config.tags.clone());
         let Started {
             gossip,
             changes,
             keys,
-        } = start_gossip(socket, told, given, &config)?;
+        } = start_gossip(socket, told, found, given, &config)?;
         let (leave, leaving) = stop::pair();
         let api = new_api(&config, &isolation, started, &gossip, &keys, leave);
         if let Some(trust) = &me.trust {
@@ -246,6 +249,7 @@ impl Node {
         tracing::info!(name = %config.name, id = %me.node, generation = me.generation.0,
             roles = %config.roles, "node started");
         let node = Node {
+            local: security::start_sync(&config, &me, &gossip, &keys, &dice),
             config,
             isolation,
             data,
@@ -287,6 +291,7 @@ impl Node {
         let peer = self.peer.take();
         let is_master = peer.is_some();
         let mut master_ended = !is_master;
+        let (local, data) = (self.local.clone(), self.config.data.clone());
         let master = async {
             match peer {
                 Some(peer) => self.live_as_master(peer, changes, master_stop).await,
@@ -309,7 +314,10 @@ impl Node {
             }
             () = stop.wanted() => Ok(()),
             () = leaving.wanted() => Ok(()),
+            () = security::evicted(local.as_ref()) => Ok(()),
         };
+        let evicted = security::leave_if_evicted(local.as_ref(), &data, &mut agent, &mut stop);
+        let outcome = evicted.await.map_or(outcome, Err);
         // The agent first, so that the master here still hears that it will be back.
         if let Some((agent, stopper)) = &mut agent {
             stopper.stop();
@@ -385,7 +393,13 @@ impl Node {
             unreachable!("a node has one master");
         }
         self.start_leader_tasks(&running.mailbox, &stop);
-        security::start_master(&self.api, &running.mailbox, for_security, &stop);
+        security::start_master(
+            &self.api,
+            self.local.as_ref(),
+            &running.mailbox,
+            for_security,
+            &stop,
+        );
         let started = self.api.board.started();
         let tags = tags::of(
             &self.config.advertised(),

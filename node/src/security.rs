@@ -1,20 +1,27 @@
 //! Wires a node of a TLS cluster to its trust store and its security services.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use shoal_agent_shell::runtime::Executor;
+use shoal_api::Dice;
 use shoal_config::node::NodeConfig;
+use shoal_gossip_shell::gossip::Gossip;
+use shoal_gossip_shell::keyring::{Found, Keys, find_managed};
+use shoal_gossip_shell::masters;
 use shoal_host::failure::{Exit, Failure};
-use shoal_host::stop::Stop;
+use shoal_host::stop::{Stop, Stopper};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_membership::Key;
-use shoal_peer::Connection;
+use shoal_peer::{Connection, Identity};
 use shoal_pki::TrustStore;
 use shoal_security::master::Master;
+use shoal_security::trust::sync::Syncer;
+use shoal_security::trust::{Local, Standing, keyring};
 use shoal_serve_core::state::Api;
 use tokio::sync::mpsc;
 
 /// Opens the trust store, if the configuration says `tls`.
-pub fn open(config: &mut NodeConfig) -> Result<Option<TrustStore>, Failure> {
+pub fn open(config: &NodeConfig) -> Result<Option<TrustStore>, Failure> {
     if !config.tls {
         return Ok(None);
     }
@@ -30,28 +37,89 @@ pub fn open(config: &mut NodeConfig) -> Result<Option<TrustStore>, Failure> {
         let hint = "correct roles, or reset the node and join with a token for those roles";
         return Err(Failure::new(Exit::Usage, error, hint));
     }
-    if !state.bundle.authority.permissive {
-        let primary = state.bundle.gossip_keys.first();
-        config.keys.key = primary.and_then(|key| Some(Key::new(key[..].try_into().ok()?)));
-    }
     Ok(Some(trust))
+}
+
+/// The gossip keys that the node starts with: those of its bundle, or else the configured ones.
+pub fn gossip_keys(config: &NodeConfig, trust: Option<&TrustStore>) -> Result<Found, Failure> {
+    let managed = trust.map(|trust| keyring::of(&trust.current().bundle));
+    find_managed(&config.data, &config.keys, managed.unwrap_or_default())
+}
+
+/// Starts what keeps the node's certificate, bundle and gossip keys current, if it uses TLS.
+pub fn start_sync(
+    config: &NodeConfig,
+    me: &Identity,
+    gossip: &Gossip,
+    keys: &Arc<Keys>,
+    dice: &Dice,
+) -> Option<Local> {
+    let trust = me.trust.clone()?;
+    let local = Local::new(trust.clone(), config.certificate_hosts());
+    let syncer = Syncer {
+        me: me.clone(),
+        local: local.clone(),
+        own: (config.roles.master).then(|| config.peer.advertise.clone()),
+        join: config.join.clone(),
+        gossiped: masters::watch(gossip.watch_members(), me.node),
+        dice: dice.child("trust"),
+    };
+    tokio::spawn(syncer.run());
+    tokio::spawn(keyring::follow(trust, Arc::clone(keys)));
+    Some(local)
+}
+
+/// Returns once the cluster has revoked this node.
+pub async fn evicted(local: Option<&Local>) {
+    match local {
+        Some(local) => local.evicted().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// If the node stops because it was evicted, kills its tasks and returns the reason to exit. The masters have
+/// replaced those tasks.
+pub async fn leave_if_evicted(
+    local: Option<&Local>,
+    data: &Path,
+    agent: &mut Option<(Executor, Stopper)>,
+    stop: &mut Stop,
+) -> Option<Failure> {
+    if local?.standing() == Standing::Trusted || stop.is_wanted() {
+        return None;
+    }
+    let error = "this node was evicted from the cluster by `shoal cluster evict`";
+    let hint = format!(
+        "to add the machine again as a new node, run `shoal reset {}`, then `shoal cluster join` with a new token",
+        data.display()
+    );
+    tracing::error!(hint, "{error}; it kills its tasks and exits");
+    if let Some((mut agent, _stopper)) = agent.take() {
+        tokio::select! {
+            () = agent.evict() => {}
+            () = stop.wanted() => {}
+        }
+    }
+    Some(Failure::new(Exit::Gone, error, hint))
 }
 
 /// Starts the services of a master, if it uses TLS.
 pub fn start_master(
     api: &Api,
+    local: Option<&Local>,
     mailbox: &Mailbox,
     connections: mpsc::Receiver<Connection>,
     stop: &Stop,
 ) {
-    let trust = api.trust.get();
-    if let Some((trust, key)) = trust.zip(trust.and_then(TrustStore::cluster_key)) {
+    if let Some(local) = local
+        && let Some(key) = local.trust().cluster_key()
+    {
         let master = Master {
             mailbox: mailbox.clone(),
             board: Arc::clone(&api.board),
-            trust: trust.clone(),
+            trust: local.trust().clone(),
             cluster_key: key.clone(),
         };
-        shoal_security::start(master, connections, stop.clone());
+        shoal_security::start(master, local.clone(), connections, stop.clone());
     }
 }

@@ -162,7 +162,24 @@ impl NodeConfig {
             peer: self.peer.advertise.clone(),
             domain: self.domain.clone(),
             bootstrap_expect: self.bootstrap_expect,
+            tls: self.tls,
         }
+    }
+
+    /// The DNS names and IP addresses for the node's certificate.
+    pub fn certificate_hosts(&self) -> Vec<String> {
+        let mut listeners = vec![&self.http];
+        listeners.extend(self.roles.agent.then_some(&self.agent_http));
+        listeners.extend(self.roles.master.then_some(&self.peer));
+        let advertised = listeners.iter().map(|it| it.advertise.host.to_string());
+        let bound = listeners.iter().map(|it| &it.bind).chain(&self.other_http);
+        let bound = bound.map(SocketAddr::ip).filter(|ip| !ip.is_unspecified());
+        let mut hosts: Vec<String> = advertised.chain(bound.map(|ip| ip.to_string())).collect();
+        hosts.push(self.name.to_string());
+        hosts.iter_mut().for_each(|it| it.make_ascii_lowercase());
+        hosts.sort();
+        hosts.dedup();
+        hosts
     }
 
     /// Whether it is told where others are.

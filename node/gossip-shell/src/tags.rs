@@ -21,12 +21,14 @@ const BOOTSTRAP: &str = "bootstrap_expect";
 const VERSION: &str = "version";
 const STARTED: &str = "started";
 const DOMAIN: &str = "fault_domain";
+const TLS: &str = "shoal_tls";
 /// The tag that a master carries while its disk is full.
 pub const DISK_FULL: &str = shoal_master::DISK_FULL_TAG;
 
 /// Keys that the node itself says.
 pub const OWN: &[&str] = &[
-    ROLES, HTTP, AGENT_HTTP, PEER, RAFT_ID, CLUSTER, BOOTSTRAP, VERSION, STARTED, DOMAIN, DISK_FULL,
+    ROLES, HTTP, AGENT_HTTP, PEER, RAFT_ID, CLUSTER, BOOTSTRAP, VERSION, STARTED, DOMAIN,
+    DISK_FULL, TLS,
 ];
 
 /// The part of a node's configuration that it publishes in its tags.
@@ -44,6 +46,8 @@ pub struct Advertised {
     pub domain: Option<FaultDomain>,
     /// The number of masters to wait for before bootstrapping a cluster.
     pub bootstrap_expect: Option<u8>,
+    /// Whether the node uses a certificate.
+    pub tls: bool,
 }
 
 /// What this node, which started then, tells about itself, beside the tags that it was given.
@@ -63,6 +67,9 @@ pub fn of(
     put(HTTP, config.http.to_string());
     if config.roles.agent {
         put(AGENT_HTTP, config.agent_http.to_string());
+    }
+    if config.tls {
+        put(TLS, "true".to_owned());
     }
     if let Some(domain) = &config.domain {
         put(DOMAIN, domain.to_string());
@@ -84,6 +91,11 @@ pub fn of(
 
 fn text<'a>(member: &'a Member, key: &str) -> Option<&'a str> {
     member.tags.get(key).map(|value| &**value)
+}
+
+/// Whether a member says that it uses a certificate.
+pub fn uses_tls(member: &Member) -> bool {
+    text(member, TLS).is_some()
 }
 
 /// What a member says to be.

@@ -4,9 +4,13 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod eviction;
+mod leader;
 pub mod limits;
 pub mod master;
+pub mod rotation;
 mod seed;
 mod serve;
+pub mod trust;
 
 pub use serve::start;

@@ -4,3 +4,41 @@ use std::time::Duration;
 
 /// The pause between attempts to commit the records of `shoal cluster init`.
 pub const SEED_RETRY: Duration = Duration::from_millis(100);
+
+/// How often a master sends a heartbeat on an idle trust connection.
+pub const TRUST_HEARTBEAT: Duration = Duration::from_secs(2);
+/// How long either end of a trust connection waits for the other. Longer: it closes the connection.
+pub const TRUST_SILENCE: Duration = Duration::from_secs(5);
+/// How long a node waits for one master before it also dials the next.
+pub const TRUST_STAGGER: Duration = Duration::from_millis(400);
+/// The first pause before a node dials the masters again. It doubles, and up to half of it is random.
+pub const TRUST_RETRY_FIRST: Duration = Duration::from_millis(100);
+/// The longest such pause.
+pub const TRUST_RETRY_MAX: Duration = Duration::from_secs(8);
+/// Addresses that a node dials in one round. More: the last ones are skipped.
+pub const TRUST_CANDIDATES: usize = 64;
+/// How long a node's bundle may stay unconfirmed before the node logs a warning. The interval then doubles.
+pub const TRUST_WARNING: Duration = Duration::from_secs(20);
+/// Bytes in a host name that a node wants in its certificate. More: the name is omitted. Source: DNS.
+pub const HOST_BYTES: usize = 253;
+
+/// How often a master checks that it is in contact with a quorum.
+pub const QUORUM_PROBE: Duration = Duration::from_secs(1);
+/// How soon it checks again after a failure.
+pub const QUORUM_PROBE_AGAIN: Duration = Duration::from_millis(200);
+/// How long that check may take. Longer: the master sends its nodes to other masters. An election is faster.
+pub const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
+
+/// How often the leader checks whether a step of a rotation or an eviction is due.
+pub const LEADER_TICK: Duration = Duration::from_millis(250);
+/// How long nodes have to receive one stage of a gossip key rotation. A key is unusable after at most three stages.
+pub const GOSSIP_KEY_STAGE: Duration = Duration::from_secs(2);
+/// How long the previous CA stays trusted after a rotation. A node that is slower renews when it next connects.
+pub const CA_GRACE: Duration = Duration::from_secs(8);
+/// The age at which the leader rotates the CA: half of its lifetime.
+pub const CA_ROTATION_AGE: Duration =
+    Duration::from_secs(shoal_pki::limits::CA_LIFETIME.as_secs() / 2);
+/// How long a request to evict a master waits for the revocation. Longer: it reports the eviction as started.
+pub const EVICTION_WAIT: Duration = Duration::from_secs(6);
+
+const _: () = assert!(TRUST_HEARTBEAT.as_millis() * 2 < TRUST_SILENCE.as_millis());

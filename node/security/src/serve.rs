@@ -3,18 +3,33 @@
 use shoal_auth::purpose::Purpose;
 use shoal_host::stop::Stop;
 use shoal_peer::Connection;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::master::Master;
-use crate::seed;
+use crate::trust::publisher::{self, Feed};
+use crate::trust::{self, Local};
+use crate::{leader, seed};
 
 /// Runs the services until `stop` is set.
-pub fn start(master: Master, mut connections: mpsc::Receiver<Connection>, mut stop: Stop) {
+pub fn start(
+    master: Master,
+    local: Local,
+    mut connections: mpsc::Receiver<Connection>,
+    mut stop: Stop,
+) {
     tokio::spawn(async move {
         let serving = async {
             seed::commit(&master).await;
-            while let Some(connection) = connections.recv().await {
-                tokio::spawn(answer(master.clone(), connection));
+            let (published, feed) = watch::channel(None);
+            let accepting = async {
+                while let Some(connection) = connections.recv().await {
+                    tokio::spawn(answer(master.clone(), feed.clone(), connection));
+                }
+            };
+            tokio::select! {
+                () = accepting => {}
+                () = publisher::run(&master, &local, published) => {}
+                () = leader::run(&master, feed.clone()) => {}
             }
         };
         tokio::select! {
@@ -24,11 +39,11 @@ pub fn start(master: Master, mut connections: mpsc::Receiver<Connection>, mut st
     });
 }
 
-async fn answer(_master: Master, connection: Connection) {
+async fn answer(master: Master, feed: Feed, connection: Connection) {
     match connection.purpose {
         Purpose::Enroll => {}
 
-        Purpose::Trust => {}
+        Purpose::Trust => trust::service::serve(&master, feed, connection).await,
 
         Purpose::Secrets => {}
 

@@ -1,15 +1,19 @@
 //! The gossip's keys: whether there are any, and whether they are secret.
 
 use shoal_config::node::NodeConfig;
-use shoal_gossip_shell::keyring::{self, FILE, file};
+use shoal_gossip_shell::keyring::{FILE, file};
 use shoal_membership::Policy;
 
 use super::{Finding, note, ok, wrong};
+use crate::security;
 
 /// Looks at where the node's keys come from.
 pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
     const CHECK: &str = "gossip key";
-    let secrecy = match keyring::find(&config.data, &config.keys) {
+    let Ok(trust) = security::open(config) else {
+        return;
+    };
+    let secrecy = match security::gossip_keys(config, trust.as_ref()) {
         Ok(found) => found.secrecy,
         Err(failure) => {
             findings.push(wrong(CHECK, failure.error, failure.hint));

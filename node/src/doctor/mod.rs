@@ -3,6 +3,7 @@
 //! What lives here only reads. It opens no lock, writes no file that has a name, binds a port only
 //! where nobody listens and lets go of it at once. What deliberately does not: any repair.
 
+mod certificate;
 mod cgroups;
 mod cluster;
 mod data;
@@ -97,6 +98,7 @@ pub fn examine(flags: &NodeFlags, others: &Client) -> Vec<Finding> {
         }
         disk::look(&config.data, &mut findings);
         ports::look(config, listeners, running, &mut findings);
+        findings.extend(certificate::look(config));
         keys::look(config, &mut findings);
         networks::look(config, &mut findings);
         cluster::look(config, running, others, &mut findings);

@@ -44,7 +44,7 @@ pub async fn follow(mut seals_with: watch::Receiver<Option<KeyId>>, keys: Arc<Ke
 async fn forget_with_others(keys: &Arc<Keys>) {
     let me = keys.gossip.me().id;
     let mut members = keys.gossip.watch_members();
-    while keys.ids().len() > 1 {
+    while keys.ids().len() > 1 && !keys.is_managed() {
         let other = neighbour(&members.borrow_and_update(), me);
         let Some(other) = other else {
             if members.changed().await.is_err() {
@@ -80,6 +80,9 @@ fn outdated(own: &[String], told: &Told) -> Vec<KeyId> {
 }
 
 async fn change(keys: &Arc<Keys>, change: Change) {
+    if keys.is_managed() {
+        return;
+    }
     let keys = Arc::clone(keys);
     let changed = tokio::task::spawn_blocking(move || keys.change(&change)).await;
     if let Err(error) = changed.expect("changing a keyring does not panic") {

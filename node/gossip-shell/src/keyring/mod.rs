@@ -7,6 +7,7 @@
 mod back;
 pub mod cluster;
 pub mod file;
+mod managed;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,6 +20,7 @@ use crate::gossip::Gossip;
 use crate::limits::KEYS_FORGOTTEN_TOLD;
 
 pub use back::follow;
+pub use managed::{Managed, Slot};
 
 /// Where a node keeps its keys, below its data.
 pub const FILE: &str = "keyring.json";
@@ -41,19 +43,22 @@ pub struct Given {
 pub struct Found {
     /// Them.
     pub secrecy: Secrecy,
+    /// The node's own keys and policy. They equal `secrecy` unless the masters prescribe keys.
+    own: Secrecy,
+    managed: Managed,
     fresh: bool,
 }
 
 impl Found {
-    /// Keeps them below the node's data, if they are not kept so far.
+    /// Keeps the node's own keys below its data, if they are not kept so far.
     ///
     /// # Errors
     /// The disk refuses.
-    pub fn keep(self, data: &Path) -> Result<Secrecy, Failure> {
-        if let (true, Some(ring)) = (self.fresh, self.secrecy.keyring()) {
+    pub fn keep(self, data: &Path) -> Result<Found, Failure> {
+        if let (true, Some(ring)) = (self.fresh, self.own.keyring()) {
             file::store(&data.join(FILE), ring)?;
         }
-        Ok(self.secrecy)
+        Ok(self)
     }
 }
 
@@ -63,6 +68,29 @@ impl Found {
 /// Keys cannot be read, or there are none and the gossip is to be encrypted.
 pub fn find(data: &Path, given: &Given) -> Result<Found, Failure> {
     find_beside(file::load(&data.join(FILE))?, told(given)?, data, given)
+}
+
+/// As [`find`], for a node of a TLS cluster. It needs no key of its own if the masters prescribe one.
+///
+/// # Errors
+/// As for [`find`], while the masters prescribe no key.
+pub fn find_managed(data: &Path, given: &Given, managed: Managed) -> Result<Found, Failure> {
+    let found = managed.uses_configured().then(|| find(data, given));
+    let (own, fresh) = match found {
+        Some(Ok(found)) => (found.own, found.fresh),
+        Some(Err(failure)) if !managed.is_active() => return Err(failure),
+        Some(Err(_)) => {
+            let ring = managed.secrecy(&Secrecy::default()).keyring().cloned();
+            (Secrecy::required(ring.expect("it is active")), false)
+        }
+        None => (Secrecy::default(), false),
+    };
+    Ok(Found {
+        secrecy: managed.secrecy(&own),
+        own,
+        managed,
+        fresh,
+    })
 }
 
 /// As [`find`], for a node that has these keys already, and is told those.
@@ -90,7 +118,12 @@ fn find_beside(
         );
     }
     let secrecy = Secrecy::new(given.policy, ring).map_err(|_| no_key())?;
-    Ok(Found { secrecy, fresh })
+    Ok(Found {
+        own: secrecy.clone(),
+        secrecy,
+        managed: Managed::default(),
+        fresh,
+    })
 }
 
 /// Takes the keys that the configuration has beside one that shows that they are of this node's cluster: one
@@ -160,6 +193,9 @@ pub enum ChangeError {
     /// There is no keyring to change.
     #[error("gossip is not encrypted here: this node has no keyring")]
     NoKeyring,
+    /// The masters prescribe the keys.
+    #[error("the masters of a TLS cluster manage its gossip keys")]
+    Managed,
     /// The disk refuses.
     #[error("{0}")]
     Disk(String),
@@ -198,23 +234,51 @@ fn apply(ring: &mut Keyring, change: &Change) -> Result<bool, KeyringError> {
 #[derive(Debug)]
 pub struct Keys {
     file: PathBuf,
+    /// The node's own keys and policy.
     secrecy: Mutex<Secrecy>,
+    /// Locked after `secrecy`.
+    managed: Mutex<Managed>,
     gossip: Gossip,
 }
 
 impl Keys {
     /// Those that the gossip was started with.
-    pub fn new(data: &Path, secrecy: Secrecy, gossip: Gossip) -> Keys {
+    pub fn new(data: &Path, found: Found, gossip: Gossip) -> Keys {
         Keys {
             file: data.join(FILE),
-            secrecy: Mutex::new(secrecy),
+            secrecy: Mutex::new(found.own),
+            managed: Mutex::new(found.managed),
             gossip,
         }
     }
 
     /// As they are.
     pub fn secrecy(&self) -> Secrecy {
-        self.lock().clone()
+        let own = self.lock();
+        self.managed().secrecy(&own)
+    }
+
+    /// Whether the masters prescribe the keys, so that every [`Change`] is refused.
+    pub fn is_managed(&self) -> bool {
+        self.managed().is_active()
+    }
+
+    /// Applies the keys that the masters prescribe. They are kept in the trust store, not in [`FILE`].
+    pub fn manage(&self, new: Managed) {
+        let own = self.lock();
+        let mut managed = self.managed();
+        if *managed != new {
+            let secrecy = new.secrecy(&own);
+            let ring = secrecy.keyring();
+            tracing::info!(
+                primary = ring.map(|ring| ring.primary().id().to_string()),
+                keys = ring.map_or(0, |ring| ring.keys().len()),
+                encryption = key_text::policy(secrecy.policy()),
+                "received gossip keys from a master"
+            );
+            self.gossip.set_secrecy(secrecy);
+            *managed = new;
+        }
     }
 
     /// Changes the keyring, on disk first; says whether that made a difference.
@@ -223,6 +287,9 @@ impl Keys {
     /// [`ChangeError`].
     pub fn change(&self, change: &Change) -> Result<bool, ChangeError> {
         let mut secrecy = self.lock();
+        if self.is_managed() {
+            return Err(ChangeError::Managed);
+        }
         let mut ring = secrecy.keyring().cloned().ok_or(ChangeError::NoKeyring)?;
         let changed = apply(&mut ring, change)?;
         if changed {
@@ -277,21 +344,28 @@ impl Keys {
     /// As of [`find`] and [`Found::keep`]; everything stays as it was.
     pub fn reload(&self, given: &Given) -> Result<(), Failure> {
         let data = self.file.parent().expect("it is below the data");
+        if self.is_managed() {
+            return Ok(());
+        }
         // The file may be on a slow disk, or a pipe: nobody else waits for it.
         let told = told(given)?;
         let mut secrecy = self.lock();
         let kept = secrecy.keyring().cloned();
-        let new = find_beside(kept, told, data, given)?.keep(data)?;
+        let new = find_beside(kept, told, data, given)?.keep(data)?.own;
         if new != *secrecy {
             tracing::info!(
                 encryption = key_text::policy(new.policy()),
                 keys = new.keyring().map_or(0, |ring| ring.keys().len()),
                 "gossip's encryption changed"
             );
-            self.gossip.set_secrecy(new.clone());
+            self.gossip.set_secrecy(self.managed().secrecy(&new));
             *secrecy = new;
         }
         Ok(())
+    }
+
+    fn managed(&self) -> MutexGuard<'_, Managed> {
+        self.managed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, Secrecy> {

@@ -43,6 +43,11 @@ pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) 
             if request.method() != Method::POST {
                 return reply::method_not_allowed("POST");
             }
+            if keys.is_managed() {
+                let error = ChangeError::Managed.to_string();
+                let hint = "run `shoal cluster rotate-gossip-key`, which sends the new key over mutual TLS";
+                return reply::problem(StatusCode::CONFLICT, error, "", hint);
+            }
             let change = match change(route, request).await {
                 Ok(change) => change,
                 Err(refused) => return *refused,
