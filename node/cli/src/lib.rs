@@ -21,6 +21,7 @@ pub mod inspect;
 pub mod job_show;
 pub mod jobs;
 pub mod keyring;
+pub mod lifecycle;
 pub mod limits;
 pub mod list;
 mod log_position;

@@ -26,3 +26,8 @@ pub const LOG_OVERLAP_BYTES: usize = 256;
 pub const DEFINITION_FILE_BYTES: u64 = 256 * 1024 * 1024;
 /// Errors that `shoal apply` and `plan` print, and likewise warnings; the rest are counted.
 pub const DIAGNOSTICS: usize = 100;
+
+/// How long a command waits for a gossip key rotation. Longer: it reports the rotation as in progress.
+pub const ROTATION_WAIT: Duration = Duration::from_secs(15);
+/// How often a command checks whether a gossip key rotation has finished.
+pub const ROTATION_POLL: Duration = Duration::from_millis(250);

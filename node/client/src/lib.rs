@@ -7,6 +7,7 @@ pub mod client;
 pub mod drain;
 pub mod exec;
 pub mod jobs;
+pub mod lifecycle;
 pub mod limits;
 pub mod rollouts;
 pub mod stream;

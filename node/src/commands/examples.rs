@@ -22,6 +22,15 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["keyring", "install"], &["shoal keyring install"]),
     (&["keyring", "use"], &["shoal keyring use ID"]),
     (&["keyring", "remove"], &["shoal keyring remove ID"]),
+    (&["cluster", "status"], &["shoal cluster status"]),
+    (&["cluster", "nodes"], &["shoal cluster nodes"]),
+    (&["cluster", "evict"], &["shoal cluster evict NODE"]),
+    (&["cluster", "rotate-ca"], &["shoal cluster rotate-ca"]),
+    (
+        &["cluster", "rotate-gossip-key"],
+        &["shoal cluster rotate-gossip-key"],
+    ),
+    (&["cluster", "enforce"], &["shoal cluster enforce"]),
     (
         &["dev"],
         &[

@@ -1,16 +1,254 @@
-//! Serves the cluster's certificates and keys.
+//! Serves the cluster's certificates and keys: their status, evictions, rotations and the end of a migration.
+
+use std::collections::BTreeMap;
 
 use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use shoal_api::member::{Member, MemberStatus};
+use shoal_client::lifecycle::{CaStatus, ClusterStatus, Enforce, NodeEntry, NodeList, NodeTrust};
+use shoal_gossip_shell::keyring::Slot;
+use shoal_gossip_shell::tags;
+use shoal_host::clock;
+use shoal_host::roles::NodeRoles;
+use shoal_http::reply::Reply;
+use shoal_ledger::records::Records;
+use shoal_master::{Request, View};
+use shoal_master_shell::records::AppliedRecords;
+use shoal_pki::limits::CA_LIFETIME;
+use shoal_pki::records::NodeRecord;
+use shoal_pki::token::{hex, sha256};
+use shoal_pki::{Authority, Bundle, Ca, ClusterKey, PkiError};
+use shoal_security::eviction::{self, EvictionError, Voters};
+use shoal_security::limits::EVICTION_WAIT;
+use shoal_security::rotation;
+use shoal_security::trust::keyring;
 use shoal_serve_core::route::security::ClusterRoute;
 
-use super::{Call, Outcome, problem};
+use super::{Call, Outcome, pki_problem, problem};
+use crate::v1::listing;
+
+/// The body of a request without parameters.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Empty {}
+
+const ENFORCE_FIRST: &str = "finish the migration with `shoal cluster enforce`";
 
 impl Call<'_> {
-    pub(super) async fn cluster(&self, _route: ClusterRoute) -> Outcome {
-        Err(problem(
+    pub(super) async fn cluster(&self, route: ClusterRoute) -> Outcome {
+        let (_, key) = self.trust()?;
+        match route {
+            ClusterRoute::Status => return self.cluster_status(&self.view().await?, key),
+            ClusterRoute::Nodes => {
+                let view = self.view().await?;
+                let nodes = nodes(&view.state.records, &self.api.board.members());
+                return Ok(document(&view, &NodeList { nodes }));
+            }
+            ClusterRoute::Evict(node) => return self.evict(&node, key).await,
+            ClusterRoute::RotateCa => {
+                let Empty {} = self.json()?;
+                self.update_records(|records, transaction| {
+                    rotation::rotate_ca(records, transaction, key, clock::calendar())
+                        .map_err(pki_problem)
+                })
+                .await?;
+            }
+            ClusterRoute::RotateGossipKey => self.rotate_gossip_key(key).await?,
+            ClusterRoute::Enforce => self.enforce(key).await?,
+        }
+        self.cluster_status(&self.stale().await?, key)
+    }
+
+    fn cluster_status(&self, view: &View, key: &ClusterKey) -> Outcome {
+        let status = status(view, &self.api.board.members(), key);
+        Ok(document(view, &status.map_err(pki_problem)?))
+    }
+
+    async fn rotate_gossip_key(&self, key: &ClusterKey) -> Result<(), Box<Reply>> {
+        let Empty {} = self.json()?;
+        self.update_records(|records, transaction| {
+            if Authority::of(records).map_err(pki_problem)?.permissive {
+                let error = "nodes use their configured gossip keys until the migration ends";
+                return Err(problem(StatusCode::CONFLICT, error, ENFORCE_FIRST));
+            }
+            rotation::rotate_gossip_key(records, transaction, key);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn enforce(&self, key: &ClusterKey) -> Result<(), Box<Reply>> {
+        let Enforce { force } = self.json()?;
+        let voters = Voters::of(&self.ask_for_view(Request::Read).await?);
+        self.update_records(|records, transaction| {
+            if Authority::of(records).map_err(pki_problem)?.permissive {
+                let nodes = nodes(records, &self.api.board.members());
+                check_enforce(&nodes, &voters, force)?;
+            }
+            rotation::enforce(records, transaction, key).map_err(pki_problem)
+        })
+        .await
+    }
+
+    async fn evict(&self, name: &str, key: &ClusterKey) -> Outcome {
+        let Empty {} = self.json()?;
+        let voters = Voters::of(&self.ask_for_view(Request::Read).await?);
+        let requested = self.update_records(|records, transaction| {
+            eviction::request(
+                name,
+                &voters,
+                (records, transaction),
+                key,
+                clock::calendar(),
+            )
+            .map_err(not_evicted)
+        });
+        let id = requested.await?;
+        // A master that evicts itself stops before it can see its revocation.
+        if self.trust()?.0.current().info.identity.node.to_string() != id {
+            let is_revoked = |applied: &AppliedRecords| {
+                let record = applied.records.get::<NodeRecord>(&id);
+                record.is_some_and(|record| record.evicted.is_some())
+            };
+            let mut applied = self.api.board.watch_records();
+            drop(tokio::time::timeout(EVICTION_WAIT, applied.wait_for(is_revoked)).await);
+        }
+        let view = self.stale().await?;
+        let nodes = nodes(&view.state.records, &self.api.board.members());
+        Ok(document(&view, &nodes.iter().find(|node| node.id == id)))
+    }
+}
+
+fn document(view: &View, document: &impl Serialize) -> Reply {
+    let document = serde_json::to_value(document);
+    listing(view, &document.expect("a document is plain data"))
+}
+
+fn not_evicted(error: EvictionError) -> Box<Reply> {
+    let (status, hint) = match &error {
+        EvictionError::NotFound(_) => (
             StatusCode::NOT_FOUND,
-            "this build does not serve the cluster's certificates and keys",
-            "",
-        ))
+            "`shoal cluster nodes` lists names and ids",
+        ),
+        EvictionError::Ambiguous(_) => (StatusCode::CONFLICT, "name the node by its id"),
+        EvictionError::Permissive => (StatusCode::CONFLICT, ENFORCE_FIRST),
+        EvictionError::Quorum { .. } => (
+            StatusCode::CONFLICT,
+            "start the masters that are down, evict them first, or add a voter; see `shoal quorum list`",
+        ),
+        EvictionError::Pki(_) => (StatusCode::INTERNAL_SERVER_ERROR, ""),
+    };
+    problem(status, error.to_string(), hint)
+}
+
+/// Refuses to lock out live members unless forced, and refuses to lock out the quorum in any case.
+fn check_enforce(nodes: &[NodeEntry], voters: &Voters, force: bool) -> Result<(), Box<Reply>> {
+    let plain = without_certificate(nodes);
+    let uses_tls = |id: String| {
+        let mut trusted = nodes.iter().filter(|it| it.trust == NodeTrust::Trusted);
+        trusted.any(|node| node.id == id)
+    };
+    let (secure, _) = voters.count(|node| node.is_some_and(|node| uses_tls(node.to_string())));
+    let join = "run `shoal cluster join` on each and restart it";
+    let hint = if secure * 2 <= voters.0.len() {
+        format!("{join}; without them the cluster would lose its quorum, even with --force")
+    } else if !plain.is_empty() && !force {
+        format!("{join}, or lock them out with --force (`\"force\": true` over HTTP)")
+    } else {
+        return Ok(());
+    };
+    let error = match plain.is_empty() {
+        true => "cannot enforce TLS: too few live voters use a certificate".to_owned(),
+        false => format!(
+            "cannot enforce TLS: these live members do not use a certificate: {}",
+            plain.join(", ")
+        ),
+    };
+    Err(problem(StatusCode::CONFLICT, error, &hint))
+}
+
+fn status(view: &View, members: &[Member], key: &ClusterKey) -> Result<ClusterStatus, PkiError> {
+    let records = &view.state.records;
+    let bundle = Bundle::of(records, view.state.incarnation(), key, Vec::new())?;
+    let (authority, current) = (&bundle.authority, bundle.authority.current()?);
+    let retiring = authority.trusted().filter(|ca| *ca != current);
+    let nodes = nodes(records, members);
+    let certified = nodes
+        .iter()
+        .filter(|it| it.trust != NodeTrust::NoCertificate);
+    Ok(ClusterStatus {
+        domain: authority.domain.clone(),
+        enforced: !authority.permissive,
+        ca: ca_status(current),
+        retiring_cas: retiring.map(ca_status).collect(),
+        gossip_key: match keyring::of(&bundle).0.first() {
+            Some(Slot::Key(key)) => Some(key.id().to_string()),
+            Some(Slot::Configured) | None => None,
+        },
+        gossip_key_rotating: rotation::is_rotating(&rotation::gossip_keys(records)),
+        nodes: certified.count() - bundle.evicted.len(),
+        evicted: bundle.evicted.len(),
+        without_certificate: without_certificate(&nodes),
+    })
+}
+
+fn ca_status(ca: &Ca) -> CaStatus {
+    CaStatus {
+        generation: ca.generation.into(),
+        fingerprint: hex(&sha256(&ca.certificate)),
+        expires: ca.created + CA_LIFETIME.as_secs().cast_signed(),
+    }
+}
+
+fn without_certificate(nodes: &[NodeEntry]) -> Vec<String> {
+    let plain = nodes.iter().filter(|node| match node.trust {
+        NodeTrust::NeedsRestart | NodeTrust::NoCertificate => true,
+        NodeTrust::Trusted | NodeTrust::Evicting | NodeTrust::Evicted => false,
+    });
+    plain.map(|node| node.name.clone()).collect()
+}
+
+/// The recorded nodes and the live members without a record, by name.
+fn nodes(records: &Records, members: &[Member]) -> Vec<NodeEntry> {
+    let members = members.iter().map(|member| (member.id.to_string(), member));
+    let mut members: BTreeMap<String, &Member> = members.collect();
+    let mut nodes = Vec::new();
+    for (id, record) in records.list::<NodeRecord>() {
+        let member = members.remove(id);
+        let trust = if record.evicted.is_some() {
+            NodeTrust::Evicted
+        } else if record.evicting {
+            NodeTrust::Evicting
+        } else if member.is_some_and(|it| is_live(it) && it.name.is_some() && !tags::uses_tls(it)) {
+            NodeTrust::NeedsRestart
+        } else {
+            NodeTrust::Trusted
+        };
+        nodes.push(NodeEntry {
+            name: record.name,
+            id: id.to_owned(),
+            roles: NodeRoles::from_bits(record.roles).to_string(),
+            site: record.site,
+            trust,
+            status: member.map_or("unknown", |it| it.status.as_str()).to_owned(),
+        });
+    }
+    let unrecorded = members.into_iter().filter(|(_, member)| is_live(member));
+    nodes.extend(unrecorded.map(|(id, member)| NodeEntry {
+        name: (member.name.as_ref()).map_or_else(|| id.clone(), ToString::to_string),
+        id,
+        roles: tags::roles(member).to_string(),
+        site: None,
+        trust: NodeTrust::NoCertificate,
+        status: member.status.as_str().to_owned(),
+    }));
+    nodes.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+    nodes
+}
+
+fn is_live(member: &Member) -> bool {
+    match member.status {
+        MemberStatus::Alive | MemberStatus::Suspect => true,
+        MemberStatus::Leaving | MemberStatus::Left | MemberStatus::Failed => false,
     }
 }
