@@ -1,5 +1,7 @@
 //! Parses `HOST:PORT` addresses from flags, configuration files and gossip tags.
 
+use std::net::Ipv6Addr;
+
 use shoal_api::agent::HostPort;
 
 /// Reads `HOST:PORT`, `1.2.3.4:PORT` or `[v6]:PORT`.
@@ -7,6 +9,16 @@ use shoal_api::agent::HostPort;
 /// # Errors
 /// A text that says what is wrong.
 pub fn parse_host_port(text: &str) -> Result<HostPort, String> {
+    if let Some((scheme, _)) = text.split_once("://") {
+        return Err(format!(
+            "the address is a URL, expected HOST:PORT without '{scheme}://'"
+        ));
+    }
+    if text.trim_matches(['[', ']']).parse::<Ipv6Addr>().is_ok() {
+        return Err(format!(
+            "'{text}' has no port, expected [ADDRESS]:PORT for IPv6"
+        ));
+    }
     let (host, port) = text
         .rsplit_once(':')
         .ok_or_else(|| format!("'{text}' has no port, expected HOST:PORT"))?;
@@ -17,7 +29,9 @@ pub fn parse_host_port(text: &str) -> Result<HostPort, String> {
     let host = match bare {
         Some(inner) => inner,
         None if host.contains(':') => {
-            return Err(format!("'{host}' has colons, expected [{host}]:{port}"));
+            return Err(format!(
+                "'{text}' has several colons, expected HOST:PORT, or [ADDRESS]:PORT for IPv6"
+            ));
         }
         None => host,
     };
@@ -44,6 +58,21 @@ mod tests {
         }
         for bad in ["", "a", ":5", "a:", "a:65536", "::1:5", "a b:5"] {
             assert!(parse_host_port(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_error_shows_a_form_that_works() {
+        for (text, expected) in [
+            ("tcp://seed:7946", "HOST:PORT without 'tcp://'"),
+            ("fd00::12", "has no port, expected [ADDRESS]:PORT"),
+            ("[fd00::12]", "has no port, expected [ADDRESS]:PORT"),
+            ("a:1:2", "has several colons"),
+        ] {
+            assert!(
+                parse_host_port(text).unwrap_err().contains(expected),
+                "{text}"
+            );
         }
     }
 }
