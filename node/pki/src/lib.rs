@@ -12,6 +12,7 @@ pub mod cluster_key;
 mod error;
 pub mod founding;
 pub mod limits;
+pub mod lineage;
 pub mod records;
 pub mod store;
 pub mod token;
