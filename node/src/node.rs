@@ -31,8 +31,8 @@ use shoal_http::server;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
 use shoal_master_shell::notify::dispatcher;
-use shoal_master_shell::outputs;
 use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::{auto_promote, outputs};
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
 use shoal_pki::TrustStore;
@@ -421,6 +421,10 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
+        if self.config.auto_promote {
+            let board = Arc::clone(&self.api.board);
+            tokio::spawn(auto_promote::run(board, master.clone(), stop.clone()));
+        }
         tokio::spawn(outputs::run(
             Arc::clone(&self.api.board),
             master.clone(),

@@ -21,6 +21,7 @@ use shoal_membership::{Key as Secret, Label, Policy};
 use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::attributes::Attributes;
+use crate::bind::Bind;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::limits;
 
@@ -211,6 +212,8 @@ texts! {
         node_name;
     SocketAddr: Text, "IP:PORT", "IP:PORT or [IPv6]:PORT",
         socket_address;
+    Bind: Text, "ADDRESS|INTERFACE", "an IPv4 or IPv6 address, or an interface such as `eth0`; `0.0.0.0` and `::` listen on every address and advertise the detected one",
+        Bind::parse;
     HostPort: Text, "HOST:PORT", "HOST:PORT, a name or an address",
         parse_host_port;
     QuorumSize: Number, "N", "1, 3 or 5 masters",

@@ -8,6 +8,7 @@
 
 pub mod api_addresses;
 pub mod attributes;
+pub mod bind;
 pub mod check;
 pub mod docker;
 pub mod event_handlers;
@@ -27,6 +28,7 @@ pub mod reference;
 pub mod resource_names;
 pub mod settings;
 pub mod storage;
+pub mod warnings;
 pub mod zone;
 
 use std::path::Path;
@@ -91,7 +93,9 @@ pub fn files(loaded: &Loaded) -> Vec<Problem> {
     read.into_iter().filter_map(problem).collect()
 }
 
-pub fn checked(layers: Layers) -> Result<Loaded, Problems> {
+pub fn checked(mut layers: Layers) -> Result<Loaded, Problems> {
+    let given = Settings::of(&layers).map_err(Problems)?;
+    bind::apply(&given, &mut layers).map_err(|problem| Problems(vec![problem]))?;
     let settings = Settings::of(&layers).map_err(Problems)?;
     let found = check::contradictions(&settings, &layers);
     match found.is_empty() {

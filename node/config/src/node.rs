@@ -78,6 +78,8 @@ pub struct NodeConfig {
     pub dns_domain: Zone,
     /// For the first start of a master.
     pub bootstrap_expect: Option<u8>,
+    /// Whether the leader promotes spare masters to voters.
+    pub auto_promote: bool,
     /// How long a master must be dead until a spare takes its place.
     pub replace_dead: Duration,
     /// After how long an unanswered offer is taken back; never without it.
@@ -229,6 +231,7 @@ impl NodeConfig {
             dns: settings.dns,
             dns_domain: settings.dns_domain,
             bootstrap_expect: settings.bootstrap_expect.map(|size| size.0),
+            auto_promote: settings.auto_promote,
             replace_dead: settings.replace_dead.duration(),
             offer_timeout: settings.offer_timeout.map(|seconds| seconds.duration()),
             unshared: settings.fair_sharing_excluded_resource_names.0,
@@ -382,7 +385,7 @@ pub fn resolve(address: &HostPort) -> std::io::Result<Vec<SocketAddr>> {
     Ok((&*address.host, address.port).to_socket_addrs()?.collect())
 }
 
-fn listen(bind: SocketAddr, advertise: Option<HostPort>) -> Listen {
+pub(crate) fn listen(bind: SocketAddr, advertise: Option<HostPort>) -> Listen {
     Listen {
         bind,
         advertise: advertise.unwrap_or_else(|| HostPort::new(&bind.ip().to_string(), bind.port())),

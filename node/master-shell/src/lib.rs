@@ -3,6 +3,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod auto_promote;
 pub mod drive;
 pub mod events;
 pub mod limits;

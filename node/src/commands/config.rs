@@ -11,7 +11,7 @@ use shoal_config::problem::{Origin, Problem, Problems};
 use shoal_config::settings::KEYS;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers::{self, DEFAULT_FILE};
-use shoal_config::{Loaded, reference};
+use shoal_config::{Loaded, reference, warnings};
 use shoal_host::failure::{Exit, Failure};
 
 /// Runs it.
@@ -42,8 +42,13 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
         Some(file) => file.to_owned(),
         None => standard_file()?,
     };
+    let mut warnings = Vec::new();
     let problems = match shoal_config::load_file(&file) {
-        Ok(loaded) => shoal_config::files(&loaded),
+        Ok(loaded) => {
+            warnings.extend(warnings::advertised_loopback(&loaded));
+            warnings.extend(warnings::join_file(&loaded));
+            shoal_config::files(&loaded)
+        }
         Err(Problems(problems)) => problems,
     };
     let code = match problems.is_empty() {
@@ -54,9 +59,15 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
         OutputForm::Json => {
             let rows: Vec<Value> = problems.iter().map(problem_row).collect();
             let valid = problems.is_empty();
-            print_json(&json!({ "file": file, "valid": valid, "problems": rows }))?;
+            let warnings: Vec<Value> = warnings.iter().map(problem_row).collect();
+            print_json(
+                &json!({ "file": file, "valid": valid, "problems": rows, "warnings": warnings }),
+            )?;
         }
         OutputForm::Table if problems.is_empty() => {
+            for warning in &warnings {
+                say(format_args!("warning: {warning}"));
+            }
             print_text(&format!("{} is valid\n", file.display()))?;
         }
         OutputForm::Table => return Err(Problems(problems).into()),

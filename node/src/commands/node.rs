@@ -28,6 +28,9 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     for (name, near) in layers::misspelt(variables) {
         tracing::warn!(name, near, "this variable means nothing, a near one does");
     }
+    for warning in shoal_config::warnings::advertised_loopback(&loaded) {
+        tracing::warn!(hint = warning.hint, "{}", warning.error);
+    }
     match (live(flags, loaded, log), format) {
         (Err(failure), LogFormat::Json) => {
             // Standard error holds lines of the log only.

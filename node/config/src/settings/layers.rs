@@ -15,7 +15,15 @@ pub const DEFAULT_FILE: &str = "/etc/shoal/shoal.toml";
 /// The variable that names the file.
 pub const FILE_VARIABLE: &str = "SHOAL_CONFIG";
 /// Variables of the same prefix that are not keys of a node.
-const OTHER_VARIABLES: [&str; 3] = [FILE_VARIABLE, "SHOAL_ADDR", "SHOAL_CREDENTIAL"];
+const OTHER_VARIABLES: &[&str] = &[
+    FILE_VARIABLE,
+    "SHOAL_ADDR",
+    "SHOAL_BIN",
+    "SHOAL_CA_FILE",
+    "SHOAL_CONTEXT",
+    "SHOAL_CREDENTIAL",
+    "SHOAL_TOKEN",
+];
 
 /// What was said about each key, the strongest word only.
 #[derive(Clone, Debug, Default)]
@@ -104,6 +112,12 @@ impl Layers {
 
     fn say(&mut self, key: &Key, texts: Vec<String>, origin: Origin) {
         self.said.insert(key.name, Said { texts, origin });
+    }
+
+    /// Sets a key to a value that follows from another key.
+    pub(crate) fn imply(&mut self, key: &'static str, text: String, origin: Origin) {
+        let texts = vec![text];
+        self.said.insert(key, Said { texts, origin });
     }
 
     /// Where a key's value comes from.
@@ -211,6 +225,7 @@ mod tests {
         ("join", "a:1,b:2"),
         ("join_file", "/s"),
         ("mdns", "eth0,lo"),
+        ("bind", "fd00::1"),
         ("gossip", "127.0.0.1:1"),
         ("peer", "127.0.0.1:2"),
         ("http", "127.0.0.1:3"),
@@ -222,6 +237,7 @@ mod tests {
         ("advertise_http", "a:7"),
         ("advertise_agent_http", "a:8"),
         ("bootstrap_expect", "3"),
+        ("auto_promote", "true"),
         ("replace_dead", "77"),
         ("offer_timeout", "78"),
         ("fair_sharing_excluded_resource_names", "gpus,disk"),

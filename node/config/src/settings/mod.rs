@@ -28,6 +28,7 @@ use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
+use crate::bind::Bind;
 use crate::given_tags::GivenTags;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::images::{PlainRegistries, Providers};
@@ -94,6 +95,8 @@ settings! {
         "a file with gossip addresses to join through, read again whenever it changes";
     mdns: Interfaces, Unset("none"), Restart,
         "interfaces on which to find members of the same cluster by multicast DNS, and to be found";
+    bind: Option<Bind>, Unset("loopback"), Restart,
+        "the address to listen on and advertise, for each of `gossip`, `peer`, `http` and `agent_http` that is not set";
     gossip: SocketAddr, Value("127.0.0.1:7946"), Restart,
         "where to gossip, UDP and TCP";
     peer: SocketAddr, Value("127.0.0.1:7947"), Restart,
@@ -116,6 +119,8 @@ settings! {
         "how others reach the agent's API";
     bootstrap_expect: Option<QuorumSize>, Unset("found no cluster"), Restart,
         "found a new cluster once so many masters see each other; needed once, at the first start";
+    auto_promote: bool, Value("false"), Restart,
+        "whether the leader promotes spare masters to voters, keeping an odd number of at most 5; set it on every master";
     replace_dead: Seconds, Value("600"), Restart,
         "how long a master must be dead until a caught-up spare takes its place by itself";
     offer_timeout: Option<Seconds>, Unset("never"), Restart,

@@ -47,6 +47,18 @@ pub async fn seeds(file: PathBuf) -> Vec<HostPort> {
     parse(&look(file).await.unwrap_or_default()).0
 }
 
+/// Why a file cannot be read, or its first lines that are not addresses.
+pub fn problems(file: &Path) -> Vec<String> {
+    let wrong = match read(file) {
+        Ok(text) => parse(&text).1,
+        Err(why) => return vec![format!("cannot read it: {why}")],
+    };
+    let first = wrong.iter().take(limits::JOIN_FILE_TOLD);
+    first
+        .map(|(line, why)| format!("line {line}: {why}"))
+        .collect()
+}
+
 /// What the file says, on a thread that may wait for a slow disk.
 async fn look(file: PathBuf) -> Result<String, String> {
     let reading = tokio::task::spawn_blocking(move || read(&file));
