@@ -32,6 +32,8 @@ pub async fn handle(
     let endpoint = route::route(door, request.uri().path());
     let label = endpoint.as_ref().map_or("none", Endpoint::label);
     let gzip = gzip::is_accepted(request.headers());
+    let discovery =
+        shoal_serve_core::discovery::wanted(&api, door, endpoint.as_ref(), request.headers());
     let principal = identity::of(&api, door, endpoint.as_ref(), from, &request);
     let reply = match (endpoint, principal) {
         (None, _) => not_found(request.uri().path()),
@@ -43,10 +45,13 @@ pub async fn handle(
             answer(&api, door, &Caller { principal, from }, endpoint, request).await
         }
     };
-    let reply = match gzip {
+    let mut reply = match gzip {
         true => Box::pin(gzip::packed(reply)).await,
         false => reply,
     };
+    if let Some(discovery) = discovery.filter(|_| reply.status().is_success()) {
+        discovery.write(reply.headers_mut());
+    }
     let (status, took) = (reply.status(), started.elapsed());
     api.counters.count(label, status, took);
     tracing::debug!(%from, endpoint = label, status = status.as_u16(), ?took, "answered a request");

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use shoal_auth::key_text;
-use shoal_client::client::Client;
+use shoal_client::target::Target;
 use shoal_host::failure::{Exit, Failure};
 
 use crate::flags::KeyringCommand;
@@ -17,17 +17,17 @@ use crate::output::{Column, OutputForm, print_json, print_list, print_text, text
 /// # Errors
 /// What the API says.
 pub fn run(
-    addresses: &str,
+    target: &Target,
     form: OutputForm,
     command: &KeyringCommand,
 ) -> Result<ExitCode, Failure> {
     let post = |path: &str, body: &Value| {
-        let document = Client::new(addresses)?.post(path, body)?;
+        let document = target.client()?.post(path, body)?;
         show(form, &document)
     };
     match command {
         KeyringCommand::Generate => generate(form).map(|()| ExitCode::SUCCESS),
-        KeyringCommand::List => show(form, &Client::new(addresses)?.get("/shoal/v1/keyring")?),
+        KeyringCommand::List => show(form, &target.client()?.get("/shoal/v1/keyring")?),
         KeyringCommand::Install => {
             post("/shoal/v1/keyring/install", &json!({ "key": read_key()? }))
         }

@@ -7,6 +7,7 @@ pub mod agents;
 pub mod agents_flags;
 pub mod ask;
 pub mod backup;
+pub mod context;
 pub mod dashboards;
 pub mod definitions;
 pub mod drain;

@@ -4,7 +4,10 @@ use std::path::Path;
 
 use serde_json::Value;
 use shoal_client::client::Client;
+use shoal_client::limits::CLIENT_READ;
+use shoal_client::target::Target;
 use shoal_disk::DataDirectory;
+use shoal_host::address::parse_host_port;
 use shoal_host::entropy::mint;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
@@ -28,8 +31,8 @@ macro_rules! column {
 ///
 /// # Errors
 /// What the API says.
-pub fn run(addresses: &str, form: OutputForm, command: &QuorumCommand) -> Result<(), Failure> {
-    let client = || Client::new(addresses);
+pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result<(), Failure> {
+    let client = || target.client();
     match command {
         QuorumCommand::List => {
             let columns = [
@@ -98,11 +101,11 @@ fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Fai
 /// asked does if the leader does not answer.
 fn quorum(client: &Client) -> Result<Value, Failure> {
     let document = client.get("/shoal/v1/quorum")?;
-    // The leader's own address has no TLS, and would get the credentials in the clear.
-    let Some(leader) = leader_to_ask(&document).filter(|_| !client.uses_tls()) else {
+    let Some(Ok(leader)) = leader_to_ask(&document).as_deref().map(parse_host_port) else {
         return Ok(document);
     };
-    let asked = Client::new(&leader).and_then(|leader| leader.get("/shoal/v1/quorum"));
+    // Behind a TLS proxy this fails, and the credentials are not sent in the clear.
+    let asked = client.sibling(leader, CLIENT_READ).get("/shoal/v1/quorum");
     Ok(asked.unwrap_or(document))
 }
 

@@ -17,9 +17,10 @@ use shoal_host::progress::Sign;
 use shoal_http::client::Response;
 pub use shoal_http::client::Upgraded;
 
+use crate::access::{Access, Secret};
 use crate::limits;
 use crate::stream::Stream;
-use crate::transport::{self, Body, Endpoint, Request, Unanswered};
+use crate::transport::{self, Body, Endpoint, Request, Scheme, Unanswered};
 
 /// As whom this process calls.
 static SPEAKER: OnceLock<Credential> = OnceLock::new();
@@ -32,6 +33,10 @@ pub fn speak_as(credential: Credential) {
 /// The principal that this process proves to be.
 pub fn speaker() -> Option<&'static str> {
     SPEAKER.get().map(Credential::principal)
+}
+
+pub(crate) fn credential() -> Option<Secret> {
+    SPEAKER.get().map(Secret::credential)
 }
 
 /// An answer of the API.
@@ -81,35 +86,39 @@ pub struct Client {
     answered: Arc<AtomicUsize>,
     /// How long it waits for more of an answer.
     patience: Duration,
-    /// As whom it calls, if it says so.
-    speaker: Option<&'static Credential>,
+    access: Arc<Access>,
+}
+
+/// Parses the text of `--addr`.
+pub(crate) fn endpoints(list: &str) -> Result<Vec<Endpoint>, Failure> {
+    let mut addresses = Vec::new();
+    for part in list.split(',').map(str::trim).filter(|p| !p.is_empty()) {
+        let address = Endpoint::parse(part)
+            .map_err(|why| Failure::new(Exit::Usage, format!("--addr: {why}"), ""))?;
+        addresses.push(address);
+    }
+    if addresses.is_empty() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--addr is empty",
+            "name the API of a master as HOST:PORT, or leave --addr and SHOAL_ADDR unset",
+        ));
+    }
+    Ok(addresses)
 }
 
 impl Client {
-    /// From the text of `--addr`.
+    /// For a list of addresses, with this process's credential and without a context. Commands get their client from
+    /// `Target::client`.
     ///
     /// # Errors
     /// [`Exit::Usage`] if the text is no list of addresses.
     pub fn new(list: &str) -> Result<Client, Failure> {
-        let mut addresses = Vec::new();
-        for part in list.split(',').map(str::trim).filter(|p| !p.is_empty()) {
-            let address = Endpoint::parse(part)
-                .map_err(|why| Failure::new(Exit::Usage, format!("--addr: {why}"), ""))?;
-            addresses.push(address);
-        }
-        if addresses.is_empty() {
-            return Err(Failure::new(
-                Exit::Usage,
-                "--addr is empty",
-                "name the API of a master as HOST:PORT, or leave --addr and SHOAL_ADDR unset",
-            ));
-        }
-        Ok(Client {
-            addresses,
-            answered: Arc::default(),
-            patience: limits::CLIENT_READ,
-            speaker: SPEAKER.get(),
-        })
+        let access = Access {
+            login: credential(),
+            ..Access::default()
+        };
+        Ok(Client::with(endpoints(list)?, access))
     }
 
     /// Of somebody who is no node of ours, and must not learn who calls.
@@ -117,34 +126,40 @@ impl Client {
     /// # Errors
     /// [`Exit::Usage`] if the text is no list of addresses.
     pub fn of_stranger(list: &str) -> Result<Client, Failure> {
-        Ok(Client {
-            speaker: None,
-            ..Client::new(list)?
-        })
+        Ok(Client::with(endpoints(list)?, Access::default()))
     }
 
-    /// Of one address, for somebody who must not wait long.
-    pub fn impatient(address: HostPort, patience: Duration) -> Client {
+    pub(crate) fn with(addresses: Vec<Endpoint>, access: Access) -> Client {
         Client {
-            addresses: vec![Endpoint {
-                address,
-                uses_tls: false,
-            }],
+            addresses,
             answered: Arc::default(),
-            patience,
-            speaker: SPEAKER.get(),
+            patience: limits::CLIENT_READ,
+            access: Arc::new(access),
         }
+    }
+
+    /// A client for another node of the same cluster, with this timeout. It uses TLS if this client does.
+    pub fn sibling(&self, address: HostPort, patience: Duration) -> Client {
+        let scheme = match self.uses_tls() {
+            true => Scheme::Https,
+            false => Scheme::Implicit,
+        };
+        self.only(Endpoint { address, scheme }, patience)
     }
 
     /// One client for each of its addresses, with this timeout.
     pub fn each(&self, patience: Duration) -> Vec<Client> {
-        let one = |endpoint: &Endpoint| Client {
-            addresses: vec![endpoint.clone()],
+        let one = |endpoint: &Endpoint| self.only(endpoint.clone(), patience);
+        self.addresses.iter().map(one).collect()
+    }
+
+    fn only(&self, endpoint: Endpoint, patience: Duration) -> Client {
+        Client {
+            addresses: vec![endpoint],
             answered: Arc::default(),
             patience,
-            speaker: self.speaker,
-        };
-        self.addresses.iter().map(one).collect()
+            access: Arc::clone(&self.access),
+        }
     }
 
     /// Its first address, as `--addr` takes it.
@@ -154,7 +169,7 @@ impl Client {
 
     /// Whether one of its addresses is reached over TLS.
     pub fn uses_tls(&self) -> bool {
-        self.addresses.iter().any(|endpoint| endpoint.uses_tls)
+        self.addresses.iter().any(|it| it.scheme == Scheme::Https)
     }
 
     /// Whom it asks, in turn, with their places in the list.
@@ -305,7 +320,7 @@ impl Client {
     /// An address that cannot answer is skipped, unless the request may have changed something there.
     fn exchange<T>(
         &self,
-        mut request: Request<'_>,
+        request: Request<'_>,
         receive: impl Fn(Response) -> Result<Result<T, Answer>, Unanswered>,
     ) -> Result<Result<T, Answer>, Failure> {
         if request.is_ambiguous() {
@@ -314,18 +329,24 @@ impl Client {
                 "write the name without `.` or `..` segments, backslashes and control characters";
             return Err(Failure::new(Exit::Usage, why, hint));
         }
-        let login = self.speaker.map(|it| ("authorization", it.header()));
-        request.headers.extend(login);
         let reads = request.method == "GET";
         let (mut silent, mut leaderless) = (Vec::new(), None);
         for (place, address) in self.turns() {
             if let Err(failed) = self.probe(address) {
-                silent.push(format!("{address}: {}", failed.why));
+                silent.push((address, failed));
                 continue;
             }
             let _sign = Sign::of(format!("waits for {address}"));
-            let response = address.send(&request, self.patience);
-            match response.and_then(past_gateway).and_then(&receive) {
+            let mut advice = None;
+            let sent = self.access.send(address, &request, self.patience);
+            let response = sent.and_then(|(response, about_token)| {
+                advice = about_token;
+                past_gateway(response)
+            });
+            match response.and_then(&receive) {
+                Ok(Err(answer)) if advice.is_some() => {
+                    return Err(advised(&answer, advice.unwrap_or_default()));
+                }
                 Ok(Err(answer)) if answer.status == 503 && (reads || unchanged(&answer)) => {
                     leaderless = Some(Err(answer));
                 }
@@ -336,10 +357,25 @@ impl Client {
                 Err(failed) if failed.maybe_done && !reads => {
                     return Err(unsure(address, &failed.why));
                 }
-                Err(failed) => silent.push(format!("{address}: {}", failed.why)),
+                Err(failed) => silent.push((address, failed)),
             }
         }
-        leaderless.ok_or_else(|| unreachable_masters(&silent))
+        leaderless.ok_or_else(|| self.unreachable_masters(&silent))
+    }
+
+    fn unreachable_masters(&self, silent: &[(&Endpoint, Unanswered)]) -> Failure {
+        let causes = silent
+            .iter()
+            .map(|(address, it)| format!("{address}: {}", it.why));
+        let causes = causes.collect::<Vec<_>>().join("; ");
+        let known = silent.iter().find_map(|(_, failed)| failed.hint.clone());
+        let context = self.access.context.as_ref();
+        let hint = known.unwrap_or_else(|| match context.filter(|it| it.endpoints == self.addresses) {
+            Some(context) => format!("these addresses are from context {}; --addr or --context selects another cluster", context.label()),
+            None => "name the API of a running master by --addr HOST:PORT or SHOAL_ADDR; \
+                     `shoal dev` starts a cluster".to_owned(),
+        });
+        Failure::new(Exit::NoMaster, format!("{UNREACHABLE} ({causes})"), hint)
     }
 
     /// Checks that an address responds, if another one could be used instead. A frozen machine still accepts
@@ -349,8 +385,10 @@ impl Client {
             return Ok(());
         }
         let patience = limits::CLIENT_LOOK.min(self.patience);
-        let response = address.send(&Request::new("GET", "/health", ""), patience);
-        response.and_then(past_gateway).map(drop)
+        let mut request = Request::new("GET", "/health", "");
+        request.is_anonymous = true;
+        let (response, _) = self.access.send(address, &request, patience)?;
+        past_gateway(response).map(drop)
     }
 
     fn read(&self, response: Response) -> Result<Answer, Unanswered> {
@@ -374,6 +412,7 @@ fn past_gateway(response: Response) -> Result<Response, Unanswered> {
         502..=504 if is_page => Err(Unanswered {
             why: format!("a reverse proxy answered {}", response.status()),
             maybe_done: true,
+            ..Unanswered::default()
         }),
         _ => Ok(response),
     }
@@ -391,15 +430,6 @@ fn unsure(address: &Endpoint, why: &str) -> Failure {
 /// How an error begins if nobody answers.
 pub const UNREACHABLE: &str = "no master can be reached";
 
-fn unreachable_masters(silent: &[String]) -> Failure {
-    Failure::new(
-        Exit::NoMaster,
-        format!("{UNREACHABLE} ({})", silent.join("; ")),
-        "name the API of a running master by --addr HOST:PORT or SHOAL_ADDR; \
-         `shoal dev` starts a cluster",
-    )
-}
-
 /// Whether an answer says that it changed nothing.
 fn unchanged(answer: &Answer) -> bool {
     serde_json::from_slice::<Unavailable>(&answer.body).is_ok_and(|answer| answer.unchanged)
@@ -411,6 +441,16 @@ fn expect_success(answer: Answer) -> Result<Answer, Failure> {
         200..300 => Ok(answer),
         _ => Err(failure_of(&answer)),
     }
+}
+
+/// A refusal, with the client's advice about the token. For a 403, the server's hint names the missing permission.
+fn advised(answer: &Answer, advice: String) -> Failure {
+    let mut failure = failure_of(answer);
+    failure.hint = match answer.status == 403 && !failure.hint.is_empty() {
+        true => format!("{}; {advice}", failure.hint),
+        false => advice,
+    };
+    failure
 }
 
 /// What a status of failure means to the caller.
@@ -549,10 +589,11 @@ mod tests {
         let credential = r#"{ "principal": "ops", "secret": "hush" }"#;
         let credential: Credential = serde_json::from_str(credential).unwrap();
         let (address, heard) = deaf();
-        let own = Client {
-            speaker: Some(Box::leak(Box::new(credential))),
-            ..Client::new(&address).unwrap()
+        let access = Access {
+            login: Some(Secret::credential(&credential)),
+            ..Access::default()
         };
+        let own = Client::with(endpoints(&address).unwrap(), access);
         assert!(own.get("/").is_err());
         assert!(heard.join().unwrap().contains("authorization: Basic "));
         let (address, heard) = deaf();

@@ -3,7 +3,11 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod access;
 pub mod client;
+pub mod context;
+pub mod contexts;
+pub mod discovery;
 pub mod drain;
 pub mod exec;
 pub mod jobs;
@@ -11,6 +15,8 @@ pub mod lifecycle;
 pub mod limits;
 pub mod rollouts;
 pub mod stream;
+pub mod target;
 mod transport;
 pub mod trash;
 pub mod upgrade;
+mod verifier;

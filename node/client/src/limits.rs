@@ -28,6 +28,15 @@ pub const CLIENT_LOOK: Duration = Duration::from_secs(2);
 /// How long the command line waits for more of an answer. Ours: longer than `HTTP_REQUEST`.
 pub const CLIENT_READ: Duration = Duration::from_secs(40);
 
+/// Bytes in a context, token or CA file. More: refused. Ours.
+pub const CONTEXT_BYTES: u64 = 1024 * 1024;
+/// Characters in the name of a context. More: refused. Ours.
+pub const CONTEXT_NAME_CHARACTERS: usize = 64;
+/// Bytes in a token. More: refused. Ours.
+pub const TOKEN_BYTES: usize = 4096;
+/// Masters, and CAs, that a context learns from a master. More are ignored. Ours.
+pub const DISCOVERED_MASTERS: usize = 16;
+
 /// Bytes in one event of a stream. Longer is an error.
 pub const CLIENT_EVENT_BYTES: u64 = 1024 * 1024;
 /// Bytes in the body of an answer. Longer is an error.

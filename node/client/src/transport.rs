@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::io::{self, Read};
-use std::net::ToSocketAddrs as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rustls::ClientConfig;
 use shoal_api::agent::HostPort;
 use shoal_host::address::parse_host_port;
 use shoal_http::client::{self, Client, Error, ErrorKind, Options, Proxies, Response, Upgraded};
@@ -18,25 +19,51 @@ use crate::limits;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     pub address: HostPort,
-    pub uses_tls: bool,
+    pub scheme: Scheme,
+}
+
+/// What an address starts with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scheme {
+    /// Nothing, which means HTTP.
+    Implicit,
+    Http,
+    Https,
 }
 
 /// A request that can be sent to several endpoints in turn.
-#[derive(Debug)]
+#[derive(Clone)]
 pub struct Request<'a> {
     pub method: &'a str,
     /// With its query, percent-encoded.
     pub path: &'a str,
     pub headers: Vec<(&'a str, String)>,
     pub body: Bytes,
+    /// Whether it is sent without a token or a credential.
+    pub is_anonymous: bool,
 }
 
 /// A request that got no complete response.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Unanswered {
     pub why: String,
     /// Whether the server may have acted on it.
     pub maybe_done: bool,
+    /// Whether the server's certificate was rejected.
+    pub is_untrusted: bool,
+    /// The fix, if the cause is known.
+    pub hint: Option<String>,
+}
+
+impl Unanswered {
+    /// A request that the server did not act on, for a reason that the user can fix.
+    pub fn refused(why: impl Into<String>, hint: impl Into<String>) -> Unanswered {
+        Unanswered {
+            why: why.into(),
+            hint: Some(hint.into()),
+            ..Unanswered::default()
+        }
+    }
 }
 
 /// A response whose body is read as it arrives.
@@ -54,6 +81,7 @@ impl<'a> Request<'a> {
             path,
             headers: Vec::new(),
             body: body.into(),
+            is_anonymous: false,
         }
     }
 
@@ -82,15 +110,29 @@ impl Endpoint {
             true => parse_host_port(&format!("{bare}:443"))?,
             false => parse_host_port(bare)?,
         };
-        let uses_tls = secure.is_some();
-        Ok(Endpoint { address, uses_tls })
+        let scheme = match secure {
+            Some(_) => Scheme::Https,
+            None if text.starts_with("http://") => Scheme::Http,
+            None => Scheme::Implicit,
+        };
+        Ok(Endpoint { address, scheme })
+    }
+
+    /// Resolves the host before a request, so that a slow name server does not use up the short timeouts.
+    pub fn resolve(&self) -> Result<Vec<SocketAddr>, Unanswered> {
+        let resolved = (&*self.address.host, self.address.port).to_socket_addrs();
+        Ok(resolved.map_err(|error| unsent(&error))?.collect())
     }
 
     /// Sends a request and waits for the head of the response. `patience` also applies to each part of the body.
-    pub fn send(&self, request: &Request<'_>, patience: Duration) -> Result<Response, Unanswered> {
-        // Resolved here, so that a slow name server does not use up the short timeouts.
-        let resolved = (&*self.address.host, self.address.port).to_socket_addrs();
-        let resolved: Vec<_> = resolved.map_err(|error| unsent(&error))?.collect();
+    /// Without `tls`, HTTPS is verified against the machine's CA certificates.
+    pub fn send(
+        &self,
+        resolved: &[SocketAddr],
+        tls: Option<ClientConfig>,
+        request: &Request<'_>,
+        patience: Duration,
+    ) -> Result<Response, Unanswered> {
         let fallbacks = u32::try_from(resolved.len().saturating_sub(1)).unwrap_or_default();
         let options = Options {
             proxies: Proxies::never(),
@@ -98,7 +140,11 @@ impl Endpoint {
             read_timeout: patience + limits::CLIENT_CONNECT * fallbacks,
             ..Options::default()
         };
-        let scheme = if self.uses_tls { "https" } else { "http" };
+        let scheme = if self.scheme == Scheme::Https {
+            "https"
+        } else {
+            "http"
+        };
         // The zone of a link-local address is in `resolved`. A URL cannot hold one.
         let authority = match self.address.host.contains('%') {
             true => format!("link-local:{}", self.address.port),
@@ -107,7 +153,11 @@ impl Endpoint {
         let url = client::url(&format!("{scheme}://{authority}{}", request.path));
         let url = url.map_err(|error| unsent(&error))?;
         let name = url.host_str().unwrap_or_default();
-        let client = Client::resolving(options, name, &resolved).map_err(|error| unsent(&error))?;
+        let client = match tls {
+            Some(tls) => Client::resolving_with(options, tls, name, resolved),
+            None => Client::resolving(options, name, resolved),
+        };
+        let client = client.map_err(|error| unsent(&error))?;
         let method = request.method.parse().map_err(|error| unsent(&error))?;
         let mut builder = client
             .request(method, url)
@@ -117,14 +167,36 @@ impl Endpoint {
         for (name, value) in &request.headers {
             builder = builder.header(*name, value);
         }
-        wait(async move { client.send(builder).await })
-            .map_err(|error| unanswered(&error, patience))
+        wait(async move { client.send(builder).await }).map_err(|error| match error.kind {
+            // hyper's message for a response that does not start like HTTP, such as a TLS alert.
+            ErrorKind::Broken
+                if self.scheme != Scheme::Https
+                    && error.cause().contains("invalid HTTP version") =>
+            {
+                self.needs_tls()
+            }
+            _ => unanswered(&error, patience),
+        })
+    }
+
+    /// The error for a plain request to a TLS port.
+    pub fn needs_tls(&self) -> Unanswered {
+        Unanswered::refused(
+            "the server does not speak plain HTTP",
+            format!(
+                "if the cluster uses TLS, pass --context FILE, or --addr https://{self} with --ca-file and --token-file"
+            ),
+        )
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.uses_tls { "https://" } else { "" };
+        let scheme = if self.scheme == Scheme::Https {
+            "https://"
+        } else {
+            ""
+        };
         write!(formatter, "{scheme}{}", self.address)
     }
 }
@@ -143,7 +215,7 @@ pub fn upgrade(response: Response) -> Result<Upgraded, Error> {
 fn unsent(why: &impl fmt::Display) -> Unanswered {
     Unanswered {
         why: why.to_string(),
-        maybe_done: false,
+        ..Unanswered::default()
     }
 }
 
@@ -152,8 +224,12 @@ fn unanswered(error: &Error, patience: Duration) -> Unanswered {
         true => format!("no answer within {} s", patience.as_secs()),
         false => error.cause().to_owned(),
     };
-    let maybe_done = error.may_be_received();
-    Unanswered { why, maybe_done }
+    Unanswered {
+        why,
+        maybe_done: error.may_be_received(),
+        is_untrusted: error.kind == ErrorKind::Certificate,
+        hint: None,
+    }
 }
 
 /// Blocks until a future is done. Unlike `block_on`, this also works on a thread of another runtime.

@@ -72,8 +72,30 @@ impl Client {
         )
     }
 
-    fn build(builder: reqwest::ClientBuilder, options: Options) -> Result<Client, Error> {
-        let tls = options.trust.config().map_err(Error::invalid)?;
+    /// Like [`Client::resolving`], with the caller's TLS configuration in place of [`Options::trust`].
+    ///
+    /// # Errors
+    /// As [`Client::new`].
+    pub fn resolving_with(
+        options: Options,
+        tls: rustls::ClientConfig,
+        name: &str,
+        to: &[SocketAddr],
+    ) -> Result<Client, Error> {
+        let builder = reqwest::Client::builder().resolve_to_addrs(name, to);
+        Client::build_with(builder, options, tls)
+    }
+
+    fn build(builder: reqwest::ClientBuilder, mut options: Options) -> Result<Client, Error> {
+        let tls = std::mem::take(&mut options.trust).config();
+        Client::build_with(builder, options, tls.map_err(Error::invalid)?)
+    }
+
+    fn build_with(
+        builder: reqwest::ClientBuilder,
+        options: Options,
+        tls: rustls::ClientConfig,
+    ) -> Result<Client, Error> {
         let proxies = Arc::new(options.proxies);
         let chooser = Arc::clone(&proxies);
         let proxy = reqwest::Proxy::custom(move |url| chooser.choose(url).ok().flatten().cloned());

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use shoal_cli::output::{Column, OutputForm, escaped, print_json, print_list, print_text, text_at};
-use shoal_client::client::Client;
+use shoal_client::target::Target;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
@@ -14,9 +14,9 @@ use crate::doctor::{self, Finding, Status};
 /// Runs it. The exit code is 1 if something is wrong.
 ///
 /// # Errors
-/// Standard output is gone.
-pub fn run(client: &Client, form: OutputForm, flags: &NodeFlags) -> Result<ExitCode, Failure> {
-    let findings = during("doctor: looks", || doctor::examine(flags, client));
+/// The global flags are invalid, or standard output is closed.
+pub fn run(target: &Target, form: OutputForm, flags: &NodeFlags) -> Result<ExitCode, Failure> {
+    let findings = during("doctor: looks", || doctor::examine(flags, target))?;
     let count = |status| findings.iter().filter(|f| f.status == status).count();
     let wrong = count(Status::Wrong);
     let rows: Vec<Value> = findings.iter().map(row).collect();

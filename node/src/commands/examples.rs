@@ -17,6 +17,26 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
              --gossip-key-file .shoal/dev-5050/gossip-key",
         ],
     ),
+    (&["context", "list"], &["shoal context list"]),
+    (
+        &["context", "show"],
+        &[
+            "shoal context show",
+            "shoal context show --ca prod > ca.pem",
+        ],
+    ),
+    (
+        &["context", "add"],
+        &[
+            "shoal context add prod admin.toml",
+            "shoal context add ci --addr https://10.0.0.1:5050 --ca-file ca.pem --token-file ci.token",
+        ],
+    ),
+    (
+        &["context", "use"],
+        &["shoal context use prod", "shoal context use --none"],
+    ),
+    (&["context", "remove"], &["shoal context remove prod"]),
     (&["keyring", "generate"], &["shoal keyring generate"]),
     (&["keyring", "list"], &["shoal keyring list"]),
     (&["keyring", "install"], &["shoal keyring install"]),

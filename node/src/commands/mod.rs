@@ -10,6 +10,7 @@ pub mod node;
 pub mod pages;
 #[cfg(test)]
 mod reference;
+mod target;
 pub mod tree;
 pub mod version;
 
@@ -21,11 +22,11 @@ use shoal_auth::credentials::Credential;
 use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
-    agents, backup, dashboards, events, exec, explain, fs, import, inspect, jobs, keyring, list,
-    maintenance, members, quorum, resources, restore, roles, run, services, tasks, teardown, top,
-    upgrade,
+    agents, backup, context, dashboards, events, exec, explain, fs, import, inspect, jobs, keyring,
+    list, maintenance, members, quorum, resources, restore, roles, run, services, tasks, teardown,
+    top, upgrade,
 };
-use shoal_client::client::{self, Client};
+use shoal_client::client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::program;
 use shoal_telemetry::log::{self, LogFilter, LogFormat};
@@ -36,8 +37,9 @@ use tree::{Command, Flags, KeeperFlags};
 /// The program. Flags come from the process; the result is its exit code.
 pub fn main() -> ExitCode {
     let outcome = direct::run().unwrap_or_else(|| {
-        let flags = Flags::from_arg_matches(&matches());
-        execute(flags.unwrap_or_else(|error| error.exit()))
+        let matches = matches();
+        let flags = Flags::from_arg_matches(&matches);
+        execute(flags.unwrap_or_else(|error| error.exit()), &matches)
     });
     match outcome {
         Ok(code) => code,
@@ -81,10 +83,11 @@ fn speak(flags: &Flags) -> Result<(), Failure> {
     Ok(())
 }
 
-fn execute(flags: Flags) -> Result<ExitCode, Failure> {
+fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let form = flags.output;
     speak(&flags)?;
-    let client = || Client::new(&flags.addr);
+    let (target, typed) = (target::given(matches), target::typed(matches));
+    let client = || target.client();
     match &flags.command {
         Command::Node(flags) => {
             return node::run(flags);
@@ -101,11 +104,14 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Fs { command } => fs::run(&client()?, form, command),
         Command::Stats(flags) => top::stats(&client()?, form, flags),
         Command::Top(flags) => top::top(&client()?, form, flags),
-        Command::Doctor(flags) => return doctor::run(&client()?, form, flags),
+        Command::Doctor(flags) => return doctor::run(&target, form, flags),
         Command::Cluster { command } => return cluster::run(&client, form, command),
         Command::Config { command } => return config::run(form, command),
+        Command::Context { command } => context::run(&target, &typed, form, command),
         Command::Dashboards(flags) => dashboards::write(flags),
-        Command::Members(command) => members::run(&client()?, form, command),
+        Command::Members(command) => {
+            members::run(&target::member(&target, command)?, form, command)
+        }
         Command::Leader => list::leader(&client()?, form),
         Command::Tasks(flags) => list::tasks(&client()?, form, flags),
         Command::Offers(flags) => list::offers(&client()?, form, flags),
@@ -132,8 +138,8 @@ fn execute(flags: Flags) -> Result<ExitCode, Failure> {
         Command::Restore(flags) => restore::run(form, flags),
         Command::Reset(data) => shoal_cli::reset::run(form, data.path()),
         Command::Inspect(flags) => inspect::run(form, flags),
-        Command::Quorum { command } => quorum::run(&flags.addr, form, command),
-        Command::Keyring { command } => return keyring::run(&flags.addr, form, command),
+        Command::Quorum { command } => quorum::run(&target, form, command),
+        Command::Keyring { command } => return keyring::run(&target, form, command),
         Command::Explain(flags) => explain::explain(&client()?, form, flags),
         Command::Roles => roles::roles(&client()?, form),
         Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use shoal_bench::flags::BenchFlags;
 use shoal_cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
+use shoal_cli::context::ContextCommand;
 use shoal_cli::flags::{
     BackupFlags, DashboardsFlags, EventsFlags, ExplainFlags, InspectFlags, KeyringCommand,
     KillFlags, LogsFlags, OffersFlags, QuorumCommand, QuotaCommand, RestoreFlags, RunFlags,
@@ -36,16 +37,37 @@ use crate::dev::flags::DevFlags;
     arg_required_else_help = true
 )]
 pub struct Flags {
-    /// The API of a master: HOST:PORT, or https://HOST:PORT behind a TLS proxy. Separate several with commas.
+    /// The API of a master: HOST:PORT, or https://HOST:PORT for TLS. Separate several with commas. Overrides the addresses of a context.
     #[arg(
         long,
         global = true,
         env = "SHOAL_ADDR",
         value_name = "ADDR",
-        default_value = "127.0.0.1:5050",
+        default_value = shoal_client::target::DEFAULT_ADDRESS,
         hide_env_values = true
     )]
     pub addr: String,
+    /// The cluster to use: a name from `shoal context list`, or a file such as admin.toml.
+    #[arg(
+        long,
+        global = true,
+        env = "SHOAL_CONTEXT",
+        value_name = "NAME|FILE",
+        hide_env_values = true
+    )]
+    pub context: Option<String>,
+    /// A file with an API token, or `-` for standard input. Overrides SHOAL_TOKEN and the token of a context.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+    /// The CA certificates, in PEM, that verify an https:// address of --addr.
+    #[arg(
+        long,
+        global = true,
+        env = "SHOAL_CA_FILE",
+        value_name = "FILE",
+        hide_env_values = true
+    )]
+    pub ca_file: Option<String>,
     /// As whom to call: a file with a principal and its secret, as Mesos has it.
     #[arg(
         long,
@@ -79,6 +101,12 @@ pub enum Command {
         /// What to do.
         #[command(subcommand)]
         command: ClusterCommand,
+    },
+    /// Manage contexts: the addresses, CA and token of each cluster.
+    Context {
+        /// What to do.
+        #[command(subcommand)]
+        command: ContextCommand,
     },
     /// Run a whole cluster on this machine, for development.
     Dev(DevFlags),

@@ -11,6 +11,8 @@ use shoal_api::HostPort;
 use shoal_builtin::jobs::arguments::quote;
 use shoal_cli::{print_text, say};
 use shoal_client::client::Client;
+use shoal_client::contexts::Contexts;
+use shoal_client::target::DEFAULT_ADDRESS;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::{io_runtime, stop};
 use shoal_http::{reply, server};
@@ -20,8 +22,14 @@ use tokio::time::Instant;
 use crate::limits;
 
 const INSTANCES: usize = 2;
-/// The address that client commands use without `--addr`.
-const DEFAULT_API: &str = "127.0.0.1:5050";
+
+/// The context that commands without `--addr` use in this environment.
+pub fn context_in_use() -> Option<String> {
+    let named = std::env::var("SHOAL_CONTEXT")
+        .ok()
+        .filter(|it| !it.is_empty());
+    named.or_else(|| Some(Contexts::of_user().default_context().ok()??.label))
+}
 
 /// Deploys the demo, waits until its service is healthy, and prints the URLs and commands.
 ///
@@ -96,7 +104,7 @@ fn healthy_urls(client: &Client) -> Result<Vec<String>, Failure> {
 
 fn instructions(program: &str, api: &str, urls: &[String]) -> String {
     let mut shoal = quote(program).into_owned();
-    if api != DEFAULT_API {
+    if api != DEFAULT_ADDRESS || context_in_use().is_some() {
         shoal += &format!(" --addr {}", quote(api));
     }
     format!(
@@ -151,7 +159,7 @@ mod tests {
     #[test]
     fn printed_commands_can_be_pasted_into_a_shell() {
         let urls = ["http://127.0.0.4:31000/".to_owned()];
-        let usual = instructions("target/release/shoal", DEFAULT_API, &urls);
+        let usual = instructions("target/release/shoal", DEFAULT_ADDRESS, &urls);
         assert!(
             usual.contains("\n  target/release/shoal services\n"),
             "{usual}"

@@ -327,6 +327,11 @@ async fn announce_usable(
                     ));
                 }
                 print_text(&format!("api http://{first}\n"))?;
+                if let Some(context) = demo::context_in_use() {
+                    say(format_args!(
+                        "shoal: commands use context {context}; for this cluster, run `export SHOAL_ADDR={first}`"
+                    ));
+                }
                 return match flags.demo {
                     true => demo::run(&client).await,
                     false => Ok(()),

@@ -8,10 +8,12 @@ use serde_json::Value;
 use shoal_api::ClusterId;
 use shoal_api::agent::HostPort;
 use shoal_client::client::Client;
+use shoal_client::target::Target;
 use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
 use shoal_gossip_shell::tags;
 use shoal_host::address::parse_host_port;
+use shoal_host::failure::{Exit, Failure};
 
 use super::data::Running;
 use super::{Finding, note, ok, some, wrong};
@@ -21,50 +23,32 @@ use crate::limits::{DOCTOR_ANSWER, DOCTOR_CLOCK_SECONDS, DOCTOR_CLOCKS};
 pub fn look(
     config: &NodeConfig,
     running: Option<Running>,
-    others: &Client,
+    target: &Target,
     findings: &mut Vec<Finding>,
-) {
-    let asked = match running {
-        Some(_) => vec![Client::impatient(
-            config.http.advertise.clone(),
-            DOCTOR_ANSWER,
-        )],
-        None => others.each(DOCTOR_ANSWER),
+) -> Result<(), Failure> {
+    let client = match running {
+        Some(_) if config.tls => target.local_node(config.http.bind)?,
+        Some(_) => Client::new(&config.http.advertise.to_string())?,
+        None => target.client()?,
     };
-    let mut why = Vec::new();
+    let asked = client.each(DOCTOR_ANSWER);
+    let mut failures = Vec::new();
     let answer = asked.iter().find_map(|client| {
         let answer = client.get("/shoal/v1/members");
-        answer.map_err(|failure| why.push(failure.error)).ok()
+        Some((client, answer.map_err(|it| failures.push(it)).ok()?))
     });
-    let members = match (answer, running) {
-        (Some(answer), _) => members(&answer),
-        (None, Some(_)) => {
-            findings.push(wrong(
-                "api",
-                format!(
-                    "the node runs and its API does not answer: {}",
-                    why.join("; ")
-                ),
-                "its log says what it waits for; restart it if it says nothing",
-            ));
-            return;
-        }
-        (None, None) => {
-            findings.push(note(
-                "cluster",
-                "no master was reached: names, clocks and quorum were not looked at",
-                "name one by --addr HOST:PORT",
-            ));
-            return;
-        }
+    let Some((client, answer)) = answer else {
+        findings.push(unanswered(&client, running, failures));
+        return Ok(());
     };
+    let members = members(&answer);
     if running.is_some() {
         findings.push(ok("api", format!("{} answers", config.http.advertise)));
     }
     let identity = DataDirectory::look(&config.data).ok().flatten();
     let own = identity.and_then(|identity| identity.cluster);
     let id = identity.map(|identity| identity.node.to_string());
-    let refused = running.and_then(|_| name_taken_by(&config.http.advertise));
+    let refused = running.and_then(|_| name_taken_by(client));
     names(
         config,
         id.as_deref(),
@@ -77,8 +61,37 @@ pub fn look(
     }
     streams(id.as_deref(), &members, findings);
     findings.extend(full_disks(&members));
-    quorum(own, &members, findings);
-    clocks(id.as_deref(), &members, findings);
+    quorum(client, own, &members, findings);
+    clocks(client, id.as_deref(), &members, findings);
+    Ok(())
+}
+
+/// Why the members are unknown.
+fn unanswered(client: &Client, running: Option<Running>, failures: Vec<Failure>) -> Finding {
+    let is_refusal = |it: &&Failure| client.uses_tls() && it.exit != Exit::NoMaster;
+    if let Some(refusal) = failures.iter().find(is_refusal) {
+        let found = format!(
+            "names, clocks and quorum were not checked: {}",
+            refusal.error
+        );
+        return note("cluster", found, &refusal.hint);
+    }
+    let why: Vec<String> = failures.into_iter().map(|it| it.error).collect();
+    match running {
+        Some(_) => wrong(
+            "api",
+            format!(
+                "the node runs and its API does not answer: {}",
+                why.join("; ")
+            ),
+            "its log says what it waits for; restart it if it says nothing",
+        ),
+        None => note(
+            "cluster",
+            "no master was reached: names, clocks and quorum were not looked at",
+            "name one by --addr HOST:PORT",
+        ),
+    }
 }
 
 /// A member as the API tells of it.
@@ -123,8 +136,7 @@ impl Member {
 }
 
 /// Who keeps the running node out by having its name. The node does not see it among its members.
-fn name_taken_by(own: &HostPort) -> Option<String> {
-    let client = Client::impatient(own.clone(), DOCTOR_ANSWER);
+fn name_taken_by(client: &Client) -> Option<String> {
     let told = client.get("/shoal/v1/members/self").ok()?;
     told["name_taken_by"].as_str().map(str::to_owned)
 }
@@ -238,21 +250,24 @@ fn full_disks(members: &[Member]) -> Option<Finding> {
     })
 }
 
-fn quorum(own: Option<ClusterId>, members: &[Member], findings: &mut Vec<Finding>) {
+fn quorum(
+    client: &Client,
+    own: Option<ClusterId>,
+    members: &[Member],
+    findings: &mut Vec<Finding>,
+) {
     let masters = members
         .iter()
         .filter(|member| member.lives() && member.master);
     let masters: Vec<&HostPort> = masters.filter_map(|member| member.http.as_ref()).collect();
     let mut why = Vec::new();
     let found = masters.iter().find_map(|master| {
-        let client = Client::impatient((*master).clone(), DOCTOR_ANSWER);
+        let client = client.sibling((*master).clone(), DOCTOR_ANSWER);
         let both = client.get("/shoal/v1/leader").and_then(|leader| {
             let quorum = client.get("/shoal/v1/quorum")?;
             Ok((leader, quorum))
         });
-        let failed = |failure: shoal_host::failure::Failure| {
-            why.push(format!("{master}: {}", failure.error))
-        };
+        let failed = |failure: Failure| why.push(format!("{master}: {}", failure.error));
         both.map_err(failed).ok()
     });
     let Some((leader, quorum)) = found else {
@@ -271,7 +286,7 @@ fn quorum(own: Option<ClusterId>, members: &[Member], findings: &mut Vec<Finding
         return;
     };
     findings.extend(stranger(own, &quorum));
-    findings.push(super::upgrade::look(&masters));
+    findings.push(super::upgrade::look(client, &masters));
     let rows = quorum["masters"].as_array().map_or(&[][..], Vec::as_slice);
     let voters = rows.iter().filter(|row| row["voter"] == true);
     let (mut count, mut away) = (0, Vec::new());
@@ -312,7 +327,7 @@ fn stranger(own: Option<ClusterId>, quorum: &Value) -> Option<Finding> {
 }
 
 /// Compares clocks: what another one shows, less what this one shows in the middle of the question.
-fn clocks(id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
+fn clocks(client: &Client, id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
     let others = members
         .iter()
         .filter(|member| member.lives() && !member.is(id));
@@ -323,7 +338,7 @@ fn clocks(id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
     let told: Vec<(&str, Offset)> = thread::scope(|scope| {
         let threads: Vec<_> = asked
             .iter()
-            .map(|(name, http)| (*name, scope.spawn(|| offset(http))))
+            .map(|(name, http)| (*name, scope.spawn(|| offset(client, http))))
             .collect();
         let told = threads.into_iter().map(|(name, thread)| {
             let offset = thread.join().expect("asking for a clock does not panic");
@@ -372,13 +387,13 @@ impl Offset {
     }
 }
 
-fn offset(http: &HostPort) -> Option<Offset> {
+fn offset(client: &Client, http: &HostPort) -> Option<Offset> {
     let now = || {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         since.map_or(0.0, |since| since.as_secs_f64())
     };
     let before = now();
-    let client = Client::impatient(http.clone(), DOCTOR_ANSWER);
+    let client = client.sibling(http.clone(), DOCTOR_ANSWER);
     // The status keeps the answer short.
     let answer = client.get("/shoal/v1/members?status=leaving").ok()?;
     let after = now();

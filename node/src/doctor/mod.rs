@@ -15,12 +15,15 @@ mod ports;
 mod process;
 mod upgrade;
 
-use shoal_client::client::Client;
-use shoal_config::check;
+use std::path::PathBuf;
+
+use shoal_client::target::Target;
 use shoal_config::node::NodeConfig;
 use shoal_config::problem::Problems;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers;
+use shoal_config::{check, warnings};
+use shoal_host::failure::Failure;
 
 /// How one thing is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,15 +87,18 @@ fn wrong(check: impl Into<String>, found: impl Into<String>, remedy: impl Into<S
     }
 }
 
-/// Looks at everything. `others` are addresses of masters, for a node that does not run.
-pub fn examine(flags: &NodeFlags, others: &Client) -> Vec<Finding> {
+/// Looks at everything. `target` selects the masters to ask if the node does not run.
+///
+/// # Errors
+/// An address, the context or the token is invalid.
+pub fn examine(flags: &NodeFlags, target: &Target) -> Result<Vec<Finding>, Failure> {
     let mut findings = Vec::new();
     let node = configuration(flags, &mut findings);
     let running = match &node {
-        Some((_, config)) => data::look(&config.data, &mut findings),
+        Some((_, config, _)) => data::look(&config.data, &mut findings),
         None => None,
     };
-    if let Some((listeners, config)) = &node {
+    if let Some((listeners, config, file)) = &node {
         if config.roles.agent {
             findings.extend(data::sandbox_access(&config.data));
         }
@@ -101,12 +107,21 @@ pub fn examine(flags: &NodeFlags, others: &Client) -> Vec<Finding> {
         findings.extend(certificate::look(config));
         keys::look(config, &mut findings);
         networks::look(config, &mut findings);
-        cluster::look(config, running, others, &mut findings);
+        let own = file
+            .as_ref()
+            .filter(|_| config.tls)
+            .map(|file| target.beside(file));
+        cluster::look(
+            config,
+            running,
+            own.as_ref().unwrap_or(target),
+            &mut findings,
+        )?;
     }
     process::look(running, &mut findings);
     cgroups::look(running, &mut findings);
     kernel::look(&mut findings);
-    findings
+    Ok(findings)
 }
 
 /// A key and where it makes the node listen.
@@ -115,7 +130,7 @@ type Listener = (&'static str, std::net::SocketAddr);
 fn configuration(
     flags: &NodeFlags,
     findings: &mut Vec<Finding>,
-) -> Option<(Vec<Listener>, NodeConfig)> {
+) -> Option<(Vec<Listener>, NodeConfig, Option<PathBuf>)> {
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for (name, near) in layers::misspelt(variables) {
         findings.push(wrong(
@@ -127,6 +142,10 @@ fn configuration(
     match shoal_config::load(flags) {
         Ok(loaded) => {
             let listeners = check::listeners(&loaded.settings);
+            let loopback = warnings::advertised_loopback(&loaded).into_iter();
+            for warning in loopback.chain(warnings::join_file(&loaded)) {
+                findings.push(note("addresses", warning.error, warning.hint));
+            }
             let file = match &loaded.layers.file {
                 Some(file) => file.display().to_string(),
                 None => "no file".to_owned(),
@@ -135,7 +154,7 @@ fn configuration(
                 Ok(config) => {
                     let what = format!("valid ({file}): {}, {}", config.name, config.roles);
                     findings.push(ok("configuration", what));
-                    Some((listeners, config))
+                    Some((listeners, config, loaded.layers.file))
                 }
                 Err(failure) => {
                     findings.push(wrong("configuration", failure.error, failure.hint));

@@ -11,10 +11,10 @@ use super::{Finding, note, ok, some};
 use crate::limits::DOCTOR_ANSWER;
 
 /// Asks the first master that has the upgrade API.
-pub fn look(masters: &[&HostPort]) -> Finding {
+pub fn look(client: &Client, masters: &[&HostPort]) -> Finding {
     let mut errors = BTreeSet::new();
     for master in masters {
-        match upgrade::status(&Client::impatient((*master).clone(), DOCTOR_ANSWER)) {
+        match upgrade::status(&client.sibling((*master).clone(), DOCTOR_ANSWER)) {
             Ok(status) => return finding(&status),
             Err(failure) => drop(errors.insert(failure.error)),
         }

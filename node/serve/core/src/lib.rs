@@ -7,6 +7,7 @@ pub mod access;
 pub mod authorization;
 pub mod basics;
 pub mod counters;
+pub mod discovery;
 pub mod facts;
 pub mod followers;
 pub mod forward;
