@@ -887,7 +887,7 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7callers7Callers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7network8Networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtCs*_13shoal_network8Networks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7storage*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation*
@@ -1826,9 +1826,9 @@ SECTIONS {
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5store*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6windowNtB?_6Window3new*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7networkNtB?_8Networks2of*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7networkNtB?_8Networks5sweep*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7networkNtB?_8Networks6others*
+    .text._RNvMCs*_13shoal_networkNtB?_8Networks2of*
+    .text._RNvMCs*_13shoal_networkNtB?_8Networks5sweep*
+    .text._RNvMCs*_13shoal_networkNtB?_8Networks6others*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes3new*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes5sweep*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime9isolationNtB?_9Isolation2of*
@@ -2594,10 +2594,10 @@ SECTIONS {
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5store*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6dockerNtB?_6Docker2of*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6tokens*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases4lead*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases4read*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases6settle*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7networkNtB?_6Leases9addresses*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases4lead*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases4read*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases6settle*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases9addresses*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7prepare*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip4tagsNtB?_7TagBook4told*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
@@ -3084,7 +3084,7 @@ SECTIONS {
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime5store*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime5usage*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime6keeper6encode*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime7network*
+    .text._RNvCs*_13shoal_network*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime9isolators*
     .text._RNvNtNtCs*_18shoal_gossip_shell6gossip4tags*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file10read_given*

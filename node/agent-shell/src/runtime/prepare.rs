@@ -30,13 +30,14 @@ use super::isolation::Isolation;
 use super::isolators::Means;
 use super::keeper::{self, Life, Order};
 use super::log_handles::LogHandles;
-use super::network::{self, Networks, Place};
+use super::network::{Networks, Place};
 use super::private::View;
 use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
 use super::{
-    ExecutorConfig, ExecutorError, access, command, controllers, entry, folder, image, weigh,
+    ExecutorConfig, ExecutorError, access, command, controllers, entry, folder, image, name_files,
+    weigh,
 };
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -591,7 +592,7 @@ impl Workshop {
         mounts.fixtures.extend(gpus.fixtures);
         mounts.writes.extend(gpus.writes);
         if let Some(place) = place {
-            let names = network::fixtures(&place.files, view.sandbox);
+            let names = name_files::fixtures(&place.files, view.sandbox);
             let names = names.map_err(|error| format!("its network has no names: {error}"))?;
             mounts.fixtures.extend(names);
         }

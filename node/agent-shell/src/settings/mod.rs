@@ -3,5 +3,6 @@
 pub mod docker;
 pub mod gpus;
 pub mod isolation;
-pub mod network;
 pub mod storage;
+
+pub use shoal_network::settings as network;

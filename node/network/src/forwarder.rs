@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::resolver::ResolvConf;
 use crate::limits;
-use crate::settings::network::Subnet;
+use crate::settings::Subnet;
 
 const HEADER_BYTES: usize = 12;
 /// The QR flag, in the third byte of a header.

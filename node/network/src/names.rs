@@ -2,16 +2,10 @@
 //!
 //! They are in its sandbox, and are seen in the place of the machine's.
 
-use std::fs::{self, OpenOptions, Permissions};
-use std::io::{self, Write as _};
+use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
-
-use shoal_keeper::protocol::Fixture;
 
 use super::resolver::UPSTREAM_FILE;
-use crate::runtime::private;
 
 /// A file of names: where programs look for it, and what is in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,41 +60,6 @@ fn reachable(texts: &[String]) -> Option<String> {
     })
 }
 
-/// Puts the files into a sandbox, and says how the task sees them where the machine has its own.
-///
-/// # Errors
-/// The disk's, or something else stands in their place.
-pub fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
-    let own = sandbox.join(private::FOLDER);
-    private::folder(&own, 0o755)?;
-    let mut fixtures = Vec::new();
-    for NameFile { path, text } in files {
-        let name = Path::new(path).file_name().expect("it has a name");
-        let source = own.join(name);
-        match fs::remove_file(&source) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-        // What was fetched may have put a link there.
-        let mut new = OpenOptions::new();
-        let mut file = new.write(true).create_new(true).open(&source)?;
-        file.write_all(text.as_bytes())?;
-        // Whatever the agent's files are like, a task reads these.
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        // Nothing can be seen where the machine has nothing; an image has places of its own.
-        let Ok(target) = fs::canonicalize(path) else {
-            continue;
-        };
-        let (source, target) = (source.display().to_string(), target.display().to_string());
-        fixtures.push(Fixture::Bind {
-            source,
-            target,
-            read_only: true,
-        });
-    }
-    Ok(fixtures)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,18 +85,5 @@ mod tests {
             (files[1].path, &*files[1].text),
             ("/etc/hostname", "web-1\n")
         );
-        let sandbox = tempfile::tempdir().unwrap();
-        let own = sandbox.path().join(private::FOLDER);
-        fs::create_dir(&own).unwrap();
-        let precious = sandbox.path().join("precious");
-        fs::write(&precious, "x").unwrap();
-        std::os::unix::fs::symlink(&precious, own.join("hosts")).unwrap();
-        let found = fixtures(&files, sandbox.path()).unwrap();
-        assert!(
-            found
-                .iter()
-                .any(|one| matches!(one, Fixture::Bind { target, .. } if target == "/etc/hosts"))
-        );
-        assert_eq!(fs::read_to_string(precious).unwrap(), "x");
     }
 }

@@ -14,7 +14,7 @@ use super::conntrack::{self, Flow};
 use super::forwarder::Forwarder;
 use super::resolver::DNS_PORT;
 use super::tools::run;
-use crate::settings::network::Subnet;
+use crate::settings::Subnet;
 
 /// What the agent has installed for its bridge since it started.
 #[derive(Debug, Default)]

@@ -6,14 +6,19 @@
 //!
 //! What deliberately does not live here: who may have which ports, which is the ledger's to say.
 
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
 mod bridge;
 mod conntrack;
 mod firewall;
 mod forwarder;
 mod iptables;
+pub mod limits;
 mod names;
 mod plugins;
 mod resolver;
+pub mod settings;
 mod space;
 mod tools;
 
@@ -23,6 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
 use std::{fs, io};
 
+use rustix::thread::{CapabilitySet, capabilities};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -32,17 +38,14 @@ use shoal_api::{ContainerId, NodeId, TaskKey};
 use shoal_disk::atomic_write;
 use shoal_keeper::protocol::OwnNetwork;
 
-use super::isolators::has_right;
-use crate::limits;
-use crate::settings::network::Networking;
 use bridge::Bridge;
 use firewall::{Firewall, Repair};
 use plugins::{End, Plan};
 use resolver::ResolvConf;
+use settings::Networking;
 
-pub use names::{NameFile, fixtures};
-pub use tools::missing;
-pub(super) use tools::{finish_within, path as search_path};
+pub use names::NameFile;
+pub use tools::{finish_within, missing, path as search_path};
 
 /// All that an agent made.
 #[derive(Debug)]
@@ -137,8 +140,11 @@ impl Networks {
         if wanted.is_empty() {
             return Ok(None);
         }
-        for right in ["NET_ADMIN", "SYS_ADMIN"] {
-            if !has_right(right) {
+        for (right, bit) in [
+            ("NET_ADMIN", CapabilitySet::NET_ADMIN),
+            ("SYS_ADMIN", CapabilitySet::SYS_ADMIN),
+        ] {
+            if !capabilities(None).is_ok_and(|own| own.effective.contains(bit)) {
                 return Err(format!(
                     "it asks for a network of its own, which only an agent that is root can make (CAP_{right})"
                 ));

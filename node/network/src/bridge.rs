@@ -19,7 +19,7 @@ use super::forwarder::Forwarder;
 use super::iptables;
 use super::tools::run;
 use crate::limits;
-use crate::settings::network::Subnet;
+use crate::settings::Subnet;
 
 /// One bridge, as it is known on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
