@@ -140,6 +140,7 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
             false => isolation,
         };
         let isolation = isolation.granting(told.capabilities);
+        let isolation = isolation.with_sandbox_access(told.sandbox_access);
         let isolation = isolation.dumping(told.core_bytes);
         let isolation = isolation.allowing(told.host_paths.clone());
         let isolation = isolation.knowing(told.secrets.clone());
@@ -152,6 +153,9 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
         let hint = "leave it out of isolation, or isolation out altogether: then an agent uses what it can";
         Failure::new(Exit::Failed, why, hint)
     })?;
+    let isolation = isolation.with_default_user(told.default_user.as_ref());
+    let hint = "run the agent as root, or remove default_user";
+    let isolation = isolation.map_err(|why| Failure::new(Exit::Failed, why, hint))?;
     let equipped = isolation.equipping(&told.gpus).map(Arc::new);
     equipped.map_err(|why| {
         let hint = "name the devices that this machine has: docs/how-to/isolation.md tells how";

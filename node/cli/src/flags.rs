@@ -141,6 +141,9 @@ pub struct RunFlags {
     /// Run in the files of this container image, named as `docker run` takes it; CMD comes to its entrypoint, too.
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
+    /// Run as this user of the agent's host; by default the agent's `default_user`.
+    #[arg(long, value_name = "USER[:GROUP]", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub user: Option<String>,
     /// Let services of a higher priority end its tasks where there is no room; from -1000 to 1000.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub priority: Option<i16>,

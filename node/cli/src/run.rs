@@ -108,6 +108,7 @@ fn request(flags: &RunFlags) -> Value {
         "count": flags.count,
         "image": flags.image,
         "priority": flags.priority,
+        "user": flags.user,
     })
 }
 

@@ -58,6 +58,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
         ));
     }
     found.extend(capabilities(settings));
+    found.extend(default_user(settings));
     if settings.gossip_key.is_some() && settings.gossip_key_file.is_some() {
         found.push((
             "gossip_key",
@@ -72,6 +73,18 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
         hint,
     };
     found.into_iter().map(problem).collect()
+}
+
+/// A default user that no task would get.
+fn default_user(settings: &Settings) -> Option<Found> {
+    let is_ignored = settings.default_user.is_some() && !settings.switch_user;
+    is_ignored.then(|| {
+        (
+            "default_user",
+            "default_user is set, but switch_user is false".to_owned(),
+            "remove one of them".to_owned(),
+        )
+    })
 }
 
 /// Rights that tasks would not get, or that nobody looks at.

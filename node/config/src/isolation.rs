@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use shoal_agent_shell::settings::isolation::{HostPath, Isolator};
+use shoal_agent_shell::settings::isolation::{HostPath, Isolator, SandboxAccess, UserName};
 use shoal_api::isolation::CapabilitySet;
 
 use crate::key::{Setting, Shape};
@@ -67,6 +67,50 @@ impl Setting for Vec<HostPath> {
 
 /// What stands for a set without any: a list without words says nothing.
 const NO_CAPABILITY: &str = "none";
+
+impl Setting for UserName {
+    const SHAPE: Shape = Shape::Text;
+    const RANGE: &'static str = "`USER` or `USER:GROUP`, each a name or a number";
+    const PLACEHOLDER: &'static str = "USER";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let is_name = |name: &str| {
+            !name.is_empty() && !name.starts_with(['-', '+']) && !name.contains(char::is_control)
+        };
+        match texts {
+            [text] if text.split(':').count() <= 2 && text.split(':').all(is_name) => {
+                Ok(UserName(text.clone()))
+            }
+            _ => Err("expected USER or USER:GROUP, each a name or a number".to_owned()),
+        }
+    }
+
+    fn texts(&self) -> Vec<String> {
+        vec![self.0.clone()]
+    }
+}
+
+impl Setting for SandboxAccess {
+    const SHAPE: Shape = Shape::Text;
+    const RANGE: &'static str = "`owner` or `everyone`";
+    const PLACEHOLDER: &'static str = "ACCESS";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        match texts {
+            [text] if text == "owner" => Ok(SandboxAccess::Owner),
+            [text] if text == "everyone" => Ok(SandboxAccess::Everyone),
+            _ => Err("expected `owner` or `everyone`".to_owned()),
+        }
+    }
+
+    fn texts(&self) -> Vec<String> {
+        let text = match self {
+            SandboxAccess::Owner => "owner",
+            SandboxAccess::Everyone => "everyone",
+        };
+        vec![text.to_owned()]
+    }
+}
 
 impl Setting for CapabilitySet {
     const SHAPE: Shape = Shape::List;

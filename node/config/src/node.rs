@@ -275,6 +275,8 @@ fn holding(settings: &Settings) -> Holding {
             bounding: settings.bounding_capabilities,
         },
         ignores_users: !settings.switch_user,
+        default_user: settings.default_user.clone(),
+        sandbox_access: settings.sandbox_access,
         core_bytes: settings.task_core_size.map(|size| size.0),
         host_paths: settings.host_paths.clone(),
         gpus: settings.gpu_devices.clone(),

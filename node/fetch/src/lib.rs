@@ -115,6 +115,8 @@ impl<R: Read> Read for Counted<'_, R> {
 pub struct Order<'a> {
     /// Everything will be its.
     pub owner: Option<&'a Identity>,
+    /// The user that reads local files, if it is not `owner`.
+    pub reader: Option<&'a Identity>,
     /// For files that may be used again.
     pub cache: Option<&'a Cache>,
     /// The URIs whose files may be; those with a digest always may.
@@ -207,12 +209,13 @@ fn bring(
         }
         known = None;
     }
-    let mut fetched = source::copy(from, order.owner, known.as_ref(), file, budget)?;
+    let reader = order.reader.or(order.owner);
+    let mut fetched = source::copy(from, reader, known.as_ref(), file, budget)?;
     if let (Fetched::Unchanged, Some(place), Some(version)) = (&fetched, &place, &known) {
         if place.copy(version, file, budget)? {
             return check(digest, &version.sum);
         }
-        fetched = source::copy(from, order.owner, None, file, budget)?;
+        fetched = source::copy(from, reader, None, file, budget)?;
     }
     let Fetched::Whole(mut version) = fetched else {
         return Err(io::Error::other(

@@ -15,6 +15,7 @@ use super::*;
 
 /// For the agent's own user, and nothing is kept.
 const PLAIN: Order<'_> = Order {
+    reader: None,
     owner: None,
     cache: None,
     kept: &[],
@@ -447,6 +448,7 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
         });
         let order = Order {
             owner: owner.as_ref(),
+            reader: None,
             cache: Some(&cache),
             quota: None,
             kept: &[Arc::clone(&uri.value)],

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
 
+use super::privacy;
 use crate::limits;
 
 /// The files of all sandboxes of an agent.
@@ -73,6 +74,7 @@ pub struct Piece {
 struct Found {
     handle: OwnedFd,
     kind: FileType,
+    sandbox_owner: u32,
 }
 
 /// A path taken apart: the sandbox, from the agent's folder on, and what follows in it.
@@ -145,7 +147,11 @@ impl Files {
             return Err(FileFault::NotAFile);
         }
         // A file that a task locks against readers must not hold this thread.
-        Ok(File::from(reopen(&found.handle, OFlags::NONBLOCK)?))
+        let file = File::from(reopen(&found.handle, OFlags::NONBLOCK)?);
+        match privacy::is_foreign_link(&file.metadata()?, found.sandbox_owner) {
+            true => Err(FileFault::NotFound),
+            false => Ok(file),
+        }
     }
 
     /// Reads a piece of a plain file, at most [`limits::PIECE_BYTES`]; without an offset only its size
@@ -176,12 +182,17 @@ impl Files {
     fn find(&self, path: &str) -> Result<Found, FileFault> {
         let place = self.place(path).ok_or(FileFault::NotFound)?;
         let sandbox = self.enter(&place.sandbox)?;
+        let sandbox_owner = rustix::fs::fstat(&sandbox)?.st_uid;
         let handle = match place.inside.is_empty() {
             true => sandbox,
             false => inside(&sandbox, &place.inside)?,
         };
         let kind = FileType::from_raw_mode(rustix::fs::fstat(&handle)?.st_mode);
-        Ok(Found { handle, kind })
+        Ok(Found {
+            handle,
+            kind,
+            sandbox_owner,
+        })
     }
 
     /// Takes a path apart: the real one of a sandbox, or Mesos' virtual one that begins with the

@@ -118,7 +118,8 @@ pub fn provide(
 }
 
 /// Who a task is that would be `own` without an image. Who is root anyway, and did not ask for that, is whom the image
-/// names: nobody gets more by an image than by its framework's user.
+/// names: nobody gets more by an image than by its framework's user. An image also replaces the agent's
+/// `default_user`, but never with root.
 ///
 /// # Errors
 /// For people: the image has no such user.
@@ -128,17 +129,21 @@ pub fn identity(
     around: &Surroundings,
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
-    let named = around.isolation.run_as.own_user(task);
-    let root = root.filter(|_| own.is_none() && named.is_none());
-    let Some(root) = root else {
-        return Ok(own);
+    let run_as = &around.isolation.run_as;
+    let is_default = own.is_some() && run_as.default_for(task).is_some();
+    let may_choose = is_default || (own.is_none() && run_as.own_user(task).is_none());
+    let owner = match (root, docker::of(around, task), task.spec.image()) {
+        (Some(root), ..) if may_choose => around.images.owner(root)?,
+        (None, Some(daemon), Some(image)) if is_default => docker::numeric_user(daemon, image)?,
+        _ => None,
     };
-    let owner = around.images.owner(root)?;
-    Ok(owner.map(|owner| Identity {
+    let owner = owner.filter(|owner| !is_default || owner.uid != 0);
+    let chosen = owner.map(|owner| Identity {
         uid: owner.uid,
         gid: owner.gid,
         groups: owner.groups,
-    }))
+    });
+    Ok(chosen.or(own))
 }
 
 /// Has a process start in the files of its image, as that says it.

@@ -24,7 +24,7 @@ use super::private::View;
 use super::run_as::RunAs;
 use crate::settings::docker::Daemon;
 use crate::settings::gpus::Gpu;
-use crate::settings::isolation::{HostPath, Isolator};
+use crate::settings::isolation::{HostPath, Isolator, SandboxAccess, UserName};
 use crate::settings::network::Networking;
 
 /// What holds the tasks of an agent.
@@ -36,6 +36,7 @@ pub struct Isolation {
     pub(super) is_default: bool,
     held: Vec<Held>,
     pub(super) run_as: RunAs,
+    pub(super) sandbox_access: SandboxAccess,
     /// On which processors tasks run, if they are not to wander.
     pub(super) pins: Option<Arc<Pins>>,
     /// Which capabilities tasks have, and may have.
@@ -83,7 +84,31 @@ impl Isolation {
 
     /// Whether tasks run as the users that they name.
     pub fn switches_users(&self) -> bool {
-        self.run_as == RunAs::TaskUser
+        self.run_as.switches()
+    }
+
+    /// Runs tasks that name no user as `user`.
+    ///
+    /// # Errors
+    /// The agent cannot switch users, so tasks would have its own access to the node's files.
+    pub fn with_default_user(mut self, user: Option<&UserName>) -> Result<Isolation, String> {
+        let Some(UserName(user)) = user else {
+            return Ok(self);
+        };
+        let RunAs::TaskUser { default } = &mut self.run_as else {
+            return Err(format!(
+                "default_user is '{user}', but only an agent that is root and has `switch_user = true` can switch users"
+            ));
+        };
+        *default = Some(Arc::from(user.as_str()));
+        Ok(self)
+    }
+
+    /// Sets which users of the host can read sandboxes and volumes.
+    #[must_use]
+    pub fn with_sandbox_access(mut self, access: SandboxAccess) -> Isolation {
+        self.sandbox_access = access;
+        self
     }
 
     /// The same, whose tasks leave core dumps of so many bytes at most.

@@ -39,6 +39,7 @@ mod pins;
 mod ports;
 mod prepare;
 mod pressure;
+mod privacy;
 mod private;
 mod probe;
 mod reach;

@@ -1,8 +1,7 @@
 //! What stands between the decision to start a task and its process: its sandbox, its files, its volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -36,8 +35,7 @@ use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
 use super::{
-    ExecutorConfig, ExecutorError, access, command, controllers, entry, folder, image, name_files,
-    weigh,
+    ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, name_files, weigh,
 };
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -192,7 +190,7 @@ impl Preparer {
         around: Surroundings,
     ) -> Preparer {
         let workshop = Workshop {
-            sandboxes: Sandboxes::new(data),
+            sandboxes: Sandboxes::new(data).with_access(around.isolation.sandbox_access),
             orders,
             events,
             around,
@@ -430,9 +428,11 @@ impl Workshop {
         let request = self.furnish(spawn, identity.clone(), with)?;
         sandbox::make_output(&sandbox);
         self.around.log_handles.open(spawn.container, &sandbox);
-        if let Some(owner) = identity {
+        if let Some(owner) = &identity {
             chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
         }
+        let protected = self.sandboxes.protect(spawn, identity.as_ref(), &sandbox);
+        protected.map_err(|error| format!("cannot set the permissions of {error}"))?;
         Ok(request)
     }
 
@@ -468,10 +468,7 @@ impl Workshop {
             let failed = |error| format!("the sandbox cannot be made: {error}");
             let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
             fetch::empty(&sandbox).map_err(failed)?;
-            // Nobody but the agent may look into it, or change it, before all is there.
-            let only = |mode| fs::set_permissions(&sandbox, fs::Permissions::from_mode(mode));
             make()?;
-            only(0o700).map_err(failed)?;
             // First: a volume is not linked where something stands.
             link(&sandbox)?;
             if let Err(why) = self.fetch(spawn, &sandbox, identity.as_ref(), cancel) {
@@ -480,12 +477,11 @@ impl Workshop {
                 make()?;
                 return Err(why);
             }
-            only(0o755).map_err(failed)?;
         }
         let sandbox = make()?;
         link(&sandbox)?;
         let shared = shared.into_iter().map(|shared| shared.folder);
-        let volumes = self.open_volumes(spawn, identity.as_ref(), &sandbox, shared)?;
+        let volumes = self.make_volumes(spawn, identity.as_ref(), shared)?;
         let view = View {
             data: &self.sandboxes.root,
             sandbox: &sandbox,
@@ -500,12 +496,11 @@ impl Workshop {
         self.request(spawn, identity, &view, means, places)
     }
 
-    /// Creates the task's volumes, lets its user reach them and its sandbox, and returns them followed by `shared`.
-    fn open_volumes(
+    /// Creates the task's volumes, and returns them followed by `shared`.
+    fn make_volumes(
         &self,
         spawn: &Spawn,
         identity: Option<&Identity>,
-        sandbox: &Path,
         shared: impl Iterator<Item = PathBuf>,
     ) -> Result<Vec<PathBuf>, String> {
         let mut volumes = self.sandboxes.volumes(&spawn.assignment.spec.resources);
@@ -514,17 +509,6 @@ impl Workshop {
             made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
         }
         volumes.extend(shared);
-        if identity.is_some() {
-            access::warn_if_unreachable(&self.sandboxes.root);
-        }
-        if identity.is_some() || spawn.task.task.is_executor() {
-            for target in volumes.iter().map(PathBuf::as_path).chain([sandbox]) {
-                let opened = access::open_way(&self.sandboxes.root, target);
-                opened.map_err(|error| {
-                    format!("cannot give its user access to the sandbox: {error}")
-                })?;
-            }
-        }
         Ok(volumes)
     }
 
@@ -539,8 +523,15 @@ impl Workshop {
         let spec = &spawn.assignment.spec;
         let resources = spawn.holds.as_ref().unwrap_or(&spec.resources);
         let (quota, _) = weigh::quotas(&self.sandboxes, resources);
+        // An image chooses its user freely, so that user must not decide which files of the host can be read.
+        let run_as = &self.around.isolation.run_as;
+        let reader = match run_as.default_for(&spawn.assignment).and(spec.image()) {
+            Some(_) => run_as.identity(&spawn.assignment)?,
+            None => None,
+        };
         let order = fetch::Order {
             owner,
+            reader: reader.as_ref(),
             cache: Some(&self.around.cache),
             kept: spec.kept_uris(),
             quota: quota

@@ -1,8 +1,11 @@
 //! Decides which user a task runs as, and refuses a task whose user the agent cannot become.
 
+use std::sync::Arc;
+
 use rustix::process::{getgid, getuid};
 use shoal_api::job;
 use shoal_api::task::Assignment;
+use shoal_auth::authorize::user_of;
 use shoal_keeper::protocol::Identity;
 
 use super::user;
@@ -11,10 +14,10 @@ use super::user;
 const BUILT_IN: [&str; 3] = ["shoal-services", "shoal-runs", job::FRAMEWORK_ID];
 
 /// What an agent does with the user of a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunAs {
-    /// The agent is root, and switches to the task's user.
-    TaskUser,
+    /// The agent is root, and switches to the task's user. A task that names none runs as `default`, or else as root.
+    TaskUser { default: Option<Arc<str>> },
     /// The agent is not root, so it can run tasks only as these ids.
     Unprivileged { uid: u32, gid: u32 },
     /// `switch_user` is off.
@@ -25,31 +28,45 @@ impl Default for RunAs {
     fn default() -> RunAs {
         let (uid, gid) = (getuid().as_raw(), getgid().as_raw());
         match uid {
-            0 => RunAs::TaskUser,
+            0 => RunAs::TaskUser { default: None },
             _ => RunAs::Unprivileged { uid, gid },
         }
     }
 }
 
 impl RunAs {
-    /// The user that a task names itself, unless the agent does not switch users.
-    pub fn own_user(self, task: &Assignment) -> Option<&str> {
-        task.spec
-            .user
-            .as_deref()
-            .filter(|_| self == RunAs::TaskUser)
+    /// Whether tasks run as the users that they name.
+    pub fn switches(&self) -> bool {
+        matches!(self, RunAs::TaskUser { .. })
     }
 
-    /// The ids of a task's processes; `None` for the agent's own. It may block.
+    /// The user that a task names itself, unless the agent does not switch users.
+    pub fn own_user<'a>(&self, task: &'a Assignment) -> Option<&'a str> {
+        task.spec.user.as_deref().filter(|_| self.switches())
+    }
+
+    /// The agent's `default_user`, if it applies: neither the task nor its framework names a user.
+    pub fn default_for(&self, task: &Assignment) -> Option<&str> {
+        match self {
+            RunAs::TaskUser { default } => default.as_deref().filter(|_| user_of(task).is_empty()),
+            RunAs::Unprivileged { .. } | RunAs::AgentUser => None,
+        }
+    }
+
+    /// The ids of a task's processes, unless its image chooses others; `None` for the agent's own. It may block.
     ///
     /// # Errors
     /// The user is unknown, or the lookup failed.
-    pub fn identity(self, task: &Assignment) -> Result<Option<Identity>, String> {
-        let name = shoal_auth::authorize::user_of(task);
-        if self != RunAs::TaskUser || matches!(name, "" | "root") {
+    pub fn identity(&self, task: &Assignment) -> Result<Option<Identity>, String> {
+        let default = self.default_for(task);
+        let name = default.unwrap_or_else(|| user_of(task));
+        if !self.switches() || matches!(name, "" | "root") {
             return Ok(None);
         }
-        let found = user::find(name).map_err(|error| error.to_string())?;
+        let found = user::find(name).map_err(|error| match default {
+            Some(_) => format!("cannot run as the agent's `default_user`: {error}"),
+            None => error.to_string(),
+        })?;
         Ok(Some(found).filter(|found| (found.uid, found.gid) != (0, 0)))
     }
 
@@ -60,8 +77,8 @@ impl RunAs {
     ///
     /// # Errors
     /// The task would run as another user than it names.
-    pub fn check(self, task: &Assignment) -> Result<(), String> {
-        let RunAs::Unprivileged { uid, gid } = self else {
+    pub fn check(&self, task: &Assignment) -> Result<(), String> {
+        let RunAs::Unprivileged { uid, gid } = *self else {
             return Ok(());
         };
         let framework = task.key.framework.as_str();
@@ -84,13 +101,12 @@ impl RunAs {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use shoal_api::FrameworkId;
 
     use super::super::sample;
     use super::*;
 
+    const ROOT: RunAs = RunAs::TaskUser { default: None };
     const UNPRIVILEGED: RunAs = RunAs::Unprivileged { uid: 4100, gid: 41 };
 
     fn task(framework: &str, user: Option<&str>) -> Assignment {
@@ -106,17 +122,33 @@ mod tests {
             let identity = run_as.identity(&task("f", user));
             identity.map(|identity| identity.map(|identity| identity.uid))
         };
-        assert_eq!(uid(RunAs::TaskUser, Some("12:34")), Ok(Some(12)));
-        assert_eq!(uid(RunAs::TaskUser, Some("0:0")), Ok(None));
-        assert!(
-            uid(RunAs::TaskUser, None)
-                .unwrap_err()
-                .contains("no-such-user")
-        );
+        assert_eq!(uid(ROOT, Some("12:34")), Ok(Some(12)));
+        assert_eq!(uid(ROOT, Some("0:0")), Ok(None));
+        assert!(uid(ROOT, None).unwrap_err().contains("no-such-user"));
         for run_as in [UNPRIVILEGED, RunAs::AgentUser] {
-            assert_eq!(uid(run_as, Some("12:34")), Ok(None));
+            assert_eq!(uid(run_as.clone(), Some("12:34")), Ok(None));
             assert_eq!(uid(run_as, None), Ok(None));
         }
+    }
+
+    #[test]
+    fn the_default_user_replaces_only_a_missing_user() {
+        let uid = |default: &str, framework_user: &str, user| {
+            let mut task = task("f", user);
+            task.framework_user = Arc::from(framework_user);
+            let default = Some(Arc::from(default));
+            let identity = RunAs::TaskUser { default }.identity(&task);
+            identity.map(|identity| identity.map(|identity| identity.uid))
+        };
+        assert_eq!(uid("70:70", "", None), Ok(Some(70)));
+        assert_eq!(uid("70:70", "root", Some("")), Ok(Some(70)));
+        assert_eq!(uid("70:70", "12:34", None), Ok(Some(12)));
+        assert_eq!(uid("70:70", "", Some("root")), Ok(None));
+        assert!(
+            uid("absent", "", None)
+                .unwrap_err()
+                .contains("default_user")
+        );
     }
 
     #[test]

@@ -23,7 +23,8 @@ use shoal_api::{AgentId, ContainerId, TaskKey};
 use shoal_images::remove_tree;
 
 use super::files::read_at;
-use super::{logs, private};
+use super::{logs, privacy, private};
+use crate::settings::isolation::SandboxAccess;
 
 /// The folder of an executor that is yet to come, beside `slaves`.
 const SPARE: &str = "spare";
@@ -38,6 +39,7 @@ pub struct Sandboxes {
     pub(super) folders: Arc<Mutex<()>>,
     /// Whether [`SPARE`] is there.
     has_spare: Arc<AtomicBool>,
+    pub(super) access: SandboxAccess,
 }
 
 impl Sandboxes {
@@ -47,7 +49,14 @@ impl Sandboxes {
             root: root.to_owned(),
             folders: Arc::default(),
             has_spare: Arc::default(),
+            access: SandboxAccess::default(),
         }
+    }
+
+    /// Sets which users can read them.
+    #[must_use]
+    pub fn with_access(self, access: SandboxAccess) -> Sandboxes {
+        Sandboxes { access, ..self }
     }
 
     fn executor(&self, agent: &str, task: &TaskKey) -> PathBuf {
@@ -146,7 +155,8 @@ impl Sandboxes {
             file => file.map_err(unreadable)?,
         };
         let metadata = file.metadata().map_err(unreadable)?;
-        if !metadata.is_file() {
+        let owner = fs::metadata(&sandbox).map_err(unreadable)?.uid();
+        if !metadata.is_file() || privacy::is_foreign_link(&metadata, owner) {
             return Err(FileError::Unreadable(Arc::from("it is not a plain file")));
         }
         // What was cut off for its length is not there any more.
@@ -188,7 +198,7 @@ impl Sandboxes {
         for agent in folders(&self.root.join("slaves")) {
             for framework in folders(&agent.join("frameworks")) {
                 for executor in folders(&framework.join("executors")) {
-                    removed += sweep_executor(&executor, &known, old);
+                    removed += sweep_executor(&executor, &known, old, self.access);
                     // Each only if nothing is left in it, and nothing is about to be made in it.
                     let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
                     for empty in ["runs", ""] {
@@ -210,7 +220,7 @@ fn make_folders(executor: &Path, sandbox: &Path) -> io::Result<()> {
     // From the outside in: as a rule the first is new, and the others could not be made before it.
     builder.create(executor)?;
     builder.create(executor.join("runs"))?;
-    builder.create(sandbox)
+    builder.mode(0o700).create(sandbox)
 }
 
 /// Makes the files for a task's output, so that the keeper only has to open them: it starts one process after the other,
@@ -234,7 +244,7 @@ pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         owned => owned?,
     }
-    fs::set_permissions(sandbox, fs::Permissions::from_mode(0o755))?;
+    fs::set_permissions(sandbox, fs::Permissions::from_mode(0o700))?;
     for name in [private::FOLDER, "stdout", "stderr"] {
         let path = sandbox.join(name);
         match fs::symlink_metadata(&path) {
@@ -264,7 +274,12 @@ pub(super) fn is_closed(root: &Path) -> bool {
     closed(root) || closed(&root.join("slaves"))
 }
 
-fn sweep_executor(executor: &Path, known: &BTreeSet<String>, old: Option<SystemTime>) -> usize {
+fn sweep_executor(
+    executor: &Path,
+    known: &BTreeSet<String>,
+    old: Option<SystemTime>,
+    access: SandboxAccess,
+) -> usize {
     let mut removed = 0;
     for run in folders(&executor.join("runs")) {
         let name = run.file_name().and_then(|name| name.to_str());
@@ -273,6 +288,9 @@ fn sweep_executor(executor: &Path, known: &BTreeSet<String>, old: Option<SystemT
         let is_old = matches!((changed, old), (Ok(changed), Some(old)) if changed < old);
         if !kept && is_old && fs::remove_dir_all(&run).is_ok() {
             removed += 1;
+        } else if !kept && access == SandboxAccess::Owner {
+            // Release 0.1.0 left the sandboxes of finished tasks open. The next sweep retries a failure.
+            let _retried = privacy::close(&run);
         }
     }
     // Links whose run is gone.

@@ -68,6 +68,18 @@ pub fn find(spec: &str) -> Found {
     found
 }
 
+/// The `default_user` for a new node on this host: the package's `shoal-task`, or else `nobody`. `None` unless this
+/// process is root, because only root can switch users.
+pub fn suggest_default() -> Option<&'static str> {
+    if !rustix::process::getuid().is_root() {
+        return None;
+    }
+    let is_usable = |name: &&str| find(name).is_ok_and(|found| found.uid != 0);
+    let known = ["shoal-task", "nobody"].into_iter().find(is_usable);
+    // The ids of `nobody` need no entry in the user database.
+    Some(known.unwrap_or("65534:65534"))
+}
+
 /// The user and group databases. Source of their formats: passwd(5), group(5).
 #[derive(Debug)]
 struct Directory<'a> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use shoal_agent::image::ImageName;
 use shoal_agent::{AgentView, TaskView};
+use shoal_api::task::Assignment;
 use shoal_api::{AgentInfo, TaskKey};
 use shoal_client::exec::Wanted;
 use shoal_mesos::agent::Usage;
@@ -116,6 +117,12 @@ impl Window {
             }
         }
         measured
+    }
+
+    /// The user that a task names, or else the agent's `default_user`. Empty if there is neither.
+    pub fn user_of<'a>(&'a self, task: &'a Assignment) -> &'a str {
+        let default = self.around.isolation.run_as.default_for(task);
+        default.unwrap_or_else(|| shoal_auth::authorize::user_of(task))
     }
 
     /// The sandbox of a task, as its path on this machine.

@@ -21,6 +21,10 @@ pub struct Holding {
     pub capabilities: Capabilities,
     /// Whether all of them run as the agent's user.
     pub ignores_users: bool,
+    /// The user of those that name none.
+    pub default_user: Option<UserName>,
+    /// Which users of the host can read their sandboxes and volumes.
+    pub sandbox_access: SandboxAccess,
     /// How large their core dumps are at most; what the agent itself may without it.
     pub core_bytes: Option<u64>,
     /// What of the machine they may have as volumes.
@@ -37,6 +41,20 @@ pub struct Holding {
     pub images: Option<Sources>,
     /// Who runs containers of the type DOCKER; the agent itself without it.
     pub daemon: Option<Daemon>,
+}
+
+/// `USER[:GROUP]`, each a name or a number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserName(pub String);
+
+/// Which users of the host can read a task's sandbox, logs and persistent volumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SandboxAccess {
+    /// The task's user and root.
+    #[default]
+    Owner,
+    /// Every user.
+    Everyone,
 }
 
 /// One means.

@@ -253,6 +253,8 @@ mod tests {
         ("effective_capabilities", "NET_RAW"),
         ("bounding_capabilities", "NET_BIND_SERVICE,NET_RAW"),
         ("switch_user", "false"),
+        ("default_user", "tasks:50"),
+        ("sandbox_access", "everyone"),
         ("host_paths", "/srv,/etc/ssl:ro"),
         ("gpu_devices", "/dev/a0+/dev/actl,/dev/a1"),
         ("secrets_dir", "/s"),

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use layers::Layers;
 use shoal_agent_shell::settings::docker::{DockerClient, DockerSocket};
 use shoal_agent_shell::settings::gpus::Gpu;
-use shoal_agent_shell::settings::isolation::{HostPath, Isolator};
+use shoal_agent_shell::settings::isolation::{HostPath, Isolator, SandboxAccess, UserName};
 use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet};
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
 use shoal_api::agent::HostPort;
@@ -151,6 +151,10 @@ settings! {
         "the rights of root that tasks may have at most, by `linux/capabilities` of `isolation`";
     switch_user: bool, Value("true"), Restart,
         "whether tasks run as the user that they name; if false, every task runs as the agent's user";
+    default_user: Option<UserName>, Unset("the agent's user"), Restart,
+        "the user of tasks that name none, and of their checks, commands and fetches; the agent must be root";
+    sandbox_access: SandboxAccess, Value("owner"), Restart,
+        "which users of the host can read the sandbox, the logs and the persistent volumes of a task";
     host_paths: Vec<HostPath>, Unset("none"), Restart,
         "what of the machine tasks may have as volumes, with all that is below it";
     gpu_devices: Vec<Gpu>, Unset("none that the agent keeps apart"), Restart,

@@ -148,6 +148,18 @@ impl Client {
         pulled.map(drop).map_err(failed)
     }
 
+    /// The `USER` of an image that the daemon has; empty if it has none.
+    ///
+    /// # Errors
+    /// The daemon's message.
+    pub fn user(&self, image: &Image) -> Result<String, String> {
+        let format = "--format={{json .Config}}";
+        let config = self.ask(&["image", "inspect", format, &image.name])?;
+        // Newer daemons omit the field when it is empty.
+        let config: serde_json::Value = serde_json::from_str(&config).unwrap_or_default();
+        Ok(config["User"].as_str().unwrap_or_default().to_owned())
+    }
+
     /// Makes a container of that name, or finds it made.
     ///
     /// # Errors

@@ -34,9 +34,11 @@ pub fn entry(
         environment.retain(|(name, _)| name != "TERM");
         environment.push(("TERM".to_owned(), kind.clone()));
     }
-    let run_as = around.isolation.run_as;
+    let run_as = &around.isolation.run_as;
     let identity = match run_as.identity(task)? {
         None if run_as.own_user(task).is_none() => who(&status),
+        // The image may have replaced the default user.
+        own @ Some(_) if run_as.default_for(task).is_some() => who(&status).or(own),
         own => own,
     };
     Ok(Entry {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use shoal_agent::Spawn;
+use shoal_agent::image::{Owner, find_user};
 use shoal_api::image::DaemonOptions;
 use shoal_api::task::Assignment;
 use shoal_api::{HostPort, Image, TaskSpec};
@@ -46,6 +47,16 @@ pub fn provide(
         ));
     }
     docker.client.provide(image, cancel)
+}
+
+/// The `USER` of an image, if it is numeric. Only the image's own files resolve a name, which could stand for uid 0.
+///
+/// # Errors
+/// The daemon cannot be asked.
+pub fn numeric_user(docker: &Docker, image: &Image) -> Result<Option<Owner>, String> {
+    let user = docker.client.user(image);
+    let user = user.map_err(|why| format!("cannot inspect image '{}': {why}", image.name))?;
+    Ok(find_user(&user, "", "").ok())
 }
 
 fn image_of(spec: &TaskSpec) -> &Image {

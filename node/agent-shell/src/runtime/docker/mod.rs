@@ -35,7 +35,7 @@ use crate::settings::docker::Daemon;
 use client::{Client, Listed, Seen};
 
 pub use enter::entry;
-pub use make::{provide, request};
+pub use make::{numeric_user, provide, request};
 
 /// Turns for those who ask whether a container runs: all of them do when an agent starts again.
 static LOOKS: Semaphore = Semaphore::const_new(limits::CONTAINER_LOOKS);

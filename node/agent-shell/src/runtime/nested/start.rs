@@ -21,7 +21,7 @@ use super::{Container, Containers, LaunchFault, Meant, Place, folder};
 use crate::exec::attend;
 use crate::exec::enter::{Entry, LET_GO};
 use crate::limits;
-use crate::runtime::{Window, command, image};
+use crate::runtime::{Window, command, image, privacy};
 
 /// What a terminal is to programs whose caller does not say. Ours: what all of them can do.
 const TERMINAL: &str = "xterm";
@@ -290,6 +290,10 @@ fn ready(
     let sandbox = window.directory(&task);
     let mut entry = window.entry(&task, within.process, entered)?;
     entry.is_announced = true;
+    if let Some(guest) = entry.identity.as_ref().filter(|_| wanted.user.is_some()) {
+        let admitted = privacy::admit(Path::new(&sandbox), guest.uid, privacy::Grant::Read);
+        admitted.map_err(|error| format!("cannot set the permissions of {error}"))?;
+    }
     if wanted.session {
         // It is where its parent is, with what that has.
         if let Some(parent) = parent {

@@ -69,8 +69,8 @@ fn list(kind: Type) -> List {
 }
 
 /// Whether an executor would get by a container of this user, held so, what it does not have itself.
-fn exceeds(executor: &Assignment, user: Option<&str>, demands: &[Demand]) -> bool {
-    let own = user_of(executor);
+/// `own` is the executor's user.
+fn exceeds(executor: &Assignment, own: &str, user: Option<&str>, demands: &[Demand]) -> bool {
     let is_root = matches!(own, "" | "root");
     // Of root an image may have made somebody else.
     let is_free = is_root && executor.spec.image().is_none();
@@ -111,7 +111,8 @@ impl By<'_> {
         demands: &[Demand],
     ) -> Outcomes<()> {
         let is_executor = self.is_executor(task);
-        if is_executor && !exceeds(&task.assignment, user, demands) {
+        let own = self.window.user_of(&task.assignment);
+        if is_executor && !exceeds(&task.assignment, own, user, demands) {
             return Ok(());
         }
         if self.is_stranger() {
@@ -330,7 +331,7 @@ mod tests {
 
     #[test]
     fn an_executor_gets_no_more_than_it_has() {
-        let mut executor = sample::assignment(None, &[]);
+        let executor = sample::assignment(None, &[]);
         let more = [Demand::Capabilities(Capabilities::default())];
         for (own, user, is_more) in [
             ("www", None, false),
@@ -339,9 +340,12 @@ mod tests {
             ("root", Some("www"), false),
             ("", Some("root"), false),
         ] {
-            executor.framework_user = Arc::from(own);
-            assert_eq!(exceeds(&executor, user, &[]), is_more, "{own}: {user:?}");
-            assert!(exceeds(&executor, user, &more));
+            assert_eq!(
+                exceeds(&executor, own, user, &[]),
+                is_more,
+                "{own}: {user:?}"
+            );
+            assert!(exceeds(&executor, own, user, &more));
         }
     }
 }
