@@ -58,6 +58,12 @@ macro_rules! catalogue {
 catalogue! {
     HTTP_REQUESTS = Kind::Counter, "shoal_http_requests_total", ["endpoint", "code"],
         "HTTP requests answered, by endpoint and class of status code.";
+    AUDIT_EVENTS = Kind::Counter, "shoal_audit_events_total", ["result"],
+        "Events given to the audit log of this node, by result: ok, refused, failed or unknown.";
+    AUDIT_AGGREGATED = Kind::Counter, "shoal_audit_aggregated_total", [],
+        "Refusals that the audit log merged into one entry, because their caller exceeded its rate.";
+    AUDIT_DROPPED = Kind::Counter, "shoal_audit_dropped_total", [],
+        "Audit entries that were lost because the disk was slow or full.";
     HTTP_SECONDS = Kind::Histogram(SECONDS), "shoal_http_request_duration_seconds", ["endpoint"],
         "Time from a request's head to its answer's head.";
     HTTP_CONNECTIONS = Kind::Gauge, "shoal_http_connections", [],

@@ -18,6 +18,7 @@ pub fn board() -> Board {
             disk(),
             clients(),
             followers(),
+            audit(),
             peers(),
         ],
     }
@@ -218,6 +219,33 @@ fn clients() -> Row {
                 Unit::Count,
                 "{{instance}}",
                 shown(&catalogue::HTTP_CONNECTIONS, &[]),
+            ),
+        ],
+    )
+}
+
+fn audit() -> Row {
+    let events = rate(&catalogue::AUDIT_EVENTS, &[]);
+    row(
+        "Audit log",
+        vec![
+            lines(
+                "Audit events",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) ({events})"),
+            ),
+            lines(
+                "Aggregated refusals",
+                Unit::PerSecond,
+                "{{instance}}",
+                rate(&catalogue::AUDIT_AGGREGATED, &[]),
+            ),
+            lines(
+                "Lost audit entries",
+                Unit::PerSecond,
+                "{{instance}}",
+                rate(&catalogue::AUDIT_DROPPED, &[]),
             ),
         ],
     )

@@ -1,0 +1,34 @@
+//! The limits of the audit log.
+
+use std::time::Duration;
+
+/// Entries that wait for the disk, for each of the two logs. More: dropped and counted. Ours.
+pub const QUEUED: usize = 8 * 1024;
+/// Files of each log. The oldest is deleted when one more starts. Ours.
+pub const SEGMENTS: u64 = 8;
+/// The smallest size of such a file, whatever `audit_log_size` is. Ours.
+pub const SEGMENT_BYTES_LEAST: u64 = 8 * 1024;
+/// The longest time between a write and its `fsync`. Ours.
+pub const SYNC: Duration = Duration::from_secs(1);
+/// Bytes of an entry's principal, action or detail. More: cut. Ours.
+pub const TEXT_BYTES: usize = 256;
+/// Bytes of an entry's object, which can list several ids. More: cut. Ours.
+pub const OBJECT_BYTES: usize = 1024;
+/// Bytes at the end of a file in which its last entry is looked for. Ours: escapes make a string six times as long.
+pub const LINE_BYTES: u64 = 16 * 1024;
+
+/// The period in which the refusals of one caller are counted. Ours.
+pub const WINDOW: Duration = Duration::from_secs(60);
+/// Refusals of one address without a principal that get their own entry in that period. More: aggregated. Ours.
+pub const ANONYMOUS_REFUSALS: u32 = 30;
+/// The same for one principal at one address. Ours.
+pub const AUTHENTICATED_REFUSALS: u32 = 600;
+/// Callers that are counted separately in that period, with and without a principal each. More: aggregated together. Ours.
+pub const CALLERS: usize = 64;
+
+/// Entries that a query returns unless it has a limit. Ours.
+pub const ENTRIES_DEFAULT: usize = 100;
+/// The largest limit of a query. More: 400. Ours.
+pub const ENTRIES_MOST: usize = 10_000;
+/// How long a master waits for another node's entries. Longer: the node is reported as unreachable. Ours.
+pub const NODE_WAIT: Duration = Duration::from_secs(8);
