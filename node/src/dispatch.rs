@@ -13,7 +13,7 @@ use shoal_http::{gzip, query};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::{self, Door, Endpoint};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{access, basics, identity, listing, page};
+use shoal_serve_core::{access, audit, basics, identity, listing, origin};
 use shoal_serve_marathon::{chronos, marathon};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
@@ -21,20 +21,27 @@ use shoal_serve_mesos::{
 };
 use shoal_serve_native::{keyring, members, v1};
 
-/// Answers one request.
-pub async fn handle(
+/// Answers one request, and records it in the audit log if it is a change or is refused.
+pub fn handle(
     api: Arc<Api>,
     door: Door,
     from: SocketAddr,
     request: Request<Incoming>,
-) -> Reply {
+) -> impl Future<Output = Reply> {
+    let line = (request.method().clone(), request.uri().clone());
+    let responding = respond(api, door, from, request);
+    shoal_audit::request::track(line, from.ip(), audit::object_of, responding)
+}
+
+async fn respond(api: Arc<Api>, door: Door, from: SocketAddr, request: Request<Incoming>) -> Reply {
     let started = Instant::now();
     let endpoint = route::route(door, request.uri().path());
     let label = endpoint.as_ref().map_or("none", Endpoint::label);
     let gzip = gzip::is_accepted(request.headers());
     let discovery =
         shoal_serve_core::discovery::wanted(&api, door, endpoint.as_ref(), request.headers());
-    let principal = identity::of(&api, door, endpoint.as_ref(), from, &request);
+    let principal = origin::check(&api, endpoint.as_ref(), &request)
+        .and_then(|()| identity::of(&api, door, endpoint.as_ref(), from, &request));
     let reply = match (endpoint, principal) {
         (None, _) => not_found(request.uri().path()),
         (Some(_), Err(refusal)) => *refusal,
@@ -53,6 +60,11 @@ pub async fn handle(
         discovery.write(reply.headers_mut());
     }
     let (status, took) = (reply.status(), started.elapsed());
+    // No framework is a browser, and the headers would double the size of these responses.
+    if label != "scheduler" {
+        origin::protect(&mut reply);
+    }
+    audit::finish(&reply);
     api.counters.count(label, status, took);
     tracing::debug!(%from, endpoint = label, status = status.as_u16(), ?took, "answered a request");
     reply
@@ -65,12 +77,10 @@ async fn answer(
     endpoint: Endpoint,
     request: Request<Incoming>,
 ) -> Reply {
+    audit::begin(caller, &endpoint, &request);
     let (action, object) = access::wanted(&endpoint);
     if let Err(denied) = api.policy.authorize(caller, action, object) {
         return reply::forbidden(&denied);
-    }
-    if let Err(refusal) = page::refuse_foreign(api.policy.reach, request.headers()) {
-        return *refusal;
     }
     match (&endpoint, api.master.get()) {
         (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,

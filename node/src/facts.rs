@@ -68,9 +68,23 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
     Facts {
         cluster: config.cluster.as_str().to_owned(),
         domain: config.domain.clone(),
+        hosts: hosts(config),
         master_flags,
         agent_flags,
     }
+}
+
+/// The node's own names, and those in `http_hosts`.
+fn hosts(config: &NodeConfig) -> Vec<String> {
+    let uname = rustix::system::uname();
+    let own = [
+        &*uname.nodename().to_string_lossy(),
+        config.name.as_str(),
+        &config.http.advertise.host,
+        &config.agent_http.advertise.host,
+    ]
+    .map(str::to_ascii_lowercase);
+    own.into_iter().chain(config.http_hosts.clone()).collect()
 }
 
 /// The directory with the copy of the node's log.

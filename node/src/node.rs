@@ -211,6 +211,8 @@ impl Node {
         if config.roles.master {
             data.renew_voter(mint)?;
         }
+        let audit = config.data.join("audit");
+        shoal_audit::start(&audit, config.name.as_str(), config.audit_log_bytes);
         let found = found.keep(&config.data)?;
         introduce_metrics(&config);
         let seed = entropy::draw().map_err(|error| refused(&error))?;
@@ -541,6 +543,8 @@ impl Node {
             tracing::info!("left the cluster for good");
         }
         self.listeners.stop();
+        let flushed = tokio::task::spawn_blocking(shoal_audit::flush);
+        let _late = tokio::time::timeout(limits::NODE_END, flushed).await;
         tracing::info!(name = %self.config.name, "node stopped");
     }
 }

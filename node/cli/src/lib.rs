@@ -6,6 +6,7 @@
 pub mod agents;
 pub mod agents_flags;
 pub mod ask;
+pub mod audit;
 pub mod backup;
 pub mod context;
 pub mod dashboards;

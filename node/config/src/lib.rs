@@ -17,6 +17,7 @@ pub mod fuzzing;
 pub mod given_tags;
 pub mod gossip;
 pub mod gpus;
+pub mod http_hosts;
 pub mod images;
 pub mod isolation;
 pub mod key;

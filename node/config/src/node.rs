@@ -70,6 +70,10 @@ pub struct NodeConfig {
     pub http: Listen,
     /// Further addresses of the API, which are not advertised.
     pub other_http: Vec<SocketAddr>,
+    /// Further host names under which browsers may call the node.
+    pub http_hosts: Vec<String>,
+    /// The size of each of the two audit logs.
+    pub audit_log_bytes: u64,
     /// The agent's API; bound on agents only.
     pub agent_http: Listen,
     /// Where DNS is answered, if it is.
@@ -262,6 +266,8 @@ impl NodeConfig {
             rejoin_after_leave: settings.rejoin_after_leave,
             keys,
             insecure: settings.insecure,
+            http_hosts: settings.http_hosts.0.clone(),
+            audit_log_bytes: settings.audit_log_size.0,
             tls: settings.tls,
         })
     }

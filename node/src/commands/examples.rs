@@ -328,6 +328,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal volumes destroy AGENT VOLUME"],
     ),
     (
+        &["audit"],
+        &[
+            "shoal audit --since 1h --refused",
+            "shoal audit --node agent-3 -o json",
+            "shoal audit --verify",
+        ],
+    ),
+    (
         &["trash", "list"],
         &["shoal trash list", "shoal trash list --service /db -o json"],
     ),

@@ -152,6 +152,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
         Command::Completions(flags) => pages::completions(flags),
         Command::Man(flags) => pages::man(flags),
+        Command::Audit(flags) => shoal_cli::audit::run(&client()?, form, flags),
         Command::Events(flags) => events::events(&client()?, form, flags),
     }?;
     Ok(ExitCode::SUCCESS)

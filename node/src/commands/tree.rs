@@ -224,6 +224,8 @@ pub enum Command {
     },
     /// Print what the ledger did: tasks, offers, agents, frameworks, masters.
     Events(EventsFlags),
+    /// Show or verify the audit log: changes, refusals and sensitive reads.
+    Audit(shoal_cli::audit::AuditFlags),
     /// Look after the quorum of masters.
     Quorum {
         /// What to do with it.

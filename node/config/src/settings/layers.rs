@@ -303,6 +303,8 @@ mod tests {
         ("event_handlers", "user:deploy=/bin/true"),
         ("replay_events", "true"),
         ("rejoin_after_leave", "true"),
+        ("http_hosts", "shoal.example,*.lan"),
+        ("audit_log_size", "8MB"),
         ("log_level", "debug"),
         ("log_format", "json"),
     ];

@@ -31,6 +31,7 @@ use crate::attributes::Attributes;
 use crate::bind::Bind;
 use crate::given_tags::GivenTags;
 use crate::gossip::{Few, GossipProfile, Millis};
+use crate::http_hosts::HttpHosts;
 use crate::images::{PlainRegistries, Providers};
 use crate::key::{
     AclsSource, CredentialsFile, Encryption, GossipKey, Interfaces, JoinFile, Key, KeyFile,
@@ -251,6 +252,10 @@ settings! {
         "whether a new node is told the user events of before it joined";
     rejoin_after_leave: bool, Value("false"), Restart,
         "whether a node that left by `shoal leave` joins those that it knew again at its start";
+    http_hosts: HttpHosts, Unset("IP addresses, `localhost` and the node's own names"), Restart,
+        "further host names under which browsers may call the HTTP ports; other names are refused to prevent DNS rebinding";
+    audit_log_size: Size, Value("64MB"), Restart,
+        "the disk space for changes in the node's audit log; refusals get the same again; at least 64KB is used";
     log_level: LogFilter, Value("info"), Live,
         "what is logged";
     log_format: LogFormat, Value("text"), Restart,

@@ -11,6 +11,7 @@ use shoal_api::{
     FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceSpec,
     TaskId, TaskSpec, Weight,
 };
+use shoal_audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
 use shoal_builtin::Services;
 use shoal_master::State;
@@ -339,7 +340,7 @@ fn check_launch(policy: &Policy, info: &FrameworkInfo, launch: &mut Launch) {
                 false => not_authorized(info, &deed),
             })
         });
-        hosted.denied = denied.map(Arc::from);
+        hosted.denied = denied.inspect(|why| deny(why)).map(Arc::from);
         return;
     }
     let (Launch::Task { agent, spec } | Launch::TaskIn { agent, spec, .. }) = launch else {
@@ -347,6 +348,7 @@ fn check_launch(policy: &Policy, info: &FrameworkInfo, launch: &mut Launch) {
         return;
     };
     if let Some(user) = refused(spec) {
+        deny(&format!("not authorized to launch task {}", spec.id));
         *launch = Launch::Unauthorized {
             task: Arc::from(spec.id.as_str()),
             agent: agent.clone(),
@@ -388,6 +390,7 @@ fn check_operation(policy: &Policy, info: &FrameworkInfo, operation: &mut Operat
     });
     let object = object.map_or("ANY object".to_owned(), |object| format!("object {object}"));
     let deed = format!("perform action {action} on {object}");
+    deny(&format!("not authorized to perform {action}"));
     let flawed = Flawed {
         kind: wanted.kind(),
         why: Arc::from(not_authorized(info, &deed)),

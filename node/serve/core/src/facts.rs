@@ -9,6 +9,8 @@ pub struct Facts {
     pub cluster: String,
     /// Where the node stands, if it says so.
     pub domain: Option<FaultDomain>,
+    /// The host names under which browsers may call the node, in lower case; see the key `http_hosts`.
+    pub hosts: Vec<String>,
     /// Of a master, in order of name.
     pub master_flags: Vec<(&'static str, String)>,
     /// Of an agent, in order of name.

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod access;
+pub mod audit;
 pub mod authorization;
 pub mod basics;
 pub mod counters;
@@ -16,6 +17,7 @@ pub mod limits;
 pub mod lines;
 pub mod listing;
 pub mod moment;
+pub mod origin;
 pub mod page;
 pub mod reader;
 pub mod responses;

@@ -6,8 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
-use http::{HeaderValue, Method, Request, StatusCode};
+use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec};
@@ -26,7 +25,7 @@ use shoal_serve_core::responses::not_allowed;
 use shoal_serve_core::route::chronos::Chronos;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::sees;
-use shoal_serve_core::{authorization, listing};
+use shoal_serve_core::{audit, authorization, listing};
 
 /// Runs that are dropped by one entry. Ours.
 const DROPPED_AT_ONCE: usize = 10_000;
@@ -71,6 +70,7 @@ pub async fn answer(
         Ok(bytes) => bytes,
         Err(error) => return reply::text(error.status(), error.to_string()),
     };
+    audit::name_from_body(&bytes);
     let call = Call {
         api,
         caller,
@@ -80,13 +80,7 @@ pub async fn answer(
         body: &bytes,
     };
     let outcome = call.serve(which, &method).await;
-    let mut reply = outcome.unwrap_or_else(|refusal| *refusal);
-    // Source: facts, introduction: pages of others may ask.
-    let anybody = HeaderValue::from_static("*");
-    reply
-        .headers_mut()
-        .insert(ACCESS_CONTROL_ALLOW_ORIGIN, anybody);
-    reply
+    outcome.unwrap_or_else(|refusal| *refusal)
 }
 
 impl Call<'_> {

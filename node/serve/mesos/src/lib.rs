@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod agent;
+mod audit;
 mod file_replies;
 pub mod limits;
 pub mod logging;

@@ -92,7 +92,7 @@ pub async fn call(master: &Mailbox, call: Call) -> Reply {
 }
 
 async fn ask(master: &Mailbox, order: Result<MaintenanceOrder, String>) -> Reply {
-    match order {
+    match order.inspect(crate::audit::maintenance) {
         Ok(order) => responses::changed(master.ask(Asked::Maintain(order)).await, StatusCode::OK),
         Err(why) => reply::text(StatusCode::BAD_REQUEST, why),
     }

@@ -184,10 +184,12 @@ async fn ask(
     let (policy, principal) = (&api.policy, caller.principal.as_ref());
     let (allowed, asked) = match change {
         Ok(Change::Weights(weights)) => {
+            crate::audit::weights(&weights);
             let allowed = authorization::weights(policy, principal, &weights);
             (allowed, Asked::UpdateWeights(weights))
         }
         Ok(Change::Quotas(change)) => {
+            crate::audit::quotas(&change);
             let allowed = authorization::quotas(policy, principal, &change);
             (allowed, Asked::ChangeQuotas(change))
         }

@@ -27,9 +27,9 @@ use shoal_mesos::codec::Codec;
 use shoal_mesos::event::{Audience, Surroundings, record, refusal};
 use shoal_mesos::master::Master;
 use shoal_mesos::refusal::Refusal;
-use shoal_serve_core::authorization;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::streams::Ending;
+use shoal_serve_core::{audit, authorization};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::limits;
@@ -48,7 +48,7 @@ pub async fn call(
         Ok(bytes) => bytes,
         Err(refusal) => return *refusal,
     };
-    match receive(&heading.head(), &bytes) {
+    match receive(&heading.head(), &bytes).inspect(crate::audit::scheduler_call) {
         Err(refusal) => refused(&refusal),
         Ok(Asked::Subscribe {
             codec,
@@ -249,7 +249,9 @@ fn told_off(codec: Codec, why: &str) -> Reply {
         .expect("a new channel has room");
     // A subscription that came to nothing has an id in its head all the same, as in Mesos.
     let stream = StreamId(shoal_host::entropy::draw().unwrap_or_default());
-    streamed(codec, stream, body)
+    let mut reply = streamed(codec, stream, body);
+    reply.extensions_mut().insert(audit::Rejected);
+    reply
 }
 
 fn streamed(codec: Codec, stream: StreamId, pieces: mpsc::Receiver<Bytes>) -> Reply {

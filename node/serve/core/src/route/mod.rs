@@ -334,6 +334,14 @@ fn shoal(rest: &str) -> Option<Endpoint> {
     find(OURS, rest).or_else(secure)
 }
 
+/// The name in a path below `/shoal/v1/`, without its percent signs.
+pub fn name_in(path: &str) -> Option<String> {
+    let rest = path.trim_matches('/').strip_prefix("shoal/v1/")?;
+    let secure = security::ROUTES.iter().map(|(pattern, _)| pattern);
+    let mut patterns = OURS.iter().map(|(pattern, _)| pattern).chain(secure);
+    decode(patterns.find_map(|pattern| matched(pattern, rest))?)
+}
+
 fn find<T>(routes: &[(&str, impl Fn(String) -> T)], path: &str) -> Option<T> {
     routes.iter().find_map(|(pattern, make)| {
         let name = matched(pattern, path)?;

@@ -7,6 +7,7 @@ use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
 use shoal_marathon::keep_equivalent;
 use shoal_master::{Answer, Request, View};
+use shoal_serve_core::audit;
 
 use super::{Call, Unchanged};
 
@@ -62,6 +63,7 @@ impl Call<'_> {
         others: Others,
         indexes: Option<Vec<(u32, u32)>>,
     ) -> Result<Deployed, Unchanged> {
+        (change.services.iter()).for_each(|one| audit::name_object(one.service.as_str()));
         let command = match indexes {
             Some(indexes) => ServicesCommand::ChangeIndexes {
                 change: change.services.pop().expect("indexes are for one service"),

@@ -37,7 +37,7 @@ use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::marathon::Marathon;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{authorization, listing, responses};
+use shoal_serve_core::{audit, authorization, listing, responses};
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;
@@ -123,6 +123,7 @@ async fn serve(
         Ok(bytes) => bytes,
         Err(error) => return told(error.status(), &error.to_string()),
     };
+    audit::name_from_body(&bytes);
     let accepts = parts.headers.get(http::header::ACCEPT);
     let accepts = accepts.and_then(|accepts| accepts.to_str().ok());
     let call = Call {

@@ -74,6 +74,7 @@ pub async fn answer(
         Ok(read) => read,
         Err(refusal) => return refused(&refusal),
     };
+    crate::audit::agent_call(&call);
     if let Some(path) = container_of(&call) {
         return super::containers::answer(&by, form, &path, call).await;
     }

@@ -101,6 +101,7 @@ impl Relayed {
             "/usage" => self.usage().await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
+            "/audit" => shoal_serve_core::audit::serve_own(asked).await,
             "/trash" => trash::list(&self.window).await,
             "/trash/archive" => trash::export(&self.window, asked).await,
             "/trash/purge" => trash::purge(&self.window, asked).await,

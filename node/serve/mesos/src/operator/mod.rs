@@ -37,6 +37,7 @@ pub async fn call(
     match operator::to_master(&Heading::of(&parts).by(caller).head(), &bytes) {
         Err(refusal) => refused(&refusal),
         Ok(asked) => {
+            crate::audit::operator_call(&asked.call);
             let (action, object) = calls::wanted(asked.call.r#type());
             match api.policy.authorize(caller, action, object) {
                 Ok(()) => calls::answer(api, caller, master, asked).await,

@@ -42,9 +42,9 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_serve_core::page;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
+use shoal_serve_core::{audit, page};
 
 pub use inside::used_on;
 pub use quorum::leader;
@@ -83,6 +83,7 @@ pub async fn answer(
     {
         return *refused;
     }
+    audit::name_from_body(&bytes);
     let call = Call {
         api,
         caller,

@@ -1,0 +1,189 @@
+//! `shoal audit`: shows and verifies the audit logs of the masters, or of one node.
+
+use clap::Args;
+use serde_json::Value;
+use shoal_api::Timestamp;
+use shoal_audit::limits::{ENTRIES_DEFAULT, ENTRIES_MOST};
+use shoal_audit::query::{PATH, Query, Report};
+use shoal_client::client::Client;
+use shoal_host::clock;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+
+use crate::flags::ago;
+use crate::output::{Column, OutputForm, calendar, print_list, printable, say, text_at};
+
+/// `shoal audit`.
+#[derive(Args, Clone, Debug)]
+pub struct AuditFlags {
+    /// Only entries from this time on: 90s, 10m, 2h or 1d ago, or 2026-01-31T13:05:00Z.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub since: Option<f64>,
+    /// Only entries up to this time.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub until: Option<f64>,
+    /// Only the entries of this principal.
+    #[arg(long, value_name = "NAME")]
+    pub principal: Option<String>,
+    /// Only refusals.
+    #[arg(long)]
+    pub refused: bool,
+    /// Show at most this many of the newest entries, up to 10000.
+    #[arg(long, short = 'n', value_name = "N", default_value_t = ENTRIES_DEFAULT, value_parser = limit)]
+    pub limit: usize,
+    /// Read the log of this master or agent instead of those of all masters.
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
+    /// Check the hash chains instead of listing entries. Fails if one is broken or a node is unreachable.
+    #[arg(long, conflicts_with_all = ["since", "until", "principal", "refused", "limit"])]
+    pub verify: bool,
+}
+
+/// Seconds since 1970.
+fn time(text: &str) -> Result<f64, String> {
+    let relative = ago(text).map(|ago| clock::calendar().as_seconds() - ago.as_secs_f64());
+    let absolute = |_| text.parse().map(Timestamp::as_seconds);
+    let invalid = |_| "expected a time such as 10m, 2h, 1d or 2026-01-31T13:05:00Z".to_owned();
+    relative.or_else(absolute).map_err(invalid)
+}
+
+fn limit(text: &str) -> Result<usize, String> {
+    let limit = text
+        .parse()
+        .ok()
+        .filter(|limit| (1..=ENTRIES_MOST).contains(limit));
+    limit.ok_or(format!("expected a number from 1 to {ENTRIES_MOST}"))
+}
+
+const ENTRIES: [Column; 7] = [
+    Column {
+        heading: "TIME",
+        cell: |row| calendar(row["time"].as_f64()),
+    },
+    Column {
+        heading: "NODE",
+        cell: |row| text_at(row, "/node"),
+    },
+    Column {
+        heading: "PRINCIPAL",
+        cell: |row| text_at(row, "/principal"),
+    },
+    Column {
+        heading: "SOURCE",
+        cell: |row| text_at(row, "/source"),
+    },
+    Column {
+        heading: "ACTION",
+        cell: |row| text_at(row, "/action"),
+    },
+    Column {
+        heading: "OBJECT",
+        cell: |row| text_at(row, "/object"),
+    },
+    Column {
+        heading: "RESULT",
+        cell: result,
+    },
+];
+
+const CHAINS: [Column; 6] = [
+    Column {
+        heading: "NODE",
+        cell: |row| text_at(row, "/node"),
+    },
+    Column {
+        heading: "LOG",
+        cell: |row| text_at(row, "/log"),
+    },
+    Column {
+        heading: "FIRST",
+        cell: |row| text_at(row, "/first"),
+    },
+    Column {
+        heading: "LAST",
+        cell: |row| text_at(row, "/last"),
+    },
+    Column {
+        heading: "HASH",
+        cell: |row| text_at(row, "/hash"),
+    },
+    Column {
+        heading: "RESULT",
+        cell: |row| row["problem"].as_str().unwrap_or("intact").to_owned(),
+    },
+];
+
+/// For example `refused (401) x250`.
+fn result(row: &Value) -> String {
+    let status = row["status"].as_u64().filter(|_| row["result"] != "ok");
+    let count = row["count"].as_u64().filter(|count| *count > 1);
+    let detail = row["detail"].as_str().filter(|detail| !detail.is_empty());
+    let mut text = text_at(row, "/result");
+    text.extend(status.map(|status| format!(" ({status})")));
+    text.extend(count.map(|count| format!(" x{count}")));
+    text.extend(detail.map(|detail| format!(": {detail}")));
+    text
+}
+
+/// Runs `shoal audit`.
+///
+/// # Errors
+/// The API refuses, no selected node answered, or the verification failed.
+pub fn run(client: &Client, form: OutputForm, flags: &AuditFlags) -> Result<(), Failure> {
+    let query = Query {
+        since: flags.since,
+        until: flags.until,
+        principal: flags.principal.clone(),
+        refused: flags.refused,
+        limit: if flags.verify { 0 } else { flags.limit },
+        verify: flags.verify,
+    };
+    let node = flags.node.clone().map(|node| ("node", node));
+    let parameters = query.parameters().into_iter().chain(node);
+    let parameters: Vec<String> = parameters
+        .map(|(name, value)| format!("{name}={}", encode(&value)))
+        .collect();
+    let document = client.get(&format!("{PATH}?{}", parameters.join("&")))?;
+    let report: Report = serde_json::from_value(document.clone()).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot parse the master's response: {error}"),
+            "",
+        )
+    })?;
+    match flags.verify {
+        true => print_list(form, &document, "verified", &CHAINS)?,
+        false => print_list(form, &document, "entries", &ENTRIES)?,
+    }
+    for missing in &report.unreachable {
+        let (node, error) = (printable(&missing.node), printable(&missing.error));
+        say(format_args!(
+            "warning: the entries of {node} are missing: {error}"
+        ));
+    }
+    if form == OutputForm::Table && report.entries.len() == flags.limit {
+        say(format_args!(
+            "showing the newest {} entries; use --limit or --until for more",
+            flags.limit
+        ));
+    }
+    if let Some(broken) = report.verified.iter().find(|chain| chain.problem.is_some()) {
+        let error = format!(
+            "the hash chain of {} on {} is broken",
+            broken.log, broken.node
+        );
+        return Err(Failure::new(
+            Exit::Failed,
+            error,
+            "its files in DATA/audit were changed or damaged",
+        ));
+    }
+    if report.nodes.is_empty() || (flags.verify && !report.unreachable.is_empty()) {
+        return Err(Failure::new(
+            Exit::Failed,
+            "not all audit logs could be read",
+            "try again when those nodes are reachable",
+        ));
+    }
+    Ok(())
+}

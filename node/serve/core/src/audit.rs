@@ -1,0 +1,244 @@
+//! Decides which HTTP requests enter the audit log, finds the objects that they name, and reads this node's entries.
+
+use std::borrow::Cow;
+
+use http::{Method, Request, StatusCode};
+use serde::Deserialize;
+use shoal_audit::query::{Query, Report};
+use shoal_audit::request;
+use shoal_auth::authorize::Caller;
+use shoal_http::reply::{self, Reply};
+
+use crate::route::chronos::Chronos;
+use crate::route::marathon::{Marathon, Pods};
+use crate::route::orders::TrashRoute;
+use crate::route::security::{SecretRoute, SecurityRoute};
+use crate::route::{self, Door, Endpoint, KeyringRoute, Ours, Own};
+
+pub use shoal_audit::request::name_object;
+
+/// Notes the caller of a request, and whether the request is recorded if it is not refused.
+pub fn begin<Body>(caller: &Caller, endpoint: &Endpoint, request: &Request<Body>) {
+    if let Some(principal) = &caller.principal {
+        request::identify(principal.as_str());
+    }
+    if is_audited(endpoint, request.method(), request.uri().query()) {
+        request::keep();
+    }
+}
+
+/// Marks a response with status 200 that rejects a framework's subscription.
+#[derive(Clone, Copy, Debug)]
+pub struct Rejected;
+
+/// Notes the result of a request.
+pub fn finish(reply: &Reply) {
+    if reply.extensions().get::<Rejected>().is_some() {
+        request::deny("the subscription was rejected");
+    }
+    request::finish(reply.status());
+}
+
+fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool {
+    // The handlers of these decide by the call in the body.
+    let has_calls = matches!(
+        endpoint,
+        Endpoint::Scheduler
+            | Endpoint::Operator
+            | Endpoint::Driver(_)
+            | Endpoint::Own(Own::Operator | Own::Executor)
+    );
+    let is_sensitive = matches!(
+        endpoint,
+        Endpoint::Keyring(KeyringRoute::List)
+            | Endpoint::Ours(
+                Ours::Backup
+                    | Ours::Trash(TrashRoute::Archive(_))
+                    | Ours::Security(SecurityRoute::Secrets(SecretRoute::Get(_)))
+            )
+    );
+    let is_write = || method != Method::GET && endpoint.methods().contains(&method.as_str());
+    !has_calls
+        && (is_sensitive || is_write() || (*endpoint == Endpoint::Logging && query.is_some()))
+}
+
+/// The service, job, task or other object in a path.
+pub fn object_of(path: &str) -> Option<String> {
+    let endpoint = route::route(Door::Node, path)?;
+    if let Endpoint::Marathon(which) = endpoint {
+        return of_marathon(which);
+    }
+    if let Endpoint::Chronos((_, which)) = endpoint {
+        return of_chronos(which);
+    }
+    route::name_in(path)
+}
+
+fn of_marathon(which: Marathon) -> Option<String> {
+    match which {
+        Marathon::App(id)
+        | Marathon::AppsBelow(id)
+        | Marathon::Restart(id)
+        | Marathon::AppTasks(id)
+        | Marathon::AppTask(_, id)
+        | Marathon::Versions(id)
+        | Marathon::Version(id, _)
+        | Marathon::Group(id)
+        | Marathon::GroupApps(id)
+        | Marathon::GroupVersions(id)
+        | Marathon::GroupVersion(id, _)
+        | Marathon::Deployment(id)
+        | Marathon::QueueDelay(id)
+        | Marathon::Pods(
+            Pods::One(id)
+            | Pods::Status(id)
+            | Pods::Versions(id)
+            | Pods::Version(id, _)
+            | Pods::Instances(id)
+            | Pods::Instance(_, id)
+            | Pods::Restart(id)
+            | Pods::Scale(id),
+        ) => Some(id),
+        Marathon::Ping
+        | Marathon::Info
+        | Marathon::Leader
+        | Marathon::Plugins
+        | Marathon::Events
+        | Marathon::Apps
+        | Marathon::Pods(Pods::All | Pods::Statuses)
+        | Marathon::Tasks
+        | Marathon::TasksDelete
+        | Marathon::Deployments
+        | Marathon::Queue => None,
+    }
+}
+
+fn of_chronos(which: Chronos) -> Option<String> {
+    match which {
+        Chronos::Job(name)
+        | Chronos::Statistics(name)
+        | Chronos::Succeed(name)
+        | Chronos::Kill(name)
+        | Chronos::Finish(name)
+        | Chronos::Progress(name, _) => Some(name),
+        Chronos::Jobs
+        | Chronos::Search
+        | Chronos::Summary
+        | Chronos::Figure(_)
+        | Chronos::Dot
+        | Chronos::Csv
+        | Chronos::Write
+        | Chronos::Depend
+        | Chronos::KillAll
+        | Chronos::Leader => None,
+    }
+}
+
+/// The top-level fields of a JSON body that hold ids. No other field is read.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Ids<'a> {
+    #[serde(borrow)]
+    id: Option<Cow<'a, str>>,
+    name: Option<Cow<'a, str>>,
+    master: Option<Cow<'a, str>>,
+    member: Option<Cow<'a, str>>,
+    service: Option<Cow<'a, str>>,
+    ids: Vec<Cow<'a, str>>,
+    addresses: Vec<Cow<'a, str>>,
+}
+
+/// Names the objects in a JSON body: an object, or a list of objects.
+pub fn name_from_body(body: &[u8]) {
+    ids_in(body).iter().for_each(|id| name_object(id));
+}
+
+fn ids_in(body: &[u8]) -> Vec<Cow<'_, str>> {
+    let objects = match body.trim_ascii_start().first() {
+        Some(b'{') => serde_json::from_slice(body).map(|object| vec![object]),
+        Some(b'[') => serde_json::from_slice(body),
+        Some(_) | None => return Vec::new(),
+    };
+    let objects: Vec<Ids<'_>> = objects.unwrap_or_default();
+    let ids = objects.into_iter().flat_map(|one| {
+        let single = [one.id, one.name, one.master, one.member, one.service];
+        single
+            .into_iter()
+            .flatten()
+            .chain(one.ids)
+            .chain(one.addresses)
+    });
+    ids.collect()
+}
+
+/// Parses the query of a request for entries.
+///
+/// # Errors
+/// The response: 400.
+pub fn parse_query(parameters: Option<&str>) -> Result<Query, Box<Reply>> {
+    let parsed = Query::parse(|name| shoal_http::query::query(parameters, name));
+    parsed.map_err(|why| Box::new(reply::problem(StatusCode::BAD_REQUEST, why, "", "")))
+}
+
+/// Reads this node's entries.
+///
+/// # Errors
+/// The reason why its files cannot be read.
+pub async fn read_own(query: Query) -> Result<Report, String> {
+    let read = tokio::task::spawn_blocking(move || shoal_audit::read(&query)).await;
+    let read = read.unwrap_or_else(|error| Err(error.into()));
+    read.map_err(|error| format!("cannot read the audit log: {error}"))
+}
+
+/// Answers a master that asks for this node's entries.
+pub async fn serve_own(parameters: Option<&str>) -> Reply {
+    let query = match parse_query(parameters) {
+        Ok(query) => query,
+        Err(refusal) => return *refusal,
+    };
+    match read_own(query).await {
+        Ok(report) => respond(&report),
+        Err(why) => reply::problem(StatusCode::INTERNAL_SERVER_ERROR, why, "", ""),
+    }
+}
+
+/// A report as a response.
+pub fn respond(report: &Report) -> Reply {
+    let json = serde_json::to_vec(report).expect("a report is plain data");
+    reply::whole(StatusCode::OK, "application/json", json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_and_sensitive_reads_are_audited_with_their_objects() {
+        for (method, path, expected) in [
+            ("GET", "/v2/apps/shop/web", None),
+            ("POST", "/health", None),
+            ("POST", "/api/v1/scheduler", None),
+            ("POST", "/v2/apps", Some("")),
+            ("POST", "/v2/apps/shop/web/restart", Some("/shop/web")),
+            ("PUT", "/v1/scheduler/job/night%20ly", Some("night ly")),
+            ("POST", "/shoal/v1/agents/a1/drain", Some("a1")),
+            ("GET", "/shoal/v1/secrets/shop%2Fdb", Some("shop/db")),
+            ("GET", "/shoal/v1/secrets", None),
+            ("GET", "/shoal/v1/backup", Some("")),
+        ] {
+            let endpoint = route::route(Door::Node, path).unwrap();
+            let is_audited = is_audited(&endpoint, &method.parse().unwrap(), None);
+            let object = is_audited.then(|| object_of(path).unwrap_or_default());
+            assert_eq!(object.as_deref(), expected, "{method} {path}");
+        }
+    }
+
+    #[test]
+    fn only_ids_are_taken_from_a_body() {
+        let app = br#" {"cmd": "hush", "env": {"name": "hush"}, "id": "/w\u0065b"}"#;
+        assert_eq!(ids_in(app), ["/web"]);
+        assert_eq!(ids_in(br#"[{"id": "/a"}, {"id": "/b"}]"#), ["/a", "/b"]);
+        assert_eq!(ids_in(br#"{"ids": ["t1", "t2"]}"#), ["t1", "t2"]);
+        assert!(ids_in(b"{hush").is_empty());
+    }
+}
