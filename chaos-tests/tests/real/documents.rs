@@ -47,6 +47,7 @@ macro_rules! documents {
 
 documents! {
     api: "docs/api.md",
+    audit: "docs/how-to/audit.md",
     authentication: "docs/how-to/authentication.md",
     authorization: "docs/how-to/authorization.md",
     dev_cluster: "docs/how-to/dev-cluster.md",
