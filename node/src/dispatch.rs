@@ -11,9 +11,10 @@ use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 use shoal_http::{gzip, query};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{access, audit, basics, identity, listing, origin};
+use shoal_serve_core::{access, audit, authentication, basics, listing, origin, permissions};
 use shoal_serve_marathon::{chronos, marathon};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
@@ -40,16 +41,20 @@ async fn respond(api: Arc<Api>, door: Door, from: SocketAddr, request: Request<I
     let gzip = gzip::is_accepted(request.headers());
     let discovery =
         shoal_serve_core::discovery::wanted(&api, door, endpoint.as_ref(), request.headers());
-    let principal = origin::check(&api, endpoint.as_ref(), &request)
-        .and_then(|()| identity::of(&api, door, endpoint.as_ref(), from, &request));
-    let reply = match (endpoint, principal) {
+    let caller = match origin::check(&api, endpoint.as_ref(), &request) {
+        Ok(()) => authentication::caller(&api, door, endpoint.as_ref(), from, &request).await,
+        Err(refusal) => Err(refusal),
+    };
+    let reply = match (endpoint, caller) {
         (None, _) => not_found(request.uri().path()),
         (Some(_), Err(refusal)) => *refusal,
         (Some(_), Ok(_)) if !query::is_readable(request.uri().query()) => {
             unreadable(request.uri().path())
         }
-        (Some(endpoint), Ok(principal)) => {
-            answer(&api, door, &Caller { principal, from }, endpoint, request).await
+        (Some(endpoint), Ok(caller)) => {
+            let reply = answer(&api, door, &caller, endpoint, request).await;
+            api.authenticator.count_forbidden(reply.status());
+            Lease::of(&api, door, &caller).guard(reply)
         }
     };
     let mut reply = match gzip {
@@ -79,7 +84,8 @@ async fn answer(
 ) -> Reply {
     audit::begin(caller, &endpoint, &request);
     let (action, object) = access::wanted(&endpoint);
-    if let Err(denied) = api.policy.authorize(caller, action, object) {
+    let permitted = permissions::check(caller, &endpoint, request.method(), request.uri().path());
+    if let Err(denied) = permitted.and_then(|()| api.policy.authorize(caller, action, object)) {
         return reply::forbidden(&denied);
     }
     match (&endpoint, api.master.get()) {

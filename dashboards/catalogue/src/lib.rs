@@ -70,6 +70,8 @@ catalogue! {
         "Open HTTP connections.";
     HTTP_CROWDED = Kind::Counter, "shoal_http_crowded_total", ["outcome"],
         "HTTP connections evicted while they waited for their client, or refused, since all places were taken.";
+    HTTP_AUTH_FAILURES = Kind::Counter, "shoal_http_auth_failures_total", ["reason"],
+        "HTTP requests refused: the token or password was missing, invalid, expired or throttled, or the request was forbidden.";
     STREAMS_SLOW = Kind::Counter, "shoal_streams_given_up_total", [],
         "Streams of frameworks closed because their client did not keep up.";
     EVENT_STREAMS = Kind::Gauge, "shoal_event_streams", ["kind"],

@@ -95,6 +95,7 @@ fn resources() -> Row {
 
 fn requests() -> Row {
     let answers = rate(&catalogue::HTTP_REQUESTS, &[]);
+    let refused = rate(&catalogue::HTTP_AUTH_FAILURES, &[]);
     let applied = rate(&catalogue::LEDGER_COMMANDS, &[]);
     row(
         "Requests",
@@ -123,6 +124,12 @@ fn requests() -> Row {
                 Unit::PerSecond,
                 "{{instance}}",
                 rate(&catalogue::MASTER_UNAVAILABLE, &[]),
+            ),
+            lines(
+                "Authentication and authorization failures",
+                Unit::PerSecond,
+                "{{reason}}",
+                format!("sum by (reason) ({refused})"),
             ),
         ],
     )

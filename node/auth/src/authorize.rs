@@ -4,7 +4,7 @@
 //! [`Object::Something`]; and by its handler about what it names, as soon as that is known. What a caller
 //! may not see is no refusal: a [`Sight`] leaves it out of what is shown.
 //!
-//! Two things must allow it: where the caller is, and the access control lists, if there are any.
+//! Two things must allow it: where the caller is, and the grant of its token or else the access control lists.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,9 +12,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use shoal_api::task::Assignment;
-use shoal_api::{FrameworkInfo, Principal, Resources, Role, ServiceSpec};
+use shoal_api::{FrameworkInfo, Principal, Resources, Role, ServiceId, ServiceSpec};
 
 use crate::acls::Acls;
+use crate::grant::Grant;
+use crate::prefix::Prefix;
 use crate::purpose::Purpose;
 
 pub use crate::acls::{List, Object};
@@ -26,6 +28,8 @@ pub struct Caller {
     pub principal: Option<Principal>,
     /// Where it called from.
     pub from: SocketAddr,
+    /// What its API token permits, if it has one.
+    pub grant: Option<Arc<Grant>>,
 }
 
 /// What it wants to do.
@@ -59,6 +63,14 @@ pub enum Denied {
         /// By which list.
         list: &'static str,
     },
+    /// The caller's token does not permit it.
+    #[error("{error}")]
+    Token {
+        /// What was refused.
+        error: String,
+        /// What to do about it.
+        hint: String,
+    },
 }
 
 impl Denied {
@@ -69,6 +81,7 @@ impl Denied {
             Denied::Ruled { list, .. } => {
                 format!("the list '{list}' in the acls of this node rules that")
             }
+            Denied::Token { hint, .. } => hint.clone(),
         }
     }
 }
@@ -130,8 +143,25 @@ impl Policy {
             Action::Connect(Purpose::Raft | Purpose::Forward | Purpose::Bootstrap) => Ok(()),
             // These are authenticated by a certificate or a join token.
             Action::Connect(Purpose::Enroll | Purpose::Trust | Purpose::Secrets) => Ok(()),
-            Action::Ruled(list) => self.ask(list, caller.principal.as_ref(), object),
+            Action::Ruled(list) => match &caller.grant {
+                Some(grant) => grant.require_list(list),
+                None => self.ask(list, caller.principal.as_ref(), object),
+            },
         }
+    }
+
+    /// The policy that applies to a caller. The ACLs do not apply to tokens.
+    #[must_use]
+    pub fn for_caller(&self, caller: &Caller) -> Policy {
+        Policy {
+            reach: self.reach,
+            acls: self.acls.clone().filter(|_| caller.grant.is_none()),
+        }
+    }
+
+    /// Whether the caller's permissions can depend on the task that a request names.
+    pub fn restricts(&self, caller: &Caller) -> bool {
+        caller.is_confined() || self.for_caller(caller).acls.is_some()
     }
 
     /// Says whether somebody may do what a list rules, wherever it is.
@@ -165,19 +195,40 @@ impl Policy {
 
     /// What the caller may see.
     pub fn sight(&self, caller: &Caller) -> Sight {
-        let acls = self.acls.clone();
-        Sight(acls.map(|acls| (acls, caller.principal.clone())))
+        let acls = self.for_caller(caller).acls;
+        Sight {
+            acls: acls.map(|acls| (acls, caller.principal.clone())),
+            prefix: caller.prefix().cloned(),
+        }
     }
 }
 
 /// What one caller may see; the rest is left out of what it is shown. The default sees everything.
 #[derive(Clone, Debug, Default)]
-pub struct Sight(Option<(Arc<Acls>, Option<Principal>)>);
+pub struct Sight {
+    acls: Option<(Arc<Acls>, Option<Principal>)>,
+    prefix: Option<Prefix>,
+}
 
 impl Sight {
     /// Whether something may be hidden from it.
     pub fn is_limited(&self) -> bool {
-        self.0.is_some()
+        self.acls.is_some() || self.prefix.is_some()
+    }
+
+    /// The prefix that it is limited to.
+    pub fn prefix(&self) -> Option<&Prefix> {
+        self.prefix.as_ref()
+    }
+
+    /// Whether the path of a service or a group is within its prefix, if it has one.
+    pub fn covers(&self, path: &str) -> bool {
+        self.prefix().is_none_or(|prefix| prefix.covers(path))
+    }
+
+    /// Whether a job or a run with this name is within its prefix, if it has one.
+    pub fn covers_name(&self, name: &str) -> bool {
+        self.prefix().is_none_or(|prefix| prefix.covers_name(name))
     }
 
     /// Whether a list shows it what has that name.
@@ -191,7 +242,7 @@ impl Sight {
     }
 
     fn asks(&self, list: List, object: Object<'_>) -> bool {
-        let Some((acls, principal)) = &self.0 else {
+        let Some((acls, principal)) = &self.acls else {
             return true;
         };
         acls.allow(list, principal.as_ref(), object)
@@ -199,12 +250,15 @@ impl Sight {
 
     /// Whether it sees a framework, which is known by its user.
     pub fn framework(&self, info: &FrameworkInfo) -> bool {
-        self.sees(List::ViewFrameworks, &info.user)
+        let is_built_in = || info.id.iter().any(|id| Prefix::applies_to(id.as_str()));
+        self.sees(List::ViewFrameworks, &info.user) && (self.prefix.is_none() || is_built_in())
     }
 
     /// Whether it sees a task, of a framework that it sees.
     pub fn task(&self, task: &Assignment) -> bool {
-        self.sees(List::ViewTasks, user_of(task))
+        let (framework, id) = (task.key.framework.as_str(), task.key.task.as_str());
+        let is_covered = |prefix: &Prefix| prefix.covers_task(framework, id);
+        self.sees(List::ViewTasks, user_of(task)) && self.prefix().is_none_or(is_covered)
     }
 
     /// Whether it sees a service, a job or a run: their frameworks have no user, so that they are known by whom their
@@ -214,9 +268,9 @@ impl Sight {
     }
 
     /// Whether it sees a service: it must see all of its tasks.
-    pub fn service(&self, spec: &ServiceSpec) -> bool {
+    pub fn service(&self, id: &ServiceId, spec: &ServiceSpec) -> bool {
         let mut users = spec.users();
-        users.all(|user| self.built_in(user))
+        self.covers(id.as_str()) && users.all(|user| self.built_in(user))
     }
 
     /// Resources without those that are reserved for a role that it does not see.
@@ -249,6 +303,7 @@ mod tests {
         Caller {
             principal: principal.map(|name| Principal::new(name).unwrap()),
             from: from.parse().unwrap(),
+            grant: None,
         }
     }
 

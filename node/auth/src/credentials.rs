@@ -279,11 +279,11 @@ type Whose = (IpAddr, u8);
 
 /// Wrong secrets: so many at once, then one a second. Who is right is not counted.
 #[derive(Debug, Default)]
-struct Guesses(BTreeMap<Whose, (u32, Instant)>);
+pub(crate) struct Guesses(BTreeMap<Whose, (u32, Instant)>);
 
 impl Guesses {
     /// Whoever has one address of the sixth version has 2^64.
-    fn whose(from: IpAddr, principal: &str) -> Whose {
+    pub(crate) fn whose(from: IpAddr, principal: &str) -> Whose {
         let from = match from.to_canonical() {
             IpAddr::V4(four) => IpAddr::V4(four),
             IpAddr::V6(six) => IpAddr::V6(Ipv6Addr::from_bits(six.to_bits() >> 64 << 64)),
@@ -302,11 +302,11 @@ impl Guesses {
         count.saturating_sub(u32::try_from(seconds).unwrap_or(u32::MAX))
     }
 
-    fn may_try(&self, whose: Whose, now: Instant) -> bool {
+    pub(crate) fn may_try(&self, whose: Whose, now: Instant) -> bool {
         self.count(whose, now) < GUESSES
     }
 
-    fn wrong(&mut self, whose: Whose, now: Instant) {
+    pub(crate) fn wrong(&mut self, whose: Whose, now: Instant) {
         let count = self.count(whose, now) + 1;
         if self.0.len() >= GUESSERS {
             let over = Duration::from_secs(u64::from(GUESSES));

@@ -1,4 +1,4 @@
-//! Authentication and authorization: credentials, ACLs, rate limits, TLS roots and gossip keys in text form.
+//! Authentication and authorization: API tokens, credentials, ACLs, rate limits, TLS roots and gossip keys in text form.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -7,8 +7,12 @@ pub mod acls;
 pub mod authorize;
 pub mod credentials;
 pub mod document;
+pub mod grant;
 pub mod key_text;
 pub mod limits;
+pub mod prefix;
 pub mod purpose;
 pub mod rate_limits;
 pub mod tls;
+pub mod tokens;
+pub mod workload;

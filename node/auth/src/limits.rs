@@ -1,5 +1,7 @@
 //! The limits of this crate, each with what happens when it is reached and the source of its value.
 
+use std::time::Duration;
+
 /// Bytes in a file of keys. More: refused. Ours: far more than a full keyring.
 pub const KEY_FILE_BYTES: u64 = 4_096;
 
@@ -13,6 +15,8 @@ pub const SECRET_BYTES: usize = 200;
 pub const GUESSES: u32 = 20;
 /// Addresses and groups of principals whose wrong secrets are counted.
 pub const GUESSERS: usize = 65_536;
+/// How long a master accepts a proof of the cluster key from `shoal cluster admin-token`.
+pub const KEY_PROOF_LIFETIME: Duration = Duration::from_secs(60);
 /// Bytes of a document of rate limits.
 pub const RATE_LIMITS_BYTES: usize = 1024 * 1024;
 /// Principals with a rate of their own.

@@ -168,6 +168,7 @@ pub async fn accept(
             }
         };
     let caller = Caller {
+        grant: None,
         principal: None,
         from,
     };

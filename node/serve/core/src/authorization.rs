@@ -5,20 +5,23 @@
 use std::sync::Arc;
 
 use shoal_api::call::{Call, Launch};
+use shoal_api::job::{JobName, JobSpec};
 use shoal_api::operation::{Change, Flawed, Operation, Step};
-use shoal_api::service::{DeploymentId, TaskTemplate};
+use shoal_api::service::DeploymentId;
+use shoal_api::task::Demand;
 use shoal_api::{
-    FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceSpec,
-    TaskId, TaskSpec, Weight,
+    FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceId,
+    ServiceSpec, TaskId, TaskSpec, Weight,
 };
 use shoal_audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
+use shoal_auth::workload::Workload;
 use shoal_builtin::Services;
 use shoal_master::State;
 use shoal_mesos::resources::asked_about;
 use shoal_offers::{AgentOrder, QuotaChange};
 
-use crate::visibility::Seen;
+use crate::visibility::{Seen, covers_deployment};
 
 /// Whether somebody may change resources so.
 ///
@@ -133,19 +136,37 @@ pub fn teardown(
     policy.authorize(caller, Action::Ruled(List::TeardownFrameworks), object)
 }
 
-/// Whether somebody may run the tasks of a job, by the user of these.
+/// Whether a caller may manage a job, by its name and by the user, privileges and secrets of its tasks.
 ///
 /// # Errors
 /// [`Denied`].
-pub fn run(policy: &Policy, caller: &Caller, task: &TaskTemplate) -> Result<(), Denied> {
-    run_as(policy, caller, task.user.as_deref())
+pub fn job(
+    policy: &Policy,
+    caller: &Caller,
+    (name, spec): (&JobName, &JobSpec),
+    demands: &[Demand],
+) -> Result<(), Denied> {
+    let action = format_args!("change the job '{name}'");
+    caller.check_prefix(action, |prefix| prefix.covers_name(name.as_str()))?;
+    run_as(policy, caller, spec.task.user.as_deref())?;
+    caller.may_run(&Workload {
+        secrets: &spec.secrets,
+        ..Workload::of_template(&spec.task, demands)
+    })
 }
 
 /// Whether somebody may run the tasks of a service, by their users, and have what they use in the name of its role.
 ///
 /// # Errors
 /// [`Denied`], by the first user that is refused, or by the role.
-pub fn serve(policy: &Policy, caller: &Caller, spec: &ServiceSpec) -> Result<(), Denied> {
+pub fn serve(
+    policy: &Policy,
+    caller: &Caller,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+) -> Result<(), Denied> {
+    caller.may_change(id.as_str())?;
+    Workload::of_service(spec).try_for_each(|task| caller.may_run(&task))?;
     let mut users = spec.users();
     users.try_for_each(|user| run_as(policy, caller, user))?;
     let role = &spec.holding.role;
@@ -154,9 +175,46 @@ pub fn serve(policy: &Policy, caller: &Caller, spec: &ServiceSpec) -> Result<(),
         false if *role != Role::any() => &[List::RegisterFrameworks],
         false => &[],
     };
-    let role = Object::Named(role.as_str());
+    use_role(policy, caller, lists, role.as_str())
+}
+
+/// Whether these ACLs allow a caller the role of a service. A token that may manage the service may use any role.
+///
+/// # Errors
+/// [`Denied`].
+pub fn use_role(
+    policy: &Policy,
+    caller: &Caller,
+    lists: &[List],
+    role: &str,
+) -> Result<(), Denied> {
+    let (policy, principal) = (policy.for_caller(caller), caller.principal.as_ref());
     let mut lists = lists.iter();
-    lists.try_for_each(|list| policy.authorize(caller, Action::Ruled(*list), role))
+    lists.try_for_each(|list| policy.ask(*list, principal, Object::Named(role)))
+}
+
+/// Whether a new definition stays within the caller's prefix. It may keep what the `old` one has.
+///
+/// # Errors
+/// [`Denied`].
+pub fn define(caller: &Caller, new: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<(), Denied> {
+    let known = old.map_or(&[][..], |old| &old.dependencies);
+    depend(caller, &new.dependencies, known)?;
+    let highest = old.map_or(0, ServiceSpec::level).max(0);
+    let action = "raise a priority above 0, which preempts the tasks of other prefixes";
+    let grant = caller.grant.as_ref().filter(|_| new.level() > highest);
+    grant.map_or(Ok(()), |grant| grant.require_unscoped(action))
+}
+
+/// Whether the dependencies of a service or a group, apart from the `known` ones, are within the caller's prefix.
+///
+/// # Errors
+/// [`Denied`].
+pub fn depend(caller: &Caller, wanted: &[Arc<str>], known: &[Arc<str>]) -> Result<(), Denied> {
+    wanted.iter().try_for_each(|path| {
+        let action = format_args!("depend on {path}");
+        caller.check_prefix(action, |prefix| prefix.covers(path) || known.contains(path))
+    })
 }
 
 /// The lists that must allow the role of a service with persistent volumes.
@@ -183,11 +241,15 @@ pub fn deployment(
     deployment: DeploymentId,
 ) -> Result<(), Denied> {
     let row = services.deployment(deployment);
+    let action = format_args!("change deployment {deployment}, which reaches beyond that prefix");
+    caller.check_prefix(action, |prefix| {
+        row.is_none_or(|row| covers_deployment(prefix, row))
+    })?;
     let mut touched = row.into_iter().flat_map(|row| &row.before);
     touched.try_for_each(|(id, before)| {
         let now = services.service(id).map(|row| &row.spec);
         let mut both = now.into_iter().chain(before);
-        both.try_for_each(|spec| serve(policy, caller, spec))
+        both.try_for_each(|spec| serve(policy, caller, id, spec))
     })
 }
 
@@ -270,7 +332,11 @@ pub fn quotas(
 ///
 /// # Errors
 /// What it is told, in the words of Mesos.
-pub fn framework(policy: &Policy, info: &FrameworkInfo) -> Result<(), String> {
+pub fn framework(policy: &Policy, caller: &Caller, info: &FrameworkInfo) -> Result<(), String> {
+    let allowed = caller.may_run(&Workload::of_user(&info.user));
+    allowed
+        .map_err(|denied| format!("Not authorized to register framework: {}", explain(&denied)))?;
+    let policy = policy.for_caller(caller);
     let principal = info.principal.as_ref();
     let may = |object| policy.ask(List::RegisterFrameworks, principal, object);
     let none = info.roles.is_empty().then_some(Object::Something);
@@ -286,23 +352,32 @@ pub fn framework(policy: &Policy, info: &FrameworkInfo) -> Result<(), String> {
     ))
 }
 
+/// A refusal as one sentence, for dialects whose errors have no hint.
+pub fn explain(denied: &Denied) -> String {
+    match denied {
+        Denied::Token { error, hint } => format!("{error}; {hint}"),
+        Denied::Stranger(_) | Denied::Ruled { .. } => denied.to_string(),
+    }
+}
+
 /// The id of a framework, if it has one.
 fn id_of(info: &FrameworkInfo) -> &str {
     info.id.as_ref().map_or("", FrameworkId::as_str)
 }
 
 /// Puts a refusal in the place of each task and operation that a framework may not have; the others go on.
-pub fn accept(policy: &Policy, info: &FrameworkInfo, call: &mut Call) {
+pub fn accept(policy: &Policy, caller: &Caller, info: &FrameworkInfo, call: &mut Call) {
+    let policy = &policy.for_caller(caller);
     match call {
         Call::Accept { launches, .. } => {
             for launch in launches {
-                check_launch(policy, info, launch);
+                check_launch(policy, caller, info, launch);
             }
         }
         Call::Operate { steps, .. } => {
             for step in steps {
                 match step {
-                    Step::Launch(launch) => check_launch(policy, info, launch),
+                    Step::Launch(launch) => check_launch(policy, caller, info, launch),
                     Step::Operation(operation) => check_operation(policy, info, operation),
                 }
             }
@@ -323,18 +398,21 @@ pub fn accept(policy: &Policy, info: &FrameworkInfo, call: &mut Call) {
     }
 }
 
-fn check_launch(policy: &Policy, info: &FrameworkInfo, launch: &mut Launch) {
+fn check_launch(policy: &Policy, caller: &Caller, info: &FrameworkInfo, launch: &mut Launch) {
     let refused = |spec: &TaskSpec| {
+        if let Err(denied) = caller.may_run(&Workload::of_task(spec, &info.user)) {
+            return Some(format!(": {}", explain(&denied)));
+        }
         let user = spec.user.as_ref().unwrap_or(&info.user);
         let asked = policy.ask(List::RunTasks, info.principal.as_ref(), Object::Named(user));
-        asked.err().map(|_| Arc::clone(user))
+        asked.err().map(|_| format!(" under user '{user}'"))
     };
     if let Launch::Hosted(hosted) = launch {
         let of_executor = refused(&hosted.executor);
         // Of a group the last one is told, as in Mesos.
         let denied = hosted.tasks.iter().rev().find_map(|spec| {
-            let user = refused(spec).or_else(|| of_executor.clone())?;
-            let deed = launch_of(info, &spec.id, &user);
+            let why = refused(spec).or_else(|| of_executor.clone())?;
+            let deed = launch_of(info, &spec.id, &why);
             Some(match hosted.grouped {
                 true => format!("Task '{}' is not authorized to{deed}", spec.id),
                 false => not_authorized(info, &deed),
@@ -347,19 +425,19 @@ fn check_launch(policy: &Policy, info: &FrameworkInfo, launch: &mut Launch) {
         // It is refused as it is.
         return;
     };
-    if let Some(user) = refused(spec) {
+    if let Some(why) = refused(spec) {
         deny(&format!("not authorized to launch task {}", spec.id));
         *launch = Launch::Unauthorized {
             task: Arc::from(spec.id.as_str()),
             agent: agent.clone(),
-            why: Arc::from(not_authorized(info, &launch_of(info, &spec.id, &user))),
+            why: Arc::from(not_authorized(info, &launch_of(info, &spec.id, &why))),
         };
     }
 }
 
-fn launch_of(info: &FrameworkInfo, task: &TaskId, user: &str) -> String {
+fn launch_of(info: &FrameworkInfo, task: &TaskId, why: &str) -> String {
     let framework = id_of(info);
-    format!("launch task {task} of framework {framework} under user '{user}'")
+    format!("launch task {task} of framework {framework}{why}")
 }
 
 /// What a framework is told that may not do something, letter by letter as Mesos has it.

@@ -7,6 +7,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::Principal;
 use shoal_auth::credentials::{Realm, Unproven};
+use shoal_auth::tokens::Presented;
 use shoal_http::reply::{self, Reply};
 
 use crate::route::{Door, Endpoint, Ours, Own};
@@ -46,7 +47,8 @@ fn header(headers: &HeaderMap) -> Option<&str> {
 pub fn token(headers: &HeaderMap) -> Option<Token> {
     let (scheme, token) = header(headers)?.trim().split_once(' ')?;
     let token = scheme.eq_ignore_ascii_case("bearer").then_some(token)?;
-    Some(Token(token.trim().to_owned()))
+    let is_api_token = matches!(Presented::parse(header(headers)?), Presented::Token(_));
+    (!is_api_token).then(|| Token(token.trim().to_owned()))
 }
 
 /// The answer to somebody who does not prove to be the executor that he names.

@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod audit;
+pub mod authentication;
 pub mod authorization;
 pub mod basics;
 pub mod counters;
@@ -13,12 +14,14 @@ pub mod facts;
 pub mod followers;
 pub mod forward;
 pub mod identity;
+pub mod lease;
 pub mod limits;
 pub mod lines;
 pub mod listing;
 pub mod moment;
 pub mod origin;
 pub mod page;
+pub mod permissions;
 pub mod reader;
 pub mod responses;
 pub mod route;

@@ -20,6 +20,13 @@ pub const DOWNLOADS: usize = 64;
 /// Bytes in the name of the function that `jsonp` asks for. More: 400.
 pub const CALLBACK_BYTES: usize = 128;
 
+/// Linearizable reads for unknown API tokens that one master has in flight. More: the token is invalid.
+pub const TOKEN_READS: usize = 16;
+/// How long such a read takes at most. Longer: the token is invalid.
+pub const TOKEN_READ: Duration = Duration::from_secs(2);
+/// How often an idle stream checks that its token is still valid.
+pub const TOKEN_RECHECK: Duration = Duration::from_millis(250);
+
 /// Clients that follow the events of one master. More: 503.
 pub const EVENT_CLIENTS: usize = 128;
 /// Entries whose events are taken out at once.

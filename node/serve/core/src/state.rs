@@ -16,6 +16,7 @@ use shoal_master_shell::status_cache::Board;
 use shoal_pki::TrustStore;
 use tokio::sync::Semaphore;
 
+use crate::authentication::Authenticator;
 use crate::facts::Facts;
 use crate::{counters, followers, limits, lines, streams};
 
@@ -57,6 +58,8 @@ pub struct Api {
     pub counters: counters::Counters,
     /// Knows callers, where they must prove who they are; set before anything is served.
     pub credentials: OnceLock<Arc<Credentials>>,
+    /// Throttles and counts failed authentications.
+    pub authenticator: Authenticator,
     /// Holds frameworks to their rates.
     pub limiter: OnceLock<Limiter>,
     /// Streams of frameworks that this node writes, by what ends each.
@@ -88,6 +91,7 @@ impl Api {
             downloads: Arc::new(Semaphore::new(limits::DOWNLOADS)),
             counters: counters::Counters::new(),
             credentials: OnceLock::new(),
+            authenticator: Authenticator::new(),
             limiter: OnceLock::new(),
             ends: streams::Ends::default(),
             cluster: OnceLock::new(),

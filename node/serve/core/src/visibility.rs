@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use shoal_api::job::JobName;
 use shoal_api::task::Assignment;
 use shoal_api::{FrameworkId, RunId, ServiceId, TaskId};
 use shoal_auth::authorize::{List, Sight};
+use shoal_auth::prefix::Prefix;
 use shoal_builtin::jobs::JobRow;
-use shoal_builtin::services::Story;
+use shoal_builtin::services::{DeploymentRow, GroupChange, GroupWanted, Story};
 use shoal_master::{OfServices, State, What};
 
 /// The ledger at one moment, as one caller sees it.
@@ -51,6 +53,9 @@ impl<'a> Seen<'a> {
         if !self.sight.is_limited() {
             return true;
         }
+        if let Some(prefix) = self.sight.prefix() {
+            return prefix.covers_task(framework.as_str(), task);
+        }
         match self.assignment(framework, task) {
             Some(found) => self.assigned(found),
             None => {
@@ -71,13 +76,24 @@ impl<'a> Seen<'a> {
         }
         let run = self.state.runs.run(run);
         let user = run.and_then(|row| row.spec.user.as_deref());
-        self.sight.built_in(user)
+        let name = run.map_or("", |row| &row.spec.name);
+        self.sight.built_in(user) && self.sight.covers_name(name)
     }
 
     /// Whether it sees all services that a deployment changes.
     fn deployment(&self, story: &Story) -> bool {
         let mut services = story.steps.iter().flatten().map(|action| &action.service);
+        let mut changed = story.before.iter().map(|(id, _)| id.as_str());
+        let is_anonymous = story.steps.is_empty() && story.before.is_empty();
         services.all(|service| self.service(service))
+            && changed.all(|path| self.sight.covers(path))
+            && !(is_anonymous && self.sight.prefix().is_some())
+    }
+
+    /// Whether its prefix, if it has one, covers all services and groups that a deployment changes.
+    pub fn covers(&self, row: &DeploymentRow) -> bool {
+        let prefix = self.sight.prefix();
+        prefix.is_none_or(|prefix| covers_deployment(prefix, row))
     }
 
     /// Whether it sees a service.
@@ -86,9 +102,11 @@ impl<'a> Seen<'a> {
             return true;
         }
         match self.state.services.service(id) {
-            Some(row) => self.sight.service(&row.spec),
+            Some(row) => self.sight.service(id, &row.spec),
             None => {
-                self.sight.sees_all(List::ViewFrameworks) && self.sight.sees_all(List::ViewTasks)
+                self.sight.covers(id.as_str())
+                    && self.sight.sees_all(List::ViewFrameworks)
+                    && self.sight.sees_all(List::ViewTasks)
             }
         }
     }
@@ -108,6 +126,7 @@ impl<'a> Seen<'a> {
         }
         match (what.framework(), what.task()) {
             (Some(framework), Some(task)) => self.task(framework, task),
+            (_, _) if self.sight.prefix().is_some() => false,
             (Some(framework), None) => self.framework(framework),
             (None, _) => true,
         }
@@ -130,6 +149,19 @@ impl<'a> Seen<'a> {
 }
 
 /// Whether a caller sees a job.
-pub fn sees(sight: &Sight, row: &JobRow) -> bool {
-    sight.built_in(row.spec.task.user.as_deref())
+pub fn sees(sight: &Sight, name: &JobName, row: &JobRow) -> bool {
+    sight.built_in(row.spec.task.user.as_deref()) && sight.covers_name(name.as_str())
+}
+
+/// Whether a prefix covers all services and groups that a deployment changes, and that its rollback would change.
+pub(crate) fn covers_deployment(prefix: &Prefix, row: &DeploymentRow) -> bool {
+    let services = row.before.iter().map(|(id, _)| id);
+    let acted_on = row.steps.iter().flatten().map(|action| &action.service);
+    // A deployment creates the missing groups above a service, and its rollback removes them if they are empty.
+    let is_above = |one: &&GroupChange| {
+        one.wanted == GroupWanted::Nothing && prefix.is_below(one.group.as_str())
+    };
+    let groups = row.groups.iter().filter(|one| !is_above(one));
+    let mut all = services.chain(acted_on).chain(groups.map(|one| &one.group));
+    all.all(|id| prefix.covers(id.as_str()))
 }

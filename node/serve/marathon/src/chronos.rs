@@ -9,8 +9,9 @@ use std::sync::Arc;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
-use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec};
-use shoal_auth::authorize::{Action, Caller, List, Object, Sight};
+use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Trigger};
+use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
+use shoal_auth::prefix::Prefix;
 use shoal_builtin::jobs::{JobRow, RunOrder, WriteMode};
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::{Dialect, show};
@@ -83,6 +84,10 @@ pub async fn answer(
     outcome.unwrap_or_else(|refusal| *refusal)
 }
 
+fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
+    asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
+}
+
 impl Call<'_> {
     async fn serve(&self, which: Chronos, method: &Method) -> Outcome {
         match which {
@@ -91,7 +96,7 @@ impl Call<'_> {
             Chronos::Summary => self.summary().await,
             Chronos::Job(job) if method == Method::GET => self.job(&job).await,
             Chronos::Job(job) if method == Method::PUT => self.start(&job).await,
-            Chronos::Job(job) => self.change(&job, JobsCommand::Remove).await,
+            Chronos::Job(job) => self.remove(&job).await,
             Chronos::Statistics(job) => self.statistics(&job).await,
             Chronos::Succeed(job) => self.succeed(&job).await,
             Chronos::Figure(name) => self.figure(&name).await,
@@ -144,10 +149,42 @@ impl Call<'_> {
         self.api.policy.sight(self.caller)
     }
 
-    /// Whether the caller may run tasks as the user of a job.
-    fn may(&self, spec: &JobSpec) -> Result<(), Box<Reply>> {
-        let allowed = authorization::run(&self.api.policy, self.caller, &spec.task);
-        allowed.map_err(|denied| Box::new(reply::forbidden(&denied)))
+    /// Whether the caller may manage an existing job.
+    fn may(&self, jobs: &Jobs, name: &JobName, row: &JobRow) -> Result<(), Box<Reply>> {
+        let (job, demands) = ((name, &*row.spec), jobs.demands_of(row.number));
+        allowed(authorization::job(
+            &self.api.policy,
+            self.caller,
+            job,
+            demands,
+        ))
+    }
+
+    /// Whether the parents that a job gains are within the caller's prefix.
+    fn may_follow(&self, spec: &JobSpec, old: Option<&JobRow>) -> Result<(), Box<Reply>> {
+        let Trigger::Parents(parents) = &spec.trigger else {
+            return Ok(());
+        };
+        let known = old.map_or(&[][..], JobRow::parents);
+        allowed(parents.iter().try_for_each(|parent| {
+            let action = format_args!("depend on the job '{parent}'");
+            let is_covered =
+                |it: &Prefix| it.covers_name(parent.as_str()) || known.contains(parent);
+            self.caller.check_prefix(action, is_covered)
+        }))
+    }
+
+    /// Removes a job. Its children inherit its parents, so they must be within the caller's prefix too.
+    async fn remove(&self, job: &str) -> Outcome {
+        let view = self.view().await?;
+        let (jobs, (name, row)) = (&view.state.jobs, self.find(&view, job)?);
+        self.may(jobs, &name, row)?;
+        let action = format!("remove the job '{name}', which a job outside it depends on");
+        allowed(self.caller.check_prefix(action, |prefix| {
+            let mut children = jobs.jobs().filter(|(_, row)| row.parents().contains(&name));
+            children.all(|(child, _)| prefix.covers_name(child.as_str()))
+        }))?;
+        self.order(JobsCommand::Remove(name)).await
     }
 
     /// A listing, written aside: neither the machine nor other connections wait for it.
@@ -162,7 +199,7 @@ impl Call<'_> {
 
     async fn jobs(&self) -> Outcome {
         self.written(|jobs, sight| {
-            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = jobs.jobs().filter(|(name, row)| sees(sight, name, row));
             Value::from_iter(rows.map(|(name, row)| show::listed(name, row)))
         })
         .await
@@ -177,7 +214,7 @@ impl Call<'_> {
         };
         let (offset, limit) = (number("offset", 0), number("limit", 10));
         self.written(move |jobs, sight| {
-            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = jobs.jobs().filter(|(name, row)| sees(sight, name, row));
             let rows = rows.map(|(name, row)| show::job(name, row)).filter(|job| {
                 let has = |key: &str, part: &Option<String>| {
                     let text = job[key].as_str().unwrap_or_default().to_lowercase();
@@ -194,7 +231,7 @@ impl Call<'_> {
 
     async fn summary(&self) -> Outcome {
         self.written(|jobs, sight| {
-            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = jobs.jobs().filter(|(name, row)| sees(sight, name, row));
             let rows = rows.map(|(name, row)| show::summary(jobs, name, row));
             json!({ "jobs": rows.collect::<Vec<Value>>() })
         })
@@ -210,7 +247,7 @@ impl Call<'_> {
     fn find<'a>(&self, view: &'a View, job: &str) -> Result<(JobName, &'a JobRow), Box<Reply>> {
         let name = JobName::new(job).map_err(|_| self.unknown(job))?;
         let row = view.state.jobs.job(&name);
-        let row = row.filter(|row| sees(&self.sight(), row));
+        let row = row.filter(|row| sees(&self.sight(), &name, row));
         let row = row.ok_or_else(|| self.unknown(job))?;
         Ok((name, row))
     }
@@ -225,7 +262,7 @@ impl Call<'_> {
     async fn figure(&self, figure: &str) -> Outcome {
         let figure = figure.to_owned();
         self.written(move |jobs, sight| {
-            let rows = jobs.jobs().filter(|(_, row)| sees(sight, row));
+            let rows = jobs.jobs().filter(|(name, row)| sees(sight, name, row));
             let rows = rows.filter_map(|(name, row)| {
                 let time = show::figure(jobs, row, &figure)?;
                 Some((time, name.as_str()))
@@ -241,7 +278,7 @@ impl Call<'_> {
 
     async fn drawn(&self, draw: fn(&Jobs) -> String) -> Outcome {
         if self.sight().is_limited() {
-            let why = "the graph shows all jobs, and the access control lists hide some from you";
+            let why = "the graph shows all jobs, and your token or the ACLs hide some from you";
             return Err(Box::new(reply::text(StatusCode::FORBIDDEN, why)));
         }
         let view = self.view().await?;
@@ -261,7 +298,7 @@ impl Call<'_> {
             .as_str()
             .and_then(|name| JobName::new(name).ok());
         let why = "Error, parent does not exist: the job names none in `parents`";
-        match name.is_some_and(|name| view.state.jobs.job(&name).is_some()) {
+        match name.is_some_and(|name| self.find(&view, name.as_str()).is_ok()) {
             true => Err(self.bad(why)),
             false => {
                 let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -280,7 +317,8 @@ impl Call<'_> {
         let now = clock::calendar();
         let job = shoal_chronos::read(given, self.dialect, now);
         let mut job = job.map_err(|why| self.bad(&why))?;
-        self.may(&job.spec)?;
+        let (policy, named) = (&self.api.policy, (&job.name, &job.spec));
+        allowed(authorization::job(policy, self.caller, named, &job.demands))?;
         let mode = match query(self.query, "apply").as_deref() {
             None | Some("false") => WriteMode::Replace,
             Some("true") => WriteMode::Apply,
@@ -288,8 +326,9 @@ impl Call<'_> {
         };
         let view = self.view().await?;
         let jobs = &view.state.jobs;
+        self.may_follow(&job.spec, jobs.job(&job.name))?;
         if let Some(old) = jobs.job(&job.name) {
-            self.may(&old.spec)?;
+            self.may(jobs, &job.name, old)?;
             job.keep_listed_schedule(given, old);
         }
         let write = job.into_write(mode, now);
@@ -319,8 +358,8 @@ impl Call<'_> {
         let jobs = &view.state.jobs;
         let waiting: Vec<JobRunId> = jobs.waiting().collect();
         let numbers: BTreeSet<u64> = waiting.iter().map(|run| run.job).collect();
-        for (_, row) in numbers.iter().filter_map(|job| jobs.numbered(*job)) {
-            self.may(&row.spec)?;
+        for (name, row) in numbers.iter().filter_map(|job| jobs.numbered(*job)) {
+            self.may(jobs, name, row)?;
         }
         drop(view);
         for some in waiting.chunks(DROPPED_AT_ONCE) {
@@ -334,12 +373,12 @@ impl Call<'_> {
     fn run_of(&self, view: &View, task: &str) -> Result<(JobName, JobRunId), Box<Reply>> {
         let run = JobRunId::parse(task);
         let found = run.and_then(|run| Some((run, view.state.jobs.numbered(run.job)?)));
-        let found = found.filter(|(_, (_, row))| sees(&self.sight(), row));
+        let found = found.filter(|(_, (name, row))| sees(&self.sight(), name, row));
         let Some((run, (name, row))) = found else {
             let task: String = task.chars().take(300).collect();
             return Err(self.bad(&format!("Task '{task}' not found")));
         };
-        self.may(&row.spec)?;
+        self.may(&view.state.jobs, name, row)?;
         Ok((name.clone(), run))
     }
 
@@ -383,7 +422,7 @@ impl Call<'_> {
     async fn change(&self, job: &str, order: impl FnOnce(JobName) -> JobsCommand) -> Outcome {
         let view = self.view().await?;
         let (name, row) = self.find(&view, job)?;
-        self.may(&row.spec)?;
+        self.may(&view.state.jobs, &name, row)?;
         self.order(order(name)).await
     }
 

@@ -181,7 +181,7 @@ async fn ask(
     master: &Mailbox,
     change: Result<Change, String>,
 ) -> Reply {
-    let (policy, principal) = (&api.policy, caller.principal.as_ref());
+    let (policy, principal) = (&api.policy.for_caller(caller), caller.principal.as_ref());
     let (allowed, asked) = match change {
         Ok(Change::Weights(weights)) => {
             crate::audit::weights(&weights);

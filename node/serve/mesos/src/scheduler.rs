@@ -53,7 +53,7 @@ pub async fn call(
         Ok(Asked::Subscribe {
             codec,
             framework: Ok(framework),
-        }) => match authorization::framework(&api.policy, &framework.info) {
+        }) => match authorization::framework(&api.policy, caller, &framework.info) {
             Ok(()) => subscribe(api, master, codec, framework).await,
             Err(why) => told_off(codec, &why),
         },
@@ -148,19 +148,19 @@ async fn ask(
         if let Err(refusal) = leaves_alone(master, &call, &update.info).await {
             return refused(&refusal);
         }
-        if let Err(why) = authorization::framework(&api.policy, &update.info) {
+        if let Err(why) = authorization::framework(&api.policy, caller, &update.info) {
             return reply::text(StatusCode::FORBIDDEN, why);
         }
         done = StatusCode::OK;
     }
-    if api.policy.acls.is_some() {
+    if api.policy.restricts(caller) {
         // Nothing is passed on that was not asked about.
         let view = match current(master).await {
             Ok(view) => view,
             Err(refusal) => return refused(&refusal),
         };
         if let Some(row) = view.state.offers.framework(&call.framework) {
-            authorization::accept(&api.policy, &row.info, &mut call.call);
+            authorization::accept(&api.policy, caller, &row.info, &mut call.call);
         }
     }
     match master.ask(shoal_master::Request::Call(call)).await {

@@ -242,6 +242,11 @@ impl Jobs {
         self.jobs.get(name).map(|row| (name, row))
     }
 
+    /// The networks and volumes of the job with this number.
+    pub fn demands_of(&self, number: u64) -> &[shoal_api::task::Demand] {
+        self.demands.get(&number).map_or(&[], |demands| &demands.0)
+    }
+
     /// One run that has not ended.
     pub fn run(&self, id: JobRunId) -> Option<&RunRow> {
         self.runs.get(&id)

@@ -71,7 +71,7 @@ impl Call<'_> {
             let services = &view.state.services;
             let deploying = Deploying::of(services);
             let rows = services.services_below(&group);
-            let rows = rows.filter(|(id, row)| sees_app(&sight, row) && is_wanted(id, row));
+            let rows = rows.filter(|(id, row)| sees_app(&sight, id, row) && is_wanted(id, row));
             let rows = rows.map(|row| show::app(services, &deploying, row, embed));
             json!({ key: rows.collect::<Vec<_>>() })
         })
@@ -85,7 +85,7 @@ impl Call<'_> {
         id: &ServiceId,
     ) -> Result<&'a ServiceRow, Box<Reply>> {
         let row = view.state.services.service(id);
-        let row = row.filter(|row| sees_app(&self.sight(), row));
+        let row = row.filter(|row| sees_app(&self.sight(), id, row));
         row.ok_or_else(|| no_app(id.as_str()))
     }
 
@@ -126,7 +126,7 @@ impl Call<'_> {
 
     pub(super) async fn create(&self) -> Outcome {
         let app = App::read_named(&self.object()?).map_err(|problem| refused(&problem))?;
-        self.may(&app.spec)?;
+        self.may_define(&app.id, &app.spec, None)?;
         let command = ServicesCommand::Change {
             changes: vec![ServiceChange {
                 service: app.id.clone(),
@@ -239,6 +239,7 @@ impl Call<'_> {
         given: &Map<String, Value>,
         only_known: bool,
     ) -> Result<ServiceChange, Box<Reply>> {
+        self.check_scope(id.as_str())?;
         let row = view.state.services.service(id);
         let row = row.filter(|row| !row.spec.is_pod());
         if row.is_none() && only_known {

@@ -7,9 +7,9 @@ use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
 use shoal_marathon::keep_equivalent;
 use shoal_master::{Answer, Request, View};
-use shoal_serve_core::audit;
+use shoal_serve_core::{audit, authorization};
 
-use super::{Call, Unchanged};
+use super::{Call, Unchanged, allowed};
 
 /// How often a change is planned because somebody else made one just then. Ours.
 const ATTEMPTS: usize = 5;
@@ -112,14 +112,16 @@ impl Call<'_> {
     pub(super) fn may_change(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
         let services = &view.state.services;
         for one in &change.services {
-            if let Some(row) = services.service(&one.service) {
-                self.may(&row.spec)?;
+            let old = services.service(&one.service).map(|row| &*row.spec);
+            if let Some(old) = old {
+                self.may(&one.service, old)?;
             }
             if let Some(spec) = one.wanted.spec() {
-                self.may(spec)?;
+                self.may_define(&one.service, spec, old)?;
             }
         }
         for GroupChange { group, wanted } in &change.groups {
+            self.check_scope(group.as_str())?;
             // One that is to be gone is gone only if nothing is in it.
             let GroupWanted::There(needs) = wanted else {
                 continue;
@@ -127,9 +129,10 @@ impl Call<'_> {
             let known = services.group(group);
             let known = known.map_or(&[][..], |row| &row.dependencies[..]);
             if known != needs.as_slice() {
+                allowed(authorization::depend(self.caller, needs, known))?;
                 // All that is in a group waits for what the group needs.
                 let mut below = services.services_below(group.as_str());
-                below.try_for_each(|(_, row)| self.may(&row.spec))?;
+                below.try_for_each(|(id, row)| self.may(id, &row.spec))?;
             }
         }
         Ok(())

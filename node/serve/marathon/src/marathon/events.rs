@@ -25,8 +25,8 @@ impl Call<'_> {
         }
         let sight = self.sight();
         if sight.is_limited() {
-            let why = "this stream tells of all apps, and the access control lists are not asked for each: \
-                       /shoal/v1/events tells what you may see";
+            let why = "this stream reports on all apps, and your token or the ACLs hide some from you: \
+                       use /shoal/v1/events";
             return Err(Box::new(told(StatusCode::FORBIDDEN, why)));
         }
         let ring = self.api.board.events();

@@ -25,13 +25,22 @@ use super::{
 };
 
 impl Call<'_> {
+    /// Checks that a group exists, and that it is within or above the caller's prefix.
+    fn find_group(&self, services: &Services, path: &str) -> Result<(), Box<Reply>> {
+        let prefix = self.caller.prefix();
+        let is_visible = prefix.is_none_or(|it| it.covers(path) || it.is_below(path));
+        let found = own(services, path).filter(|_| is_visible);
+        found.map(drop).ok_or_else(|| no_group(path))
+    }
+
     pub(super) async fn group(&self, path: &str) -> Outcome {
         let (view, sight, embed) = (self.view().await?, self.sight(), self.embed());
-        own(&view.state.services, path).ok_or_else(|| no_group(path))?;
+        self.find_group(&view.state.services, path)?;
         let path = path.to_owned();
         self.written(move || {
             let services = &view.state.services;
             let (needs, version) = own(services, &path).unwrap_or_default();
+            let needs = if sight.covers(&path) { needs } else { &[] };
             tree(services, &sight, &path, embed).show(&path, needs, version)
         })
         .await
@@ -39,7 +48,7 @@ impl Call<'_> {
 
     pub(super) async fn apps_of_group(&self, path: &str) -> Outcome {
         let view = self.view().await?;
-        own(&view.state.services, path).ok_or_else(|| no_group(path))?;
+        self.find_group(&view.state.services, path)?;
         self.listed("apps", path, |_, _| true).await
     }
 
@@ -58,7 +67,7 @@ impl Call<'_> {
         let sight = self.sight();
         let mut tree = Tree::default();
         for (id, (version, row)) in &past.services {
-            if !sight.service(&row.spec) {
+            if !sight.service(id, &row.spec) {
                 continue;
             }
             if row.spec.is_pod() {
@@ -81,7 +90,7 @@ impl Call<'_> {
             .groups
             .iter()
             .filter(|(id, _)| own.as_ref() != Some(id));
-        for (id, needs) in others.filter(|_| !sight.is_limited()) {
+        for (id, needs) in others.filter(|_| !sight.is_limited() || sight.prefix().is_some()) {
             tree.add_group(id, needs, at);
         }
         let needs = own.and_then(|id| past.groups.get(&id));
@@ -104,6 +113,7 @@ impl Call<'_> {
             Some(_) | None => path.to_owned(),
         };
         let path = path.trim_end_matches('/');
+        self.check_scope(path)?;
         let plan = |view: &View| {
             if is_new {
                 refuse_known(&view.state.services, path)?;
@@ -303,10 +313,10 @@ fn restored(view: &View, path: &str, version: &str) -> Result<Change, Box<Reply>
 fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
     let (mut tree, deploying) = (Tree::default(), Deploying::of(services));
     for (id, row) in services.services_below(path) {
-        if row.spec.is_pod() && sees(sight, row) {
+        if row.spec.is_pod() && sees(sight, id, row) {
             let shown = show_pods::status(services, (id, row), clock::calendar());
             tree.add_pod(id, shown);
-        } else if sees_app(sight, row) {
+        } else if sees_app(sight, id, row) {
             let shown = show::app(services, &deploying, (id, row), embed);
             tree.add_app(id, shown);
         }
@@ -314,8 +324,10 @@ fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
     for (id, row) in services.groups_below(path) {
         // Who sees some apps only sees the groups that these are in.
         let mut below = services.services_below(id.as_str());
-        if !sight.is_limited() || below.any(|(_, row)| sees(sight, row)) {
-            tree.add_group(id, &row.dependencies, row.version);
+        let is_own = sight.prefix().is_some_and(|it| it.covers(id.as_str()));
+        if !sight.is_limited() || is_own || below.any(|(id, row)| sees(sight, id, row)) {
+            let needs = sight.covers(id.as_str()).then_some(&row.dependencies[..]);
+            tree.add_group(id, needs.unwrap_or_default(), row.version);
         }
     }
     tree

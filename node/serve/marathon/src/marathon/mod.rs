@@ -10,6 +10,7 @@ mod groups;
 mod news;
 mod options;
 pub mod pods;
+mod scope;
 mod size;
 mod status;
 
@@ -144,6 +145,7 @@ async fn serve(
 impl Call<'_> {
     async fn serve(&self, which: Marathon, method: &Method) -> Outcome {
         let reads = method == Method::GET;
+        self.check_path(&which, method)?;
         match which {
             Marathon::Ping => Ok(reply::text(StatusCode::OK, "pong")),
             Marathon::Info => self.info(),
@@ -208,8 +210,13 @@ impl Call<'_> {
     }
 
     /// Whether the caller may run tasks as the user of an app, or as all those of a pod.
-    fn may(&self, spec: &ServiceSpec) -> Result<(), Box<Reply>> {
-        allowed(authorization::serve(&self.api.policy, self.caller, spec))
+    fn may(&self, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Box<Reply>> {
+        allowed(authorization::serve(
+            &self.api.policy,
+            self.caller,
+            id,
+            spec,
+        ))
     }
 
     fn json(&self) -> Result<Value, Box<Reply>> {
@@ -246,6 +253,7 @@ impl Call<'_> {
                 size.add(spec).map_err(Unchanged::Other)?;
             }
         }
+        self.may_cancel(&command).await.map_err(Unchanged::Other)?;
         match self
             .master
             .ask(shoal_master::Request::ChangeServices(command))
@@ -298,7 +306,12 @@ impl From<Unchanged> for Box<Reply> {
 }
 
 fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
-    asked.map_err(|denied| Box::new(told(StatusCode::FORBIDDEN, &denied.to_string())))
+    asked.map_err(|denied| {
+        Box::new(told(
+            StatusCode::FORBIDDEN,
+            &authorization::explain(&denied),
+        ))
+    })
 }
 
 /// An answer with a text. Source: 1.1.
@@ -382,11 +395,11 @@ fn no_app(path: &str) -> Box<Reply> {
 }
 
 /// Whether a caller sees an app, or a pod.
-fn sees(sight: &Sight, row: &ServiceRow) -> bool {
-    sight.service(&row.spec)
+fn sees(sight: &Sight, id: &ServiceId, row: &ServiceRow) -> bool {
+    sight.service(id, &row.spec)
 }
 
 /// Whether it is an app that a caller sees.
-fn sees_app(sight: &Sight, row: &ServiceRow) -> bool {
-    !row.spec.is_pod() && sees(sight, row)
+fn sees_app(sight: &Sight, id: &ServiceId, row: &ServiceRow) -> bool {
+    !row.spec.is_pod() && sees(sight, id, row)
 }

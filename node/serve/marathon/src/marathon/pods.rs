@@ -47,7 +47,7 @@ impl Call<'_> {
         let (view, sight) = (self.view().await?, self.sight());
         self.written(move || {
             let rows = view.state.services.services();
-            let rows = rows.filter(|(_, row)| row.spec.is_pod() && sees(&sight, row));
+            let rows = rows.filter(|(id, row)| row.spec.is_pod() && sees(&sight, id, row));
             Value::from_iter(
                 rows.map(|(id, row)| show_pods::definition(id, &row.spec, row.version)),
             )
@@ -60,7 +60,7 @@ impl Call<'_> {
         self.written(move || {
             let services = &view.state.services;
             let rows = services.services();
-            let rows = rows.filter(|(_, row)| row.spec.is_pod() && sees(&sight, row));
+            let rows = rows.filter(|(id, row)| row.spec.is_pod() && sees(&sight, id, row));
             Value::from_iter(rows.map(|row| show_pods::status(services, row, now)))
         })
         .await
@@ -69,7 +69,7 @@ impl Call<'_> {
     /// The pod of that id, if the caller sees one.
     fn found<'a>(&self, view: &'a View, id: &ServiceId) -> Result<&'a ServiceRow, Box<Reply>> {
         let row = view.state.services.service(id);
-        let row = row.filter(|row| row.spec.is_pod() && sees(&self.sight(), row));
+        let row = row.filter(|row| row.spec.is_pod() && sees(&self.sight(), id, row));
         row.ok_or_else(|| no_pod(id.as_str()))
     }
 
@@ -112,7 +112,7 @@ impl Call<'_> {
 
     async fn create_pod(&self) -> Outcome {
         let pod = App::read_named_pod(&self.object()?).map_err(|problem| refused(&problem))?;
-        self.may(&pod.spec)?;
+        self.may_define(&pod.id, &pod.spec, None)?;
         let command = ServicesCommand::Change {
             changes: vec![ServiceChange {
                 service: pod.id.clone(),
@@ -246,7 +246,7 @@ impl Call<'_> {
     async fn kill_of_pod(&self, path: &str, names: &[&str]) -> Result<Vec<Value>, Box<Reply>> {
         let (id, view) = (pod_id(path)?, self.view().await?);
         let (row, services) = (self.found(&view, &id)?, &view.state.services);
-        self.may(&row.spec)?;
+        self.may(&id, &row.spec)?;
         let (mut instances, mut shown) = (Vec::new(), Vec::new());
         let named = names.iter().filter_map(|name| InstanceId::parse(name));
         for own in named.collect::<BTreeSet<InstanceId>>() {

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use shoal_api::service::DeploymentId;
 use shoal_api::{InstanceId, ServiceId, TaskState};
 use shoal_auth::authorize::{Action, List, Object};
+use shoal_auth::prefix::Prefix;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::limits::SERVICE_VERSIONS;
 use shoal_builtin::services::{Cancel, Obstacle, PORTS, Scale, ServiceRow, obstacles};
@@ -13,6 +14,7 @@ use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{Problem, lines, show, show_pods, unused};
 use shoal_master::{Answer, Request, View, services_framework};
+use shoal_serve_core::visibility::Seen;
 use shoal_serve_core::{authorization, forward, listing};
 
 use super::{Call, Flag, Outcome, allowed, deployed, id_of, no_app, refused, sees, sees_app, told};
@@ -31,7 +33,9 @@ impl Call<'_> {
         if self.accepts_text {
             let write = move || {
                 let services = &view.state.services;
-                let rows = services.services().filter(|(_, row)| sees_app(&sight, row));
+                let rows = services
+                    .services()
+                    .filter(|(id, row)| sees_app(&sight, id, row));
                 let lines = rows.map(|(id, row)| lines(services, id, row));
                 lines.collect::<String>()
             };
@@ -39,7 +43,9 @@ impl Call<'_> {
         }
         self.written(move || {
             let services = &view.state.services;
-            let rows = services.services().filter(|(_, row)| sees_app(&sight, row));
+            let rows = services
+                .services()
+                .filter(|(id, row)| sees_app(&sight, id, row));
             let tasks = rows.flat_map(|(id, row)| show::tasks(services, id, row));
             let tasks = tasks.filter(|task| is_wanted(&task["state"]));
             json!({ "tasks": tasks.collect::<Vec<Value>>() })
@@ -66,7 +72,7 @@ impl Call<'_> {
         let services = &view.state.services;
         let row = services.service(&id).filter(|row| !row.spec.is_pod());
         let row = row.ok_or_else(|| no_app(path))?;
-        self.may(&row.spec)?;
+        self.may(&id, &row.spec)?;
         let host = query(self.query, "host");
         let all = services
             .instances_of(row.number)
@@ -112,7 +118,12 @@ impl Call<'_> {
             let Some(((service, row), one)) = found.filter(|_| seen.insert(instance)) else {
                 continue;
             };
-            self.may(&row.spec)?;
+            let is_covered = |prefix: &Prefix| prefix.covers(service.as_str());
+            allowed(
+                self.caller
+                    .check_prefix("kill a task outside it", is_covered),
+            )?;
+            self.may(service, &row.spec)?;
             if let Some(placed) = one.placed() {
                 // Of a pod, one task stands for its instance, and none is in the form of an app's.
                 if !row.spec.is_pod() {
@@ -147,11 +158,13 @@ impl Call<'_> {
         let (view, sight) = (self.view().await?, self.sight());
         self.written(move || {
             let services = &view.state.services;
-            let all = services.deployments().filter(|(_, row)| {
+            let seen = Seen::new(&view.state, &sight);
+            let all = services.deployments().filter(|(_, row)| seen.covers(row));
+            let all = all.filter(|(_, row)| {
                 row.before.iter().all(|(id, before)| {
                     let now = services.service(id).map(|row| &row.spec);
                     let mut both = now.into_iter().chain(before);
-                    both.all(|spec| sight.service(spec))
+                    both.all(|spec| sight.service(id, spec))
                 })
             });
             Value::from_iter(all.map(|(id, row)| show::deployment(services, id, row)))
@@ -193,7 +206,7 @@ impl Call<'_> {
         let tells_offers = embedded.any(|name| name == "lastUnusedOffers");
         self.written(move || {
             let all = view.state.services.services();
-            let all = all.filter(|(_, row)| sees(&sight, row));
+            let all = all.filter(|(id, row)| sees(&sight, id, row));
             let queue = all.filter_map(|(id, row)| {
                 let mut item = queued(&view, id, row)?;
                 if tells_offers {
@@ -219,7 +232,7 @@ impl Call<'_> {
             let why = format!("Application {path} not found in tasks queue.");
             return Err(Box::new(told(StatusCode::NOT_FOUND, &why)));
         };
-        self.may(&row.spec)?;
+        self.may(&id, &row.spec)?;
         let made = self.order(ServicesCommand::EndDelay(id)).await;
         made.map_err(Box::<Reply>::from)?;
         Ok(reply::empty(StatusCode::NO_CONTENT))

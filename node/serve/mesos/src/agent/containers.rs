@@ -14,6 +14,7 @@ use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::Exit;
 use shoal_api::task::{Assignment, Demand};
 use shoal_auth::authorize::{Action, Caller, List, Object, user_of};
+use shoal_auth::workload::Workload;
 use shoal_client::exec::Outcome;
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::nested::talk::Form;
@@ -82,7 +83,8 @@ fn exceeds(executor: &Assignment, own: &str, user: Option<&str>, demands: &[Dema
 impl By<'_> {
     /// Whether it had to prove who it is, and shows only what an executor has.
     pub fn is_stranger(&self) -> bool {
-        self.token.is_some() && self.api.credentials.get().is_some()
+        let is_guarded = self.api.credentials.get().is_some() || self.api.requires_tokens();
+        self.token.is_some() && is_guarded
     }
 
     /// Whether it is the executor that this task is.
@@ -99,7 +101,14 @@ impl By<'_> {
         if self.is_stranger() {
             return Err(Box::new(identity::stranger()));
         }
-        self.ask(list, Object::Named(user_of(&task.assignment)))
+        let task = &task.assignment;
+        self.may_run(&Workload::of_task(&task.spec, &task.framework_user))?;
+        self.ask(list, Object::Named(user_of(task)))
+    }
+
+    fn may_run(&self, workload: &Workload<'_>) -> Outcomes<()> {
+        let asked = self.caller.may_run(workload);
+        asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
     }
 
     /// Whether it may do that to one under this user, or the task's, that is held so.
@@ -112,7 +121,14 @@ impl By<'_> {
     ) -> Outcomes<()> {
         let is_executor = self.is_executor(task);
         let own = self.window.user_of(&task.assignment);
-        if is_executor && !exceeds(&task.assignment, own, user, demands) {
+        let wanted = Workload {
+            demands,
+            ..Workload::of_user(user.unwrap_or(own))
+        };
+        let gains_root = self.api.requires_tokens()
+            && Workload::of_user(own).privilege().is_none()
+            && wanted.privilege().is_some();
+        if is_executor && !gains_root && !exceeds(&task.assignment, own, user, demands) {
             return Ok(());
         }
         if self.is_stranger() {
@@ -121,6 +137,7 @@ impl By<'_> {
                 false => Err(Box::new(identity::stranger())),
             };
         }
+        self.may_run(&wanted)?;
         let user = user.unwrap_or(user_of(&task.assignment));
         self.ask(list, Object::Named(user))
     }
@@ -278,7 +295,7 @@ impl By<'_> {
             let why = format!("Unknown container {path}");
             return text(StatusCode::INTERNAL_SERVER_ERROR, why);
         };
-        if self.is_executor(&meant.task) {
+        if self.is_executor(&meant.task) || self.caller.is_confined() {
             // An operator may have begun it under another user.
             self.may_as(&meant.task, list, container.user.as_deref(), &[])?;
         }

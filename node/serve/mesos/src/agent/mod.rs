@@ -27,8 +27,10 @@ use shoal_mesos::agent::{
     AgentState, Run, Stage, Usage, push_containers, push_statistics, state as write_state,
 };
 use shoal_mesos::listing::{Build, StatusEntry, TaskEntry};
+use shoal_serve_core::lease::{self, Lease};
 use shoal_serve_core::lines::Written;
 use shoal_serve_core::listing::{self, aside, finished};
+use shoal_serve_core::route::Door;
 use shoal_serve_core::route::Own;
 use shoal_serve_core::state::Api;
 use shoal_telemetry::metrics::{catalogue, total};
@@ -67,7 +69,11 @@ pub async fn answer(
             Some(view) => snapshot::document(&metrics(api, window, &view), asked),
             None => stopping(),
         },
-        Own::Operator => calls::answer(api, caller, window, request).await,
+        Own::Operator => {
+            let lease = Lease::of(api, Door::Agent, caller);
+            let answer = lease.during(calls::answer(api, caller, window, request));
+            answer.await.unwrap_or_else(lease::lapsed)
+        }
         Own::Executor => executors::answer(window, request).await,
         Own::Files(which) => files::answer(api, caller, window, which, asked).await,
         Own::Flags => unreachable!("answered above"),

@@ -200,13 +200,15 @@ pub async fn operate(api: &Api, caller: &Caller, master: &Mailbox, call: Call) -
     let Ok(agent) = agent.parse() else {
         return bad(NO_AGENT.to_owned());
     };
-    if let Err(denied) = authorization::change(&api.policy, caller.principal.as_ref(), &change) {
+    let policy = api.policy.for_caller(caller);
+    if let Err(denied) = authorization::change(&policy, caller.principal.as_ref(), &change) {
         return reply::forbidden(&denied);
     }
     let request = Request::OperateAgent {
         agent,
         change,
-        principal: caller.principal.clone(),
+        // An admin token may name any principal in a reservation or a volume.
+        principal: caller.principal.clone().filter(|_| caller.grant.is_none()),
     };
     match master.ask(request).await {
         Answer::Refused(Refused::Offers(shoal_offers::Refusal::UnknownAgent(_))) => {

@@ -79,7 +79,8 @@ impl Call<'_> {
         }
         let left = row.delay.until.since(view.time);
         let gave_up = row.delay.is_for_ever();
-        let under_way = state.services.deployments().filter(|(_, row)| row.runs());
+        let all = state.services.deployments();
+        let under_way = all.filter(|(_, row)| row.runs() && seen.covers(row));
         let mut touching = under_way.filter(|(_, deployment)| {
             let mut actions = deployment.steps.iter().flatten();
             actions.any(|action| action.service == id)
@@ -109,7 +110,7 @@ impl Call<'_> {
             "given_up": gave_up.then(|| json!({ "failures": row.delay.tries.count })),
             "priority": row.spec.priority.map(|priority| priority.level),
             "room": row.room.as_deref().map(|room| room_made(state, room)),
-            "gave_room": row.gave.as_deref().map(room_given),
+            "gave_room": row.gave.as_deref().map(|given| room_given(seen, given)),
             "last_failure": failure,
             "scaling": scaling::describe(view, &id, row),
             "agents": (counts.waiting > 0).then(|| agents(state, &id)),
@@ -152,10 +153,11 @@ fn room_made(state: &State, room: &RoomMade) -> Value {
 }
 
 /// The room that a service made last for another one.
-fn room_given(given: &RoomGiven) -> Value {
+fn room_given(seen: &Seen<'_>, given: &RoomGiven) -> Value {
+    let to = seen.service(&given.to).then(|| given.to.as_str());
     json!({
         "ended": given.ended,
-        "for": given.to.as_str(),
+        "for": to.unwrap_or("another service"),
         "time": given.at.as_seconds(),
     })
 }
@@ -189,7 +191,7 @@ fn agents(state: &State, id: &ServiceId) -> Value {
 
 fn is_seen(seen: &Seen<'_>, row: &DeploymentRow) -> bool {
     let mut actions = row.steps.iter().flatten();
-    actions.all(|action| seen.service(&action.service))
+    actions.all(|action| seen.service(&action.service)) && seen.covers(row)
 }
 
 fn describe(services: &Services, id: DeploymentId, row: &DeploymentRow) -> Value {

@@ -22,7 +22,9 @@ use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Unreached;
+use shoal_serve_core::lease::Lease;
 use shoal_serve_core::responses::switching;
+use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
 use tokio::sync::{Semaphore, mpsc};
@@ -366,13 +368,15 @@ pub async fn run(
     };
     let who = caller.principal.as_ref().map(ToString::to_string);
     tracing::info!(from = %caller.from, who, task, "runs a command in a task");
+    let lease = Lease::of(api, Door::Node, caller);
     tokio::spawn(async move {
         let (Ok(caller), Ok(agent)) = tokio::join!(upgrade, hyper::upgrade::on(begun)) else {
             return;
         };
         let (mut caller, mut agent) = (TokioIo::new(caller), TokioIo::new(agent));
         // Whoever goes first takes the other along.
-        let ended = tokio::io::copy_bidirectional(&mut caller, &mut agent).await;
+        let ended = tokio::io::copy_bidirectional(&mut caller, &mut agent);
+        let ended = lease.during(ended).await;
         tracing::debug!(?ended, "a command in a task is over");
     });
     switching()
@@ -385,6 +389,7 @@ impl Call<'_> {
             .launched(task, Which::Running, List::EnterTasks)
             .await?;
         self.may(List::EnterTasksAs, Object::Named(user_of(&task)))?;
+        self.may_manage(&task)?;
         let key = &task.key;
         let mut request = question(
             "/exec",

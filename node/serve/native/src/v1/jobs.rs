@@ -53,7 +53,7 @@ impl Call<'_> {
         let (view, sight) = (self.view().await?, self.sight());
         self.written(view, move |view| {
             let jobs = &view.state.jobs;
-            let rows = jobs.jobs().filter(|(_, row)| sees(&sight, row));
+            let rows = jobs.jobs().filter(|(name, row)| sees(&sight, name, row));
             let rows: Vec<Value> = rows.map(|(name, row)| job(jobs, name, row)).collect();
             json!({ "jobs": rows, "paused": jobs.is_paused() })
         })
@@ -111,10 +111,11 @@ impl Call<'_> {
     pub(super) async fn order_job(&self, verb: JobVerb, name: &str) -> Outcome {
         let view = self.view().await?;
         let (job, row) = self.job_named(&view, name)?;
-        allowed(authorization::run(
+        allowed(authorization::job(
             &self.api.policy,
             self.caller,
-            &row.spec.task,
+            (&job, &row.spec),
+            view.state.jobs.demands_of(row.number),
         ))?;
         let command = match verb {
             JobVerb::Run => {
@@ -184,7 +185,7 @@ impl Call<'_> {
         let job = JobName::new(name).ok();
         let found = job.and_then(|job| Some((job.clone(), view.state.jobs.job(&job)?)));
         found
-            .filter(|(_, row)| sees(&self.sight(), row))
+            .filter(|(job, row)| sees(&self.sight(), job, row))
             .ok_or_else(|| {
                 let name: String = name.chars().take(200).collect();
                 let error = format!("there is no job '{name}'");

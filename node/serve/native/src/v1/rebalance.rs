@@ -51,10 +51,12 @@ impl Call<'_> {
     ) -> Result<Vec<(&'a ServiceId, &'a ServiceRow)>, Box<Reply>> {
         let sight = self.sight();
         let seen = Seen::new(state, &sight);
-        let may = |row: &ServiceRow| authorization::serve(&self.api.policy, self.caller, &row.spec);
+        let may = |id, row: &ServiceRow| {
+            authorization::serve(&self.api.policy, self.caller, id, &row.spec)
+        };
         let mut all = state.services.services().filter(|(id, _)| seen.service(id));
         let Some(name) = name else {
-            return Ok(all.filter(|(_, row)| may(row).is_ok()).collect());
+            return Ok(all.filter(|(id, row)| may(*id, row).is_ok()).collect());
         };
         let path = format!("/{}", name.trim_matches('/'));
         let Some((id, row)) = all.find(|(id, _)| id.as_str() == path) else {
@@ -68,7 +70,7 @@ impl Call<'_> {
                 hint,
             )));
         };
-        allowed(may(row))?;
+        allowed(may(id, row))?;
         Ok(vec![(id, row)])
     }
 }

@@ -9,11 +9,12 @@ use shoal_agent::image::ImageName;
 use shoal_api::standing::Priority;
 use shoal_api::{Command, Image, Resources, RunId, RunRefusal, RunSpec, Slot};
 use shoal_auth::authorize::{List, Object};
+use shoal_auth::workload::Workload;
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request, State};
 use shoal_serve_core::visibility::Seen;
 
-use super::{Call, Outcome, done, listing, lists, refusal, unexpected};
+use super::{Call, Outcome, allowed, done, listing, lists, refusal, unexpected};
 use crate::limits::COMMAND_BYTES;
 
 /// The body of a request for a run.
@@ -137,10 +138,18 @@ impl Call<'_> {
             let error = "the run cannot be created as asked";
             Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
         };
-        let spec = spec(self.json()?).map_err(bad)?;
+        let mut spec = spec(self.json()?).map_err(bad)?;
+        if let Some(prefix) = self
+            .caller
+            .prefix()
+            .filter(|it| !it.covers_name(&spec.name))
+        {
+            spec.name = format!("{}_{}", prefix.stem(), spec.name).into();
+        }
         spec.check().map_err(|refused| bad(refused.to_string()))?;
         let user = spec.user.as_deref().unwrap_or_default();
         self.may(List::RunTasks, Object::Named(user))?;
+        allowed(self.caller.may_run(&Workload::of_user(user)))?;
         let (name, count) = (Arc::clone(&spec.name), spec.count);
         match self.master.ask(Request::CreateRun(Box::new(spec))).await {
             Answer::RunCreated(run) => {
@@ -191,9 +200,17 @@ impl Call<'_> {
 
     pub(super) async fn kill_run(&self, run: &str) -> Outcome {
         let run = number(run)?;
-        if self.api.policy.acls.is_some() {
+        if self.api.policy.restricts(self.caller) {
             let view = self.view().await?;
+            let name = view.state.runs.run(run).map_or("", |row| &row.spec.name);
+            if !self.sight().covers_name(name) {
+                return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
+            }
             let user = user_of(&view.state, run);
+            allowed(
+                self.caller
+                    .may_run(&Workload::of_user(user.unwrap_or_default())),
+            )?;
             self.may(
                 List::RunTasks,
                 user.map_or(Object::Everything, Object::Named),

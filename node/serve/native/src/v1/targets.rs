@@ -18,7 +18,7 @@ impl Call<'_> {
         let members = self.api.board.members();
         let living = members
             .iter()
-            .filter(|member| member.status == MemberStatus::Alive);
+            .filter(|member| member.status == MemberStatus::Alive && sight.prefix().is_none());
         let nodes = living.filter_map(|member| {
             let http = tags::http(member)?;
             let labels =
@@ -27,7 +27,7 @@ impl Call<'_> {
         });
         let mut targets: Vec<Value> = nodes.collect();
         for (id, row) in services.services() {
-            if !sight.service(&row.spec) {
+            if !sight.service(id, &row.spec) {
                 continue;
             }
             let kept = stored(&row.spec);

@@ -9,10 +9,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_api::limits::FILE_PIECE_BYTES;
 use shoal_api::session::{FileError, FilePiece};
+use shoal_api::task::Assignment;
 use shoal_api::{FrameworkId, RunId, SlotState, TaskId};
 use shoal_auth::authorize::{List, Object, Sight, user_of};
+use shoal_auth::workload::Workload;
 use shoal_http::reply::{self, Reply};
-use shoal_master::{Answer, Refused, Request, State, jobs_framework};
+use shoal_master::{Answer, Refused, Request, State, jobs_framework, runs_framework};
 use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
 
@@ -64,6 +66,19 @@ impl Call<'_> {
     /// The one task that is meant.
     pub(super) async fn resolve(&self, task: &str, which: Which) -> Result<Meant, Box<Reply>> {
         let task = TaskId::new(task).map_err(|error| bad(error.to_string(), ""))?;
+        let meant = self.look_up(task.clone(), which).await?;
+        let framework = match &meant {
+            Meant::Task(framework, _) => framework.clone(),
+            Meant::NoTask(_) => runs_framework(),
+        };
+        let prefix = self.caller.prefix();
+        match prefix.is_none_or(|it| it.covers_task(framework.as_str(), task.as_str())) {
+            true => Ok(meant),
+            false => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
+        }
+    }
+
+    async fn look_up(&self, task: TaskId, which: Which) -> Result<Meant, Box<Reply>> {
         let framework = self.parameter("framework");
         let framework = match framework {
             Some(text) => {
@@ -111,7 +126,7 @@ impl Call<'_> {
 
     /// Whether a list lets the caller at a task, which is known by its user.
     pub(super) async fn may_touch(&self, list: List, meant: &Meant) -> Result<(), Box<Reply>> {
-        if self.api.policy.acls.is_none() {
+        if !self.api.policy.restricts(self.caller) {
             return Ok(());
         }
         let view = self.view().await?;
@@ -119,11 +134,21 @@ impl Call<'_> {
         let user = match meant {
             Meant::Task(framework, task) => {
                 let seen = Seen::new(&view.state, &all);
-                seen.assignment(framework, task.as_str()).map(user_of)
+                let found = seen.assignment(framework, task.as_str());
+                if let Some(found) = found.filter(|_| list == List::RunTasks) {
+                    self.may_manage(found)?;
+                }
+                found.map(user_of)
             }
             Meant::NoTask(slot) => runs::user_of(&view.state, slot.run),
         };
         self.may(list, user.map_or(Object::Everything, Object::Named))
+    }
+
+    /// Whether the caller's token may kill or enter a task with these privileges and secrets.
+    pub(super) fn may_manage(&self, task: &Assignment) -> Result<(), Box<Reply>> {
+        let workload = Workload::of_task(&task.spec, &task.framework_user);
+        allowed(self.caller.may_run(&workload))
     }
 
     pub(super) async fn task(&self, task: &str) -> Outcome {

@@ -11,7 +11,7 @@ use shoal_serve_core::visibility::Seen;
 
 use super::names::framework_named;
 use super::tasks::slot_named;
-use super::{Call, Outcome, listing, refusal, unexpected};
+use super::{Call, Outcome, allowed, listing, refusal, unexpected};
 
 impl Call<'_> {
     pub(super) async fn why(&self, name: &str) -> Outcome {
@@ -28,6 +28,8 @@ impl Call<'_> {
             None => framework_named(state, &sight, name)
                 .map_err(|refusal| placed(state, &seen, name, refusal))?,
         };
+        let action = "explain a framework";
+        allowed(self.caller.check_prefix(action, |_| task.is_some()))?;
         let explained = self.explanation(framework.clone()).await?;
         let mut document = describe(state, &framework, &explained);
         document["task"] = task.unwrap_or(Value::Null);

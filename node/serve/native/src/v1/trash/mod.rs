@@ -14,6 +14,7 @@ use http_body_util::BodyExt as _;
 use serde::Serialize;
 use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::{List, Object};
+use shoal_auth::workload::Workload;
 use shoal_client::trash::{Entry, Listing, Preview, Restored, Target};
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::View;
@@ -65,7 +66,8 @@ impl Call<'_> {
         let mut found = self.relay().entries(view, only.as_deref()).await?;
         let sight = self.sight();
         let sees = |user: &String| sight.built_in(Some(user));
-        (found.entries).retain(|(_, entry)| entry.users.iter().all(sees));
+        (found.entries)
+            .retain(|(_, entry)| entry.users.iter().all(sees) && sight.covers(&entry.service));
         Ok(found)
     }
 
@@ -105,15 +107,23 @@ impl Call<'_> {
     /// Removing an entry needs the permissions that removing its service needed.
     fn may_remove(&self, entry: &Entry) -> Result<(), Box<Reply>> {
         let mut users = entry.users.iter();
-        users.try_for_each(|user| self.may(List::RunTasks, Object::Named(user)))?;
-        let mut lists = authorization::VOLUME_LISTS.iter();
-        lists.try_for_each(|list| self.may(*list, Object::Named(&entry.role)))
+        users.try_for_each(|user| {
+            allowed(self.caller.may_run(&Workload::of_user(user)))?;
+            self.may(List::RunTasks, Object::Named(user))
+        })?;
+        let (policy, lists) = (&self.api.policy, authorization::VOLUME_LISTS);
+        allowed(authorization::use_role(
+            policy,
+            self.caller,
+            lists,
+            &entry.role,
+        ))
     }
 
     fn preview_removal(&self, view: &View) -> Outcome {
         let id = service_id(&self.parameter("service").unwrap_or_default())?;
         let service = view.state.services.service(&id);
-        let service = service.filter(|row| self.sight().service(&row.spec));
+        let service = service.filter(|row| self.sight().service(&id, &row.spec));
         let volumes = service.map(|row| volumes::preview(view, &self.api.board.members(), row));
         Ok(document(&Preview {
             volumes: volumes.unwrap_or_default(),
@@ -128,13 +138,19 @@ impl Call<'_> {
         // Finding the entry can take seconds, in which the service may have changed.
         let view = self.ask_for_view(shoal_master::Request::Read).await?;
         let name = service_id(target.service.as_ref().unwrap_or(&entry.service))?;
+        allowed(self.caller.may_change(name.as_str()))?;
         let Some(service) = view.state.services.service(&name) else {
             let hint = "apply the service, scale it to 0, and restore again";
             let why = format!("service {name} does not exist");
             return Err(problem(StatusCode::NOT_FOUND, why, hint));
         };
         let policy = &self.api.policy;
-        allowed(authorization::serve(policy, self.caller, &service.spec))?;
+        allowed(authorization::serve(
+            policy,
+            self.caller,
+            &name,
+            &service.spec,
+        ))?;
         let index = target.index.or(entry.index);
         let path = target.path.unwrap_or(entry.path);
         let to = volumes::stopped(&view, (&name, service), index, &path)?;

@@ -1,0 +1,353 @@
+//! What an API token permits: its role, its prefix, and whether it may run tasks as root.
+//!
+//! The checks here are about the object of a request. `shoal_serve_core::permissions` decides which role may call
+//! which endpoint. A caller without a token passes them all, and is subject to the ACLs instead.
+
+use std::fmt;
+
+use shoal_api::Principal;
+use shoal_pki::records::ApiTokenRecord;
+
+use crate::acls::{List, Object};
+use crate::authorize::{Caller, Denied};
+use crate::prefix::Prefix;
+use crate::workload::Workload;
+
+/// The built-in roles. Each one includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TokenRole {
+    /// Reads metrics and scrape targets.
+    Metrics,
+    /// Reads state, logs and sandbox files.
+    Viewer,
+    /// Manages services, jobs, runs, frameworks and secrets, and runs commands in tasks.
+    Deployer,
+    /// Manages the cluster. With a prefix it equals a deployer.
+    Admin,
+}
+
+impl TokenRole {
+    /// All roles, the weakest first.
+    pub const ALL: [TokenRole; 4] = [
+        TokenRole::Metrics,
+        TokenRole::Viewer,
+        TokenRole::Deployer,
+        TokenRole::Admin,
+    ];
+
+    /// Its name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            TokenRole::Metrics => "metrics",
+            TokenRole::Viewer => "viewer",
+            TokenRole::Deployer => "deployer",
+            TokenRole::Admin => "admin",
+        }
+    }
+
+    /// The role with that name.
+    pub fn named(name: &str) -> Option<TokenRole> {
+        TokenRole::ALL.into_iter().find(|it| it.as_str() == name)
+    }
+
+    /// The weakest role that may do what an ACL governs for other callers.
+    fn needed_for(list: List) -> TokenRole {
+        match list {
+            List::GetEndpoints => TokenRole::Metrics,
+            List::GetQuotas
+            | List::ViewRoles
+            | List::ViewFrameworks
+            | List::ViewTasks
+            | List::ViewExecutors
+            | List::ViewContainers
+            | List::ViewFlags
+            | List::AccessSandboxes
+            | List::GetMaintenanceSchedules
+            | List::GetMaintenanceStatuses => TokenRole::Viewer,
+            List::RegisterFrameworks
+            | List::RunTasks
+            | List::EnterTasks
+            | List::EnterTasksAs
+            | List::ContainersIn
+            | List::ContainersAs
+            | List::SpeakToContainers
+            | List::HearContainers
+            | List::KillContainers
+            | List::WaitForContainers
+            | List::RemoveContainers => TokenRole::Deployer,
+            List::TeardownFrameworks
+            | List::ReserveResources
+            | List::UnreserveResources
+            | List::CreateVolumes
+            | List::DestroyVolumes
+            | List::ResizeVolumes
+            | List::UpdateQuotas
+            | List::UpdateWeights
+            | List::AccessMesosLogs
+            | List::SetLogLevel
+            | List::RegisterAgents
+            | List::DrainAgents
+            | List::DeactivateAgents
+            | List::ReactivateAgents
+            | List::MarkAgentsGone
+            | List::UpdateMaintenanceSchedules
+            | List::StartMaintenances
+            | List::StopMaintenances
+            | List::PruneImages
+            | List::AdministerCluster => TokenRole::Admin,
+        }
+    }
+}
+
+/// What a caller does with a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretUse {
+    /// Sees its name and version.
+    List,
+    /// Reads its value.
+    Read,
+    /// Sets or deletes it.
+    Write,
+    /// References it in a task definition.
+    Mount,
+}
+
+/// The permissions of a verified token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The token's id.
+    pub id: String,
+    /// The token's name.
+    pub name: String,
+    /// Its role.
+    pub role: TokenRole,
+    /// The path that it is limited to.
+    pub prefix: Option<Prefix>,
+    /// Whether it may run privileged tasks.
+    pub allow_root: bool,
+    /// When it expires, in seconds since 1970.
+    pub expires: Option<i64>,
+    /// The version of the records in which it was found.
+    pub version: (u64, u64),
+}
+
+impl Grant {
+    /// The grant of a stored token. `None` if this release cannot read its role or its prefix.
+    pub fn of(record: &ApiTokenRecord, version: (u64, u64)) -> Option<Grant> {
+        let role = TokenRole::named(&record.role)?;
+        let prefix = record.prefix.as_deref().map(Prefix::parse);
+        let prefix = prefix.transpose().ok()?;
+        Some(Grant {
+            id: record.id.clone(),
+            name: record.name.clone(),
+            role,
+            allow_root: record.allow_root || (role == TokenRole::Admin && prefix.is_none()),
+            prefix,
+            expires: record.expires,
+            version,
+        })
+    }
+
+    /// `token:NAME`. A principal of a credentials file cannot contain a colon.
+    pub fn principal(&self) -> Option<Principal> {
+        Principal::new(&format!("token:{}", self.name)).ok()
+    }
+
+    /// Checks that it has at least this role for `action`. Admin actions also need a token without a prefix.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn require(&self, role: TokenRole, action: impl fmt::Display) -> Result<(), Denied> {
+        if self.role < role {
+            let (name, own) = (&self.name, self.role.as_str());
+            return Err(Denied::Token {
+                error: format!("token '{name}' has the role {own}, and may not {action}"),
+                hint: format!("use a token with the role {}", role.as_str()),
+            });
+        }
+        match role == TokenRole::Admin {
+            true => self.require_unscoped(action),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that it has no prefix, for an `action` that concerns the whole cluster.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn require_unscoped(&self, action: impl fmt::Display) -> Result<(), Denied> {
+        match &self.prefix {
+            None => Ok(()),
+            Some(prefix) => {
+                Err(self.limited(prefix, action, "use a token without a prefix".into()))
+            }
+        }
+    }
+
+    pub(crate) fn require_list(&self, list: List) -> Result<(), Denied> {
+        let action = fmt::from_fn(|f| f.write_str(&list.describe(Object::Something)));
+        self.require(TokenRole::needed_for(list), action)
+    }
+
+    fn limited(&self, prefix: &Prefix, action: impl fmt::Display, hint: String) -> Denied {
+        let action: String = action.to_string().chars().take(300).collect();
+        let name = &self.name;
+        let error = format!("token '{name}' is limited to {prefix}, and may not {action}");
+        Denied::Token { error, hint }
+    }
+}
+
+impl Caller {
+    /// The prefix of its token.
+    pub fn prefix(&self) -> Option<&Prefix> {
+        self.grant.as_ref()?.prefix.as_ref()
+    }
+
+    /// Whether its token has a prefix or may not run tasks as root.
+    pub fn is_confined(&self) -> bool {
+        let grant = self.grant.as_ref();
+        grant.is_some_and(|grant| grant.prefix.is_some() || !grant.allow_root)
+    }
+
+    /// Checks that `is_covered` holds for the prefix of its token, if it has one.
+    ///
+    /// # Errors
+    /// [`Denied`], which names `action`.
+    pub fn check_prefix(
+        &self,
+        action: impl fmt::Display,
+        is_covered: impl FnOnce(&Prefix) -> bool,
+    ) -> Result<(), Denied> {
+        match self.grant.as_ref().zip(self.prefix()) {
+            Some((grant, prefix)) if !is_covered(prefix) => {
+                let stem = prefix.stem();
+                let hint = format!(
+                    "its services and secrets are below {prefix}, and its jobs are named {stem}_NAME"
+                );
+                Err(grant.limited(prefix, action, hint))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks that it may change the service or the group at a path.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_change(&self, path: &str) -> Result<(), Denied> {
+        let shown = if path.is_empty() { "/" } else { path };
+        self.check_prefix(format_args!("change {shown}"), |prefix| prefix.covers(path))
+    }
+
+    /// Checks that it may use the secret at a path, whose leading slash is optional.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_use_secret(&self, how: SecretUse, path: &str) -> Result<(), Denied> {
+        let Some(grant) = &self.grant else {
+            return Ok(());
+        };
+        // A deployer can print any secret that it can mount, so it may also read it.
+        let (role, verb) = match how {
+            SecretUse::List => (TokenRole::Viewer, "list"),
+            SecretUse::Read => (TokenRole::Deployer, "read"),
+            SecretUse::Write => (TokenRole::Deployer, "change"),
+            SecretUse::Mount => (TokenRole::Deployer, "mount"),
+        };
+        grant.require(role, format_args!("{verb} secrets"))?;
+        let is_covered = |prefix: &Prefix| prefix.covers(path);
+        self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
+    }
+
+    /// Checks that it may start, change, stop or enter a task with these privileges and secrets.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_run(&self, workload: &Workload<'_>) -> Result<(), Denied> {
+        let Some(grant) = self.grant.as_ref().filter(|_| self.is_confined()) else {
+            return Ok(());
+        };
+        if let Some(privilege) = workload.privilege().filter(|_| !grant.allow_root) {
+            let name = &grant.name;
+            return Err(Denied::Token {
+                error: format!("token '{name}' may not run or manage a task with {privilege}"),
+                hint: "this needs an admin token, or one that was created with --allow-root".into(),
+            });
+        }
+        let mut secrets = workload.secret_names();
+        secrets.try_for_each(|name| self.may_use_secret(SecretUse::Mount, name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::secret::{Secret, SecretPlace};
+    use shoal_api::task::Demand;
+
+    use super::*;
+
+    fn record(role: &str, prefix: Option<&str>) -> ApiTokenRecord {
+        ApiTokenRecord {
+            name: "ci".to_owned(),
+            role: role.to_owned(),
+            prefix: prefix.map(str::to_owned),
+            ..ApiTokenRecord::default()
+        }
+    }
+
+    fn caller(record: &ApiTokenRecord) -> Caller {
+        Caller {
+            principal: None,
+            from: "127.0.0.1:1".parse().unwrap(),
+            grant: Some(Arc::new(Grant::of(record, (0, 0)).unwrap())),
+        }
+    }
+
+    #[test]
+    fn an_unknown_role_or_prefix_grants_nothing() {
+        assert_eq!(Grant::of(&record("owner", None), (0, 0)), None);
+        assert_eq!(Grant::of(&record("admin", Some("")), (0, 0)), None);
+    }
+
+    #[test]
+    fn root_needs_an_unscoped_admin_or_the_option() {
+        let allowed = ApiTokenRecord {
+            allow_root: true,
+            ..record("deployer", Some("/shop"))
+        };
+        for (record, expected) in [
+            (record("admin", None), true),
+            (record("admin", Some("/shop")), false),
+            (record("deployer", None), false),
+            (allowed, true),
+        ] {
+            let may = |user| caller(&record).may_run(&Workload::of_user(user)).is_ok();
+            assert_eq!((may("root"), may("www")), (expected, true), "{record:?}");
+        }
+    }
+
+    #[test]
+    fn secrets_follow_the_role_and_the_prefix() {
+        let viewer = caller(&record("viewer", Some("/shop")));
+        assert!(viewer.may_use_secret(SecretUse::List, "/shop/db").is_ok());
+        assert!(viewer.may_use_secret(SecretUse::List, "/bank/db").is_err());
+        assert!(viewer.may_use_secret(SecretUse::Read, "/shop/db").is_err());
+        let deployer = caller(&record("deployer", Some("/shop")));
+        for (name, expected) in [("shop/db", true), ("db", false), ("shop/../db", false)] {
+            let (name, place) = (name.into(), SecretPlace::PullConfig);
+            let secrets = [Secret { name, place }];
+            let demands = [Demand::Secrets(secrets.to_vec())];
+            for (secrets, demands) in [(&secrets[..], &[][..]), (&[], &demands)] {
+                let workload = Workload {
+                    secrets,
+                    demands,
+                    ..Workload::default()
+                };
+                let may = deployer.may_run(&workload).is_ok();
+                assert_eq!(may, expected, "{workload:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Finds what a task definition requests that equals root on its agent, and the secrets that it references.
+
+use shoal_api::isolation::{Mount, SystemCalls};
+use shoal_api::secret::Secret;
+use shoal_api::service::TaskTemplate;
+use shoal_api::task::{Demand, Uri};
+use shoal_api::{Image, ServiceSpec, TaskSpec};
+
+/// Groups with a lower id belong to the system, and some of them, such as `disk` and `docker`, equal root.
+const FIRST_USER_GROUP: u32 = 1000;
+
+/// The parts of a task definition that decide its privileges.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Workload<'a> {
+    /// `USER[:GROUP]`. Empty for the agent's default user.
+    pub user: &'a str,
+    /// The files to fetch, apart from those in `demands`.
+    pub uris: &'a [Uri],
+    /// The image, unless it is in `demands`.
+    pub image: Option<&'a Image>,
+    /// The secrets, apart from those in `demands`.
+    pub secrets: &'a [Secret],
+    /// Everything else.
+    pub demands: &'a [Demand],
+}
+
+impl<'a> Workload<'a> {
+    /// A process that only names its user.
+    pub fn of_user(user: &'a str) -> Workload<'a> {
+        Workload {
+            user,
+            ..Workload::default()
+        }
+    }
+
+    /// A task or an executor.
+    pub fn of_task(spec: &'a TaskSpec, framework_user: &'a str) -> Workload<'a> {
+        Workload {
+            demands: &spec.demands,
+            ..Workload::of_user(spec.user.as_deref().unwrap_or(framework_user))
+        }
+    }
+
+    /// The task of a job, an app or a pod's container.
+    pub fn of_template(task: &'a TaskTemplate, demands: &'a [Demand]) -> Workload<'a> {
+        Workload {
+            user: task.user.as_deref().unwrap_or_default(),
+            uris: &task.uris,
+            image: task.image.as_ref(),
+            secrets: &[],
+            demands,
+        }
+    }
+
+    /// All tasks of an app or a pod.
+    pub fn of_service(spec: &'a ServiceSpec) -> impl Iterator<Item = Workload<'a>> {
+        let containers = spec.containers().iter();
+        let containers = containers.map(|one| Workload::of_template(&one.task, &one.demands));
+        containers.chain([Workload::of_template(&spec.task, &spec.demands)])
+    }
+
+    /// Describes its first request that equals root or reaches the agent's files.
+    pub fn privilege(&self) -> Option<String> {
+        of_user(self.user)
+            .or_else(|| of_uris(self.uris))
+            .or_else(|| of_image(self.image?))
+            .or_else(|| self.demands.iter().find_map(of_demand))
+    }
+
+    /// The names of its secrets: variables, files and registry credentials.
+    pub fn secret_names(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let demanded = self.demands.iter().flat_map(|demand| {
+            let Demand::Secrets(secrets) = demand else {
+                return &[][..];
+            };
+            &secrets[..]
+        });
+        demanded.chain(self.secrets).map(|secret| &*secret.name)
+    }
+}
+
+/// A master cannot resolve names, so this goes by the spelling and refuses what is doubtful.
+fn of_user(spec: &str) -> Option<String> {
+    let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
+    // Docker reads an empty user as root, and C libraries read `+0` and `4294967296` as 0.
+    let is_number = |text: &str| {
+        let digits = text.trim().trim_start_matches(['+', '-']);
+        digits.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let is_from = |text: &str, first| {
+        let ids = first..=i32::MAX.cast_unsigned();
+        text.parse().is_ok_and(|id| ids.contains(&id))
+    };
+    let is_root =
+        user.trim().eq_ignore_ascii_case("root") || (is_number(user) && !is_from(user, 1));
+    let is_system_group = match group {
+        "" | "nobody" | "nogroup" => false,
+        id if is_number(id) => !is_from(id, FIRST_USER_GROUP),
+        name => name != user,
+    };
+    let shown = || spec.escape_debug().take(100).collect::<String>();
+    match (is_root && !spec.is_empty(), is_system_group) {
+        (true, _) => Some(format!("the user '{}'", shown())),
+        (false, true) => Some(format!("the system group in the user '{}'", shown())),
+        (false, false) => None,
+    }
+}
+
+fn of_uris(uris: &[Uri]) -> Option<String> {
+    let is_remote =
+        |uri: &Uri| uri.value.starts_with("http://") || uri.value.starts_with("https://");
+    (!uris.iter().all(is_remote)).then(|| "a fetch from the agent's file system".to_owned())
+}
+
+fn of_image(image: &Image) -> Option<String> {
+    match (image.daemon.is_privileged, &image.daemon.parameters[..]) {
+        (true, _) => Some("a privileged container".to_owned()),
+        (false, [_, ..]) => Some("Docker parameters".to_owned()),
+        (false, []) => None,
+    }
+}
+
+fn of_demand(demand: &Demand) -> Option<String> {
+    match demand {
+        Demand::Uris(uris) => of_uris(uris),
+        Demand::Image(image) => of_image(image),
+        Demand::Capabilities(wanted) => {
+            let mut sets = wanted.effective.into_iter().chain(wanted.bounding);
+            let set = sets.find(|set| set.0 != 0)?;
+            Some(format!("the capabilities {set}"))
+        }
+        Demand::SystemCalls(SystemCalls::All) => Some("unconfined seccomp".to_owned()),
+        Demand::Mounts(mounts) => mounts.iter().find_map(|mount| match mount.what {
+            Mount::Host(_) => Some("a host path volume".to_owned()),
+            Mount::Sandbox(_) | Mount::Memory(_) | Mount::Secret(_) => None,
+        }),
+        // The operator of the agent provides the profiles.
+        Demand::SeccompProfile(_)
+        | Demand::SystemCalls(SystemCalls::Ordinary)
+        // Checks run as the task's user.
+        | Demand::HealthCheck(_)
+        | Demand::Check(_)
+        | Demand::CompletionTime(_)
+        | Demand::Limits(_)
+        | Demand::Host(_)
+        | Demand::Shared(_)
+        | Demand::Framework(_)
+        | Demand::ResourceLimits(_)
+        | Demand::NoNetwork
+        | Demand::Kept(_)
+        | Demand::Networks(_)
+        | Demand::Hostname(_)
+        | Demand::Pin(_)
+        | Demand::Run(_)
+        | Demand::Secrets(_)
+        | Demand::Apart
+        | Demand::Restart(_)
+        | Demand::Terminal(_)
+        | Demand::Ipc(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::isolation::{Capabilities, CapabilitySet, Mounted};
+
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_root_is_privileged() {
+        let users = "root|ROOT| root|0|00|+0|-0| 0|4294967296|4294967295|root:www|0:1000|:|:1000";
+        let groups = "www:0|www:root|www:+0|www:6|www:disk|1000:docker|6:6|www:www:0";
+        for user in users.split('|').chain(groups.split('|')) {
+            assert!(Workload::of_user(user).privilege().is_some(), "{user:?}");
+        }
+        for user in "|www|rooter|101|www:|www:www|1000:1000|nobody:nogroup".split('|') {
+            assert_eq!(Workload::of_user(user).privilege(), None, "{user:?}");
+        }
+    }
+
+    #[test]
+    fn access_to_the_host_is_privileged() {
+        let uri = |value: &str| {
+            Demand::Uris(vec![Uri {
+                value: value.into(),
+                file: "f".into(),
+                executable: false,
+                extract: false,
+            }])
+        };
+        let mount = |what| {
+            let (at, read_only) = ("data".into(), true);
+            Demand::Mounts(vec![Mounted {
+                at,
+                read_only,
+                what,
+            }])
+        };
+        let bounded = |bits| {
+            Demand::Capabilities(Capabilities {
+                effective: None,
+                bounding: Some(CapabilitySet(bits)),
+            })
+        };
+        let (mut privileged, mut with_parameter) = (Image::named("a"), Image::named("a"));
+        privileged.daemon.is_privileged = true;
+        with_parameter.daemon.parameters = vec![("pid".into(), "host".into())];
+        for (demand, expected) in [
+            (uri("/var/lib/shoal/tls/node.key"), true),
+            (uri("file:///etc/shadow"), true),
+            (uri("https://example.org/a.tar"), false),
+            (mount(Mount::Host("/".into())), true),
+            (mount(Mount::Memory(None)), false),
+            (bounded(2), true),
+            (bounded(0), false),
+            (Demand::SystemCalls(SystemCalls::All), true),
+            (Demand::Image(privileged), true),
+            (Demand::Image(with_parameter), true),
+            (Demand::Image(Image::named("a")), false),
+        ] {
+            let workload = Workload {
+                demands: std::slice::from_ref(&demand),
+                ..Workload::default()
+            };
+            assert_eq!(workload.privilege().is_some(), expected, "{demand:?}");
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Identifies the caller of a request. In a TLS cluster it verifies API tokens and refuses anonymous callers.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{Request, StatusCode};
+use metrics::Counter;
+use shoal_api::Principal;
+use shoal_auth::authorize::Caller;
+use shoal_auth::grant::{Grant, TokenRole};
+use shoal_auth::tokens::{self, KeyProof, Presented, Rejected, Throttle};
+use shoal_host::clock;
+use shoal_http::reply::{self, Reply};
+use shoal_master_shell::records;
+use shoal_pki::TrustStore;
+use shoal_pki::certificate::to_seconds;
+use shoal_pki::records::ApiTokenRecord;
+use shoal_pki::token::Token;
+use shoal_telemetry::metrics::{catalogue, counter};
+use tokio::sync::Semaphore;
+
+use crate::permissions::{self, Need};
+use crate::route::security::{SecurityRoute, TokenRoute};
+use crate::route::{Door, Endpoint, Ours, Own};
+use crate::state::Api;
+use crate::{identity, limits};
+
+/// The principal of a caller that proved possession of the cluster key.
+const KEY_HOLDER: &str = "key:cluster";
+
+/// A token's record, if it exists, and the version of the records that were searched.
+pub(crate) type Found = (Option<ApiTokenRecord>, (u64, u64));
+
+/// The state that the authentication of all requests shares.
+#[derive(Debug)]
+pub struct Authenticator {
+    throttle: Throttle,
+    reads: Semaphore,
+    missing: Counter,
+    invalid: Counter,
+    expired: Counter,
+    throttled: Counter,
+    forbidden: Counter,
+}
+
+impl Authenticator {
+    pub(crate) fn new() -> Authenticator {
+        let failures = |reason| counter(&catalogue::HTTP_AUTH_FAILURES, &[reason]);
+        Authenticator {
+            throttle: Throttle::default(),
+            reads: Semaphore::new(limits::TOKEN_READS),
+            missing: failures("missing"),
+            invalid: failures("invalid"),
+            expired: failures("expired"),
+            throttled: failures("throttled"),
+            forbidden: failures("forbidden"),
+        }
+    }
+
+    /// Counts the response to an authenticated request, if it is a refusal.
+    pub fn count_forbidden(&self, status: StatusCode) {
+        if status == StatusCode::FORBIDDEN {
+            self.forbidden.increment(1);
+        }
+    }
+
+    fn count(&self, why: Rejected) {
+        let counter = match why {
+            Rejected::Missing => &self.missing,
+            Rejected::Invalid => &self.invalid,
+            Rejected::Expired => &self.expired,
+            Rejected::Throttled => &self.throttled,
+        };
+        counter.increment(1);
+    }
+}
+
+impl Api {
+    /// Whether this node is in a TLS cluster that refuses anonymous callers.
+    pub fn requires_tokens(&self) -> bool {
+        let trust = self.trust.get();
+        trust.is_some_and(|trust| !trust.current().bundle.authority.permissive)
+    }
+}
+
+/// The caller of a request.
+///
+/// # Errors
+/// The response: 401, or 429 for an address that guesses.
+pub async fn caller<Body: Sync>(
+    api: &Api,
+    door: Door,
+    endpoint: Option<&Endpoint>,
+    from: SocketAddr,
+    request: &Request<Body>,
+) -> Result<Caller, Box<Reply>> {
+    let named = |principal, grant| Caller {
+        principal,
+        from,
+        grant,
+    };
+    let header = request.headers().get(AUTHORIZATION);
+    let by_credentials = |endpoint| {
+        identity::of(api, door, endpoint, from, request).inspect_err(|refusal| {
+            api.authenticator.count(match (refusal.status(), header) {
+                (StatusCode::TOO_MANY_REQUESTS, _) => Rejected::Throttled,
+                (_, Some(_)) => Rejected::Invalid,
+                (_, None) => Rejected::Missing,
+            });
+        })
+    };
+    let Some((trust, endpoint)) = api.trust.get().zip(endpoint) else {
+        return Ok(named(by_credentials(endpoint)?, None));
+    };
+    let presented = header.map(|value| Presented::parse(value.to_str().unwrap_or_default()));
+    let is_executor = matches!(presented, Some(Presented::Executor));
+    match permissions::need(endpoint, request.method()) {
+        Need::Public => return Ok(named(None, None)),
+        Need::Executor if is_executor || !api.requires_tokens() => return Ok(named(None, None)),
+        Need::Executor => {
+            api.authenticator
+                .count(header.map_or(Rejected::Missing, |_| Rejected::Invalid));
+            return Err(Box::new(identity::stranger()));
+        }
+        // The agent verifies the token, and accepts it only for containers within that executor.
+        _ if is_executor && *endpoint == Endpoint::Own(Own::Operator) => {
+            return Ok(named(None, None));
+        }
+        Need::Scoped(_) | Need::Cluster(_) => {}
+    }
+    // Otherwise a principal that the ACLs restrict, or an anonymous caller during a migration, could create a token.
+    let needs_token = matches!(endpoint, Endpoint::Ours(Ours::Security(_)));
+    let invalid = || api.authenticator.throttle.reject(from.ip(), "");
+    let why = match presented {
+        Some(Presented::Token(token)) => match verify(api, trust, &token, from.ip()).await {
+            Ok(grant) => return Ok(named(grant.principal(), Some(Arc::new(grant)))),
+            Err(why) => why,
+        },
+        Some(Presented::Proof(proof)) => match key_holder(trust, endpoint, &proof) {
+            Some(grant) => return Ok(named(Principal::new(KEY_HOLDER).ok(), Some(grant))),
+            None => invalid(),
+        },
+        Some(Presented::Damaged) => invalid(),
+        Some(Presented::Password) if needs_token => Rejected::Missing,
+        _ if !needs_token && !api.requires_tokens() => {
+            return Ok(named(by_credentials(Some(endpoint))?, None));
+        }
+        Some(Presented::Password) => {
+            // `/redirect` has no realm of its own.
+            let is_redirect = *endpoint == Endpoint::Redirect;
+            let like = if is_redirect {
+                &Endpoint::Leader
+            } else {
+                endpoint
+            };
+            match by_credentials(Some(like))? {
+                Some(principal) => return Ok(named(Some(principal), None)),
+                None => invalid(),
+            }
+        }
+        Some(Presented::Executor | Presented::Unknown) => invalid(),
+        None => Rejected::Missing,
+    };
+    api.authenticator.count(why);
+    Err(Box::new(refusal(why, request.uri().path())))
+}
+
+/// The grant of a valid proof of the cluster key, which serves only to create a token.
+fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Option<Arc<Grant>> {
+    let create = Endpoint::Ours(Ours::Security(SecurityRoute::Tokens(TokenRoute::Create)));
+    let is_valid = *endpoint == create && proof.is_valid(trust.cluster_key()?, now());
+    is_valid.then(|| {
+        Arc::new(Grant {
+            id: String::new(),
+            name: KEY_HOLDER.to_owned(),
+            role: TokenRole::Admin,
+            prefix: None,
+            allow_root: false,
+            expires: None,
+            version: (0, 0),
+        })
+    })
+}
+
+async fn verify(
+    api: &Api,
+    trust: &TrustStore,
+    token: &Token,
+    from: IpAddr,
+) -> Result<Grant, Rejected> {
+    let throttle = &api.authenticator.throttle;
+    let mut found = find(api, trust, token.id());
+    if found.0.is_none() && throttle.allows(from, token.id()) {
+        found = read(api, token.id()).await.unwrap_or(found);
+    }
+    let (record, version) = found;
+    tokens::verify(token, record.as_ref(), version, now()).map_err(|why| match why {
+        Rejected::Invalid => throttle.reject(from, token.id()),
+        Rejected::Missing | Rejected::Expired | Rejected::Throttled => why,
+    })
+}
+
+/// Looks up a token in the bundle or in the records that this master has applied, whichever is newer.
+pub(crate) fn find(api: &Api, trust: &TrustStore, id: &str) -> Found {
+    let (state, applied) = (trust.current(), api.board.watch_records());
+    let (bundle, applied) = (&state.bundle, applied.borrow());
+    let version = (applied.incarnation.0.into(), applied.records.revision());
+    if version.1 > 0 && version > bundle.version() {
+        return (applied.records.get(id), version);
+    }
+    let record = bundle.api_tokens.iter().find(|record| record.id == id);
+    (record.cloned(), bundle.version())
+}
+
+/// Looks up a token by a linearizable read, because another master may have created it a moment ago.
+async fn read(api: &Api, id: &str) -> Option<Found> {
+    let master = api.master.get()?;
+    let _permit = api.authenticator.reads.try_acquire().ok()?;
+    let state = tokio::time::timeout(limits::TOKEN_READ, records::read(master)).await;
+    let state = state.ok()?.ok()?;
+    let version = (state.incarnation().0.into(), state.records.revision());
+    Some((state.records.get(id), version))
+}
+
+/// Seconds since 1970.
+pub(crate) fn now() -> i64 {
+    to_seconds(clock::calendar())
+}
+
+/// The response in the error format of the dialect of `path`.
+pub(crate) fn refusal(why: Rejected, path: &str) -> Reply {
+    let (status, hint) = match why {
+        Rejected::Missing => (
+            StatusCode::UNAUTHORIZED,
+            "select a context with --context or SHOAL_CONTEXT, or send the token as a Bearer token or a Basic password",
+        ),
+        Rejected::Invalid | Rejected::Expired => (
+            StatusCode::UNAUTHORIZED,
+            "an admin creates tokens with `shoal token create`; root on a master can run `shoal cluster admin-token`",
+        ),
+        Rejected::Throttled => (StatusCode::TOO_MANY_REQUESTS, "use a valid token"),
+    };
+    let mut reply = match path.split('/').nth(1) {
+        Some("shoal") => reply::problem(status, why.to_string(), "", hint),
+        // Marathon's clients read `message`, and the CLI reads `error` and `hint`.
+        Some("v2") => {
+            let error = why.to_string();
+            let document = serde_json::json!({ "message": error, "error": error, "hint": hint });
+            reply::json(status, &document)
+        }
+        Some(_) | None => reply::text(status, format!("{why}; {hint}")),
+    };
+    let (name, value) = match why {
+        Rejected::Throttled => (RETRY_AFTER, "1"),
+        // Basic, so that a browser prompts for the token.
+        Rejected::Missing | Rejected::Invalid | Rejected::Expired => {
+            (WWW_AUTHENTICATE, "Basic realm=\"shoal\"")
+        }
+    };
+    reply
+        .headers_mut()
+        .insert(name, HeaderValue::from_static(value));
+    reply
+}
+
+#[cfg(test)]
+mod tests;

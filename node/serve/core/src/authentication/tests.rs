@@ -1,0 +1,296 @@
+//! Sends every route, with every method, through authentication and the role table, as every kind of caller.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use shoal_api::{HostPort, NodeId, Timestamp};
+use shoal_auth::acls::Acls;
+use shoal_auth::authorize::{Policy, Reach};
+use shoal_auth::credentials::{Credentials, Realm};
+use shoal_auth::limits::GUESSES;
+use shoal_host::roles::NodeRoles;
+use shoal_http::reply::ReplyBody;
+use shoal_master_shell::drive::tunnels::Tunnels;
+use shoal_master_shell::status_cache::Board;
+use shoal_pki::founding::Founding;
+use shoal_pki::records::NodeRecord;
+use tokio::sync::mpsc;
+
+use super::*;
+use crate::access;
+use crate::facts::Facts;
+use crate::lease::Lease;
+use crate::route::{paths, route};
+
+const PUBLIC: [&str; 6] = [
+    "/",
+    "/health",
+    "/page.css",
+    "/page.js",
+    "/runbooks",
+    "/version",
+];
+/// `ops:hush`
+const PASSWORD: &str = "Basic b3BzOmh1c2g=";
+
+struct Node {
+    api: Arc<Api>,
+    data: tempfile::TempDir,
+}
+
+impl Node {
+    /// A master of a TLS cluster.
+    fn new(permissive: bool, acls: Option<&str>) -> Node {
+        let data = tempfile::tempdir().unwrap();
+        let (master, agent) = (true, true);
+        let record = NodeRecord {
+            roles: NodeRoles { master, agent }.bits(),
+            ..NodeRecord::default()
+        };
+        let founding = Founding::new(permissive, clock::calendar()).unwrap();
+        let trust = founding.write(data.path(), NodeId(1), record, String::new());
+        let here = || HostPort::new("127.0.0.1", 1);
+        let board = Arc::new(Board::new(here(), Timestamp::default()));
+        let policy = Policy {
+            reach: Reach::Insecure,
+            acls: acls.map(|text| Arc::new(Acls::parse(text).unwrap())),
+        };
+        let api = Api::new(board, policy, Facts::default(), Tunnels::new(here()));
+        api.trust.set(trust.unwrap()).unwrap();
+        let api = Arc::new(api);
+        Node { api, data }
+    }
+
+    fn change_bundle(&self, change: impl FnOnce(&mut shoal_pki::Bundle)) {
+        let trust = self.api.trust.get().unwrap();
+        let mut bundle = trust.current().bundle.clone();
+        bundle.revision += 1;
+        change(&mut bundle);
+        trust.update(None, Some(bundle)).unwrap();
+    }
+
+    /// The header of a new token.
+    fn token(&self, role: &str, prefix: Option<&str>) -> String {
+        let token = Token::generate();
+        let record = ApiTokenRecord {
+            role: role.to_owned(),
+            prefix: prefix.map(str::to_owned),
+            ..ApiTokenRecord::admin(&token, "test", clock::calendar())
+        };
+        self.change_bundle(|bundle| bundle.api_tokens.push(record));
+        format!("Bearer {}", token.api_text())
+    }
+
+    /// The checks that precede every handler.
+    async fn admit(
+        &self,
+        door: Door,
+        method: &str,
+        path: &str,
+        header: Option<&str>,
+    ) -> Result<Caller, u16> {
+        let mut request = Request::builder().method(method).uri(path);
+        if let Some(header) = header {
+            request = request.header(AUTHORIZATION, header);
+        }
+        let (request, endpoint) = (request.body(()).unwrap(), route(door, path).unwrap());
+        let from = "127.0.0.1:1".parse().unwrap();
+        let caller = caller(&self.api, door, Some(&endpoint), from, &request).await;
+        let caller = caller.map_err(|reply| reply.status().as_u16())?;
+        let (action, object) = access::wanted(&endpoint);
+        permissions::check(&caller, &endpoint, request.method(), path)
+            .and_then(|()| self.api.policy.authorize(&caller, action, object))
+            .map_err(|_| 403_u16)?;
+        Ok(caller)
+    }
+
+    /// `METHOD PATH` of all requests that pass, apart from the public ones.
+    async fn admitted(&self, header: Option<&str>) -> BTreeSet<String> {
+        let mut admitted = BTreeSet::new();
+        for (door, path) in paths() {
+            let path = path.replace(['{', '}'], "");
+            for method in route(door, &path).unwrap().methods() {
+                let passes = self.admit(door, method, &path, header).await.is_ok();
+                let is_public = PUBLIC.contains(&path.as_str());
+                assert!(passes || !is_public, "{method} {path}");
+                if passes && !is_public {
+                    admitted.insert(format!("{method} {path}"));
+                }
+            }
+        }
+        admitted
+    }
+}
+
+/// The requests that start with none of these strings.
+fn besides(requests: &BTreeSet<String>, starts: &[&str]) -> Vec<String> {
+    let is_other = |request: &&String| !starts.iter().any(|start| request.starts_with(start));
+    requests.iter().filter(is_other).cloned().collect()
+}
+
+#[tokio::test]
+async fn only_public_routes_answer_without_a_valid_token() {
+    let node = Node::new(false, None);
+    let expired = node.token("admin", None);
+    node.change_bundle(|bundle| bundle.api_tokens.last_mut().unwrap().expires = Some(now()));
+    let foreign = format!("Bearer {}", Token::generate().api_text());
+    let unknown_role = node.token("owner", None);
+    assert_eq!(node.admitted(None).await, BTreeSet::new());
+    for header in [&*expired, &foreign, &unknown_role, PASSWORD, "Bearer x"] {
+        assert_eq!(
+            node.admitted(Some(header)).await,
+            BTreeSet::new(),
+            "{header}"
+        );
+    }
+    let executor = node
+        .admitted(Some(&format!("Bearer {}", "A".repeat(43))))
+        .await;
+    assert_eq!(
+        besides(&executor, &[]),
+        ["POST /api/v1", "POST /api/v1/executor"]
+    );
+    let key = node.api.trust.get().unwrap().cluster_key().unwrap();
+    let proof = node
+        .admitted(Some(&format!("Bearer {}", KeyProof::create(key, now()))))
+        .await;
+    assert_eq!(besides(&proof, &[]), ["POST /shoal/v1/tokens/create"]);
+}
+
+#[tokio::test]
+async fn each_role_reaches_only_its_routes() {
+    // The ACLs do not apply to tokens.
+    let node = Node::new(false, Some(r#"{"permissive": false}"#));
+    let of = async |role, prefix| node.admitted(Some(&node.token(role, prefix))).await;
+    let (metrics, viewer) = (of("metrics", None).await, of("viewer", None).await);
+    let (deployer, admin) = (of("deployer", None).await, of("admin", None).await);
+    let everything = Node::new(true, None);
+    let everything = &everything
+        .admitted(Some(&everything.token("admin", None)))
+        .await;
+    assert_eq!(
+        besides(&(everything - &admin), &[]),
+        ["POST /api/v1/executor"]
+    );
+    assert!(metrics.is_subset(&viewer) && viewer.is_subset(&deployer));
+
+    let leader = [
+        "GET /leader",
+        "GET /ping",
+        "GET /redirect",
+        "GET /v2/leader",
+        "GET /v1/scheduler/leader",
+    ];
+    let scraped = [
+        "GET /metrics",
+        "GET /monitor/statistics",
+        "GET /system/stats.json",
+    ];
+    let rest = [
+        "GET /shoal/v1/leader",
+        "GET /shoal/v1/targets",
+        "GET /shoal/v1/tokens/self",
+    ];
+    assert_eq!(besides(&metrics, &[&leader[..], &scraped].concat()), rest);
+    assert_eq!(besides(&viewer, &["GET "]), ["POST /api/v1"]);
+
+    let added = &deployer - &viewer;
+    let paths = added
+        .iter()
+        .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
+    let workloads = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
+                     tasks/task/ runs jobs/job/ deployments/ rebalance trash/entry/ secrets/secret";
+    let workloads: Vec<&str> = workloads.split(' ').collect();
+    assert_eq!(besides(&paths.collect(), &workloads), ["/api/v1/scheduler"]);
+    for group in ["backup", "audit", "cluster", "keyring", "tokens"] {
+        let start = format!("GET /shoal/v1/{group}");
+        let mut reads = deployer.iter().filter(|it| it.starts_with(&start));
+        assert!(reads.all(|it| it.ends_with("/tokens/self")), "{group}");
+    }
+
+    let scoped = of("deployer", Some("/shop")).await;
+    assert_eq!(of("admin", Some("/shop")).await, scoped);
+    assert!(
+        of("viewer", Some("/shop"))
+            .await
+            .is_subset(&(&viewer & &scoped))
+    );
+    let paths = scoped
+        .iter()
+        .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
+    let filtered = "/v2/info /v2/plugins /scheduler/jobs tasks jobs deployments rollouts history/ definitions/ \
+                    scaling why/ usage events targets trash secrets tokens/self";
+    let filtered = [workloads, filtered.split(' ').collect()].concat();
+    let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];
+    assert_eq!(besides(&paths.collect(), &filtered), rest);
+}
+
+#[tokio::test]
+async fn security_routes_need_a_token_even_where_others_do_not() {
+    let migrating = Node::new(true, None);
+    let with_file = Node::new(false, None);
+    let file = with_file.data.path().join("credentials");
+    std::fs::write(
+        &file,
+        r#"{"credentials": [{"principal": "ops", "secret": "hush"}]}"#,
+    )
+    .unwrap();
+    let credentials = Credentials::read(&file, &Realm::ALL).unwrap();
+    with_file
+        .api
+        .credentials
+        .set(Arc::new(credentials))
+        .unwrap();
+    for (node, header) in [(&migrating, None), (&with_file, Some(PASSWORD))] {
+        let status =
+            async |method, path| node.admit(Door::Node, method, path, header).await.map(drop);
+        assert_eq!(status("POST", "/v2/apps").await, Ok(()));
+        assert_eq!(status("POST", "/shoal/v1/tokens/create").await, Err(401));
+        assert_eq!(status("GET", "/shoal/v1/secrets/db").await, Err(401));
+    }
+    let anonymous = with_file.admit(Door::Node, "GET", "/v2/apps", None).await;
+    assert_eq!(anonymous, Err(401));
+}
+
+#[tokio::test(start_paused = true)]
+async fn guessing_does_not_lock_out_the_valid_token() {
+    let node = Node::new(false, None);
+    let valid = node.token("viewer", None);
+    let guess = format!("{}{}", &valid[..valid.len() - 32], "0".repeat(32));
+    let status = async |header| {
+        node.admit(Door::Node, "GET", "/v2/apps", Some(header))
+            .await
+            .map(drop)
+    };
+    for _ in 0..GUESSES {
+        assert_eq!(status(&guess).await, Err(401));
+    }
+    assert_eq!(status(&guess).await, Err(429));
+    assert_eq!(status(&valid).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_ends_when_its_caller_loses_access() {
+    let changes: [(bool, fn(&mut shoal_pki::Bundle)); 2] = [
+        (true, |bundle| bundle.api_tokens.clear()),
+        (false, |bundle| bundle.authority.permissive = false),
+    ];
+    for (has_token, change) in changes {
+        let node = Node::new(true, None);
+        let header = has_token.then(|| node.token("viewer", None));
+        let caller = node
+            .admit(Door::Node, "GET", "/shoal/v1/events", header.as_deref())
+            .await;
+        let (source, stream) = mpsc::channel(1);
+        let lease = Lease::of(&node.api, Door::Node, &caller.unwrap());
+        let reply = lease.guard(Reply::new(ReplyBody::Stream(stream)));
+        let ReplyBody::Stream(mut body) = reply.into_body() else {
+            panic!("not a stream");
+        };
+        source.send("event".into()).await.unwrap();
+        assert_eq!(body.recv().await, Some("event".into()));
+        node.change_bundle(change);
+        let ended = tokio::time::timeout(Duration::from_secs(1), body.recv()).await;
+        assert_eq!((ended, source.is_closed()), (Ok(None), true));
+    }
+}
