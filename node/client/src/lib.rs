@@ -16,6 +16,7 @@ pub mod limits;
 pub mod rollouts;
 pub mod stream;
 pub mod target;
+pub mod tokens;
 mod transport;
 pub mod trash;
 pub mod upgrade;

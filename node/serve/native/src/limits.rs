@@ -71,3 +71,12 @@ pub const TRASH_KEEPALIVE: Duration = Duration::from_secs(10);
 pub const TIMES: usize = 1_000;
 /// Bytes of the command and the environment of `shoal run` together; more are refused.
 pub const COMMAND_BYTES: usize = 128 * 1024;
+
+/// API tokens that have not expired. Every node stores their hashes. More: 409.
+pub const API_TOKENS: usize = 1000;
+/// Bytes in the name of an API token. More: 400.
+pub const TOKEN_NAME_BYTES: usize = 64;
+/// How long an API token is valid by default.
+pub const TOKEN_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
+/// The longest lifetime of an API token that expires. Longer: 400.
+pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(3_650 * 86_400);

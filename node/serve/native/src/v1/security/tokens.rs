@@ -1,16 +1,283 @@
-//! Serves API tokens.
+//! Creates, lists and revokes API tokens.
 
 use http::StatusCode;
+use serde::Serialize;
+use shoal_auth::grant::{Grant, TokenRole};
+use shoal_auth::prefix::Prefix;
+use shoal_client::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
+use shoal_host::clock;
+use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::{Records, Transaction};
+use shoal_pki::certificate::to_seconds;
+use shoal_pki::records::ApiTokenRecord;
+use shoal_pki::token::Token;
 use shoal_serve_core::route::security::TokenRoute;
 
 use super::{Call, Outcome, problem};
+use crate::limits::{API_TOKENS, TOKEN_LIFETIME, TOKEN_LIFETIME_MAX, TOKEN_NAME_BYTES};
+
+const LIST_HINT: &str = "`shoal token list` shows the names and ids";
 
 impl Call<'_> {
-    pub(super) async fn tokens(&self, _route: TokenRoute) -> Outcome {
-        Err(problem(
+    pub(super) async fn tokens(&self, route: TokenRoute) -> Outcome {
+        self.trust()?;
+        let now = to_seconds(clock::calendar());
+        match route {
+            TokenRoute::List => {
+                let tokens = list(&self.view().await?.state.records, now);
+                Ok(document(StatusCode::OK, &TokenList { tokens }))
+            }
+            TokenRoute::Own => {
+                let id = self.caller.grant.as_ref().map_or("", |grant| &grant.id);
+                let own = find(&list(&self.view().await?.state.records, now), id)?;
+                Ok(document(StatusCode::OK, &own))
+            }
+            TokenRoute::Create => {
+                let token = Token::generate();
+                let record = record(self.json()?, &token, now);
+                let record = record.map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+                let add =
+                    |records: &_, transaction: &mut _| add(records, transaction, &record, now);
+                self.update_records(add).await?;
+                let (info, token) = (describe(&record, now), token.api_text());
+                tracing::info!(
+                    id = info.id,
+                    name = info.name,
+                    role = info.role,
+                    "created an API token"
+                );
+                Ok(document(StatusCode::CREATED, &CreatedToken { info, token }))
+            }
+            TokenRoute::Revoke(name) => {
+                let revoke =
+                    |records: &_, transaction: &mut _| revoke(records, transaction, &name, now);
+                let revoked = self.update_records(revoke).await?;
+                tracing::info!(
+                    id = revoked.info.id,
+                    name = revoked.info.name,
+                    "revoked an API token"
+                );
+                Ok(document(StatusCode::OK, &revoked))
+            }
+        }
+    }
+}
+
+/// Validates a request.
+fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
+    if request.name.len() > TOKEN_NAME_BYTES
+        || !request
+            .name
+            .starts_with(|c: char| c.is_ascii_alphanumeric())
+        || !request.name.chars().all(is_plain)
+    {
+        return Err(format!(
+            "a token's name has 1 to {TOKEN_NAME_BYTES} letters, digits and the characters . _ - @, and starts with a letter or a digit"
+        ));
+    }
+    let role = TokenRole::named(&request.role);
+    let role = role.ok_or("a token's role is admin, deployer, viewer or metrics")?;
+    if request.allow_root && role < TokenRole::Deployer {
+        return Err(format!(
+            "the role {} runs no tasks, so it cannot be allowed root",
+            role.as_str()
+        ));
+    }
+    let prefix = request.prefix.as_deref().map(Prefix::parse).transpose();
+    let prefix = prefix.map_err(|why| format!("the prefix {why}"))?;
+    let most = TOKEN_LIFETIME_MAX.as_secs();
+    let lifetime = match (request.ttl_seconds, request.no_expiry) {
+        (None, true) => None,
+        (None, false) => Some(TOKEN_LIFETIME.as_secs()),
+        (Some(seconds), false) if (1..=most).contains(&seconds) => Some(seconds),
+        (Some(_), false) => {
+            return Err(format!(
+                "a token's lifetime is 1 second to {} days",
+                most / 86_400
+            ));
+        }
+        (Some(_), true) => {
+            return Err("set either `ttl_seconds` or `no_expiry`, not both".to_owned());
+        }
+    };
+    Ok(ApiTokenRecord {
+        id: token.id().to_owned(),
+        hash: token.hash(),
+        name: request.name,
+        role: request.role,
+        prefix: prefix.map(|prefix| prefix.to_string()),
+        created: now,
+        // `now` is rounded down, and the token lives at least as long as requested.
+        expires: lifetime.map(|seconds| now + 1 + seconds.cast_signed()),
+        allow_root: request.allow_root,
+    })
+}
+
+/// Stores a token, and deletes the expired ones.
+fn add(
+    records: &Records,
+    transaction: &mut Transaction,
+    new: &ApiTokenRecord,
+    now: i64,
+) -> Result<(), Box<Reply>> {
+    let (expired, valid): (Vec<_>, Vec<_>) =
+        list(records, now).into_iter().partition(|it| it.expired);
+    if valid
+        .iter()
+        .any(|it| it.name == new.name || it.id == new.id)
+    {
+        let error = format!("a token named '{}' already exists", new.name);
+        let hint = format!(
+            "choose another name, or run `shoal token revoke {}` first",
+            new.name
+        );
+        return Err(problem(StatusCode::CONFLICT, error, &hint));
+    }
+    // An admin token is needed to revoke the others, so there is always room for one.
+    let is_first_admin =
+        describe(new, now).is_cluster_admin() && !valid.iter().any(TokenInfo::is_cluster_admin);
+    if valid.len() >= API_TOKENS && !is_first_admin {
+        let error = format!("the cluster has {API_TOKENS} API tokens, which is the limit");
+        return Err(problem(
+            StatusCode::CONFLICT,
+            error,
+            "revoke those that are not in use",
+        ));
+    }
+    for token in expired {
+        transaction.delete::<ApiTokenRecord>(&token.id);
+    }
+    transaction.put(&new.id, new);
+    Ok(())
+}
+
+fn revoke(
+    records: &Records,
+    transaction: &mut Transaction,
+    name: &str,
+    now: i64,
+) -> Result<RevokedToken, Box<Reply>> {
+    let all = list(records, now);
+    let info = find(&all, name)?;
+    transaction.delete::<ApiTokenRecord>(&info.id);
+    let admins = all
+        .iter()
+        .filter(|it| it.is_cluster_admin() && it.id != info.id);
+    let admins_left = admins.count();
+    Ok(RevokedToken { info, admins_left })
+}
+
+/// The token with this id, or the only one with this name. The error does not quote it: it could be a whole token.
+fn find(all: &[TokenInfo], name: &str) -> Result<TokenInfo, Box<Reply>> {
+    let by_id = all.iter().find(|it| it.id == name);
+    let mut by_name = all.iter().filter(|it| it.name == name);
+    match (by_id, by_name.next(), by_name.next()) {
+        (Some(token), ..) | (None, Some(token), None) => Ok(token.clone()),
+        (None, None, _) => Err(problem(
             StatusCode::NOT_FOUND,
-            "this build does not serve API tokens",
-            "",
-        ))
+            "no token has that name or id",
+            LIST_HINT,
+        )),
+        (None, Some(_), Some(_)) => Err(problem(
+            StatusCode::CONFLICT,
+            "several tokens have that name; use the id",
+            LIST_HINT,
+        )),
+    }
+}
+
+fn list(records: &Records, now: i64) -> Vec<TokenInfo> {
+    let all = records.list().map(|(_, record)| describe(&record, now));
+    let mut all: Vec<TokenInfo> = all.collect();
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
+    TokenInfo {
+        id: record.id.clone(),
+        name: record.name.clone(),
+        role: record.role.clone(),
+        prefix: record.prefix.clone(),
+        allow_root: Grant::of(record, (0, 0)).is_some_and(|grant| grant.allow_root),
+        created: record.created,
+        expires: record.expires,
+        expired: record.expires.is_some_and(|expires| expires <= now),
+    }
+}
+
+fn document(status: StatusCode, document: &impl Serialize) -> Reply {
+    let text = serde_json::to_string(document).expect("the document is plain data");
+    reply::whole(status, "application/json", text + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(name: &str, role: &str) -> NewToken {
+        NewToken {
+            name: name.to_owned(),
+            role: role.to_owned(),
+            ttl_seconds: Some(10),
+            ..NewToken::default()
+        }
+    }
+
+    fn create(records: &mut Records, request: NewToken, now: i64) -> Result<(), StatusCode> {
+        let record =
+            record(request, &Token::generate(), now).map_err(|_| StatusCode::BAD_REQUEST)?;
+        let mut transaction = Transaction::new(records);
+        add(records, &mut transaction, &record, now).map_err(|reply| reply.status())?;
+        assert!(records.apply(transaction));
+        Ok(())
+    }
+
+    #[test]
+    fn an_invalid_request_is_refused() {
+        let valid = || request("ci", "viewer");
+        for request in [
+            request("", "viewer"),
+            request("a:b", "viewer"),
+            request("..", "viewer"),
+            request("ci", "root"),
+            NewToken {
+                prefix: Some("/".to_owned()),
+                ..valid()
+            },
+            NewToken {
+                allow_root: true,
+                ..valid()
+            },
+            NewToken {
+                no_expiry: true,
+                ..valid()
+            },
+            NewToken {
+                ttl_seconds: Some(0),
+                ..valid()
+            },
+            NewToken {
+                ttl_seconds: Some(u64::MAX),
+                ..valid()
+            },
+        ] {
+            let created = create(&mut Records::default(), request.clone(), 0);
+            assert_eq!(created, Err(StatusCode::BAD_REQUEST), "{request:?}");
+        }
+    }
+
+    #[test]
+    fn a_name_is_free_again_after_the_expiry() {
+        let mut records = Records::default();
+        let mut at = |now| create(&mut records, request("ops", "admin"), now);
+        assert_eq!(
+            [at(0), at(10), at(11)],
+            [Ok(()), Err(StatusCode::CONFLICT), Ok(())]
+        );
+        assert_eq!(list(&records, 11).len(), 1);
+        let revoked = revoke(&records, &mut Transaction::new(&records), "ops", 11).unwrap();
+        assert_eq!((revoked.info.created, revoked.admins_left), (11, 0));
     }
 }

@@ -1,0 +1,99 @@
+//! The routes and documents of `/shoal/v1/tokens`, shared by the server and the CLI. Times are seconds since 1970.
+
+use serde::{Deserialize, Serialize};
+use shoal_http::query::encode;
+
+/// `GET` returns a [`TokenList`].
+pub const LIST_PATH: &str = "/shoal/v1/tokens";
+/// `GET` returns the caller's [`TokenInfo`].
+pub const SELF_PATH: &str = "/shoal/v1/tokens/self";
+/// `POST` takes a [`NewToken`] and returns a [`CreatedToken`].
+pub const CREATE_PATH: &str = "/shoal/v1/tokens/create";
+
+/// `POST` revokes the token with this name or id, and returns a [`RevokedToken`].
+pub fn revoke_path(token: &str) -> String {
+    format!("{LIST_PATH}/{}/revoke", encode(token))
+}
+
+/// A request for a token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewToken {
+    /// Unique among the tokens that have not expired.
+    pub name: String,
+    /// `admin`, `deployer`, `viewer` or `metrics`.
+    pub role: String,
+    /// The path that it is limited to.
+    #[serde(default)]
+    pub prefix: Option<String>,
+    /// Whether it may run privileged tasks.
+    #[serde(default)]
+    pub allow_root: bool,
+    /// Its lifetime. The server has a default.
+    #[serde(default)]
+    pub ttl_seconds: Option<u64>,
+    /// Whether it never expires.
+    #[serde(default)]
+    pub no_expiry: bool,
+}
+
+/// A token without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenInfo {
+    /// The public part of the token.
+    pub id: String,
+    /// Its name. Its principal is `token:NAME`.
+    pub name: String,
+    /// Its role.
+    pub role: String,
+    /// The path that it is limited to.
+    pub prefix: Option<String>,
+    /// Whether it may run privileged tasks.
+    pub allow_root: bool,
+    /// When it was created.
+    pub created: i64,
+    /// When it expires, if ever.
+    pub expires: Option<i64>,
+    /// Whether it has expired, by the master's clock.
+    pub expired: bool,
+}
+
+impl TokenInfo {
+    /// Whether it can manage the cluster now.
+    pub fn is_cluster_admin(&self) -> bool {
+        self.role == "admin" && self.prefix.is_none() && !self.expired
+    }
+}
+
+/// All tokens, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenList {
+    /// The tokens. An expired one is listed until the next token is created.
+    pub tokens: Vec<TokenInfo>,
+}
+
+/// A new token. This is the only document that contains its secret.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CreatedToken {
+    /// What it permits.
+    #[serde(flatten)]
+    pub info: TokenInfo,
+    /// The text to send as a Bearer token or a Basic password.
+    pub token: String,
+}
+
+impl std::fmt::Debug for CreatedToken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.info.fmt(f)
+    }
+}
+
+/// A revoked token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokedToken {
+    /// What it permitted.
+    #[serde(flatten)]
+    pub info: TokenInfo,
+    /// How many valid tokens can still manage the cluster.
+    pub admins_left: usize,
+}
