@@ -1,4 +1,4 @@
-//! Secrets that tasks have by name: an agent knows them, and no master does.
+//! References from tasks to secrets: cluster secrets, or files in an agent's `secrets_dir`.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::task::{Demand, TaskSpec};
 /// One secret of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
-    /// By which the task's agent knows it.
+    /// Its path, without a leading slash.
     pub name: Arc<str>,
     /// Where the task finds it.
     pub place: SecretPlace,
@@ -30,6 +30,32 @@ impl Secret {
     /// Whether it holds registry credentials.
     pub fn is_pull_config(&self) -> bool {
         self.place == SecretPlace::PullConfig
+    }
+
+    /// Validates the name and the place.
+    ///
+    /// # Errors
+    /// Says which of them is invalid.
+    pub fn check(&self) -> Result<(), String> {
+        let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
+        let is_path = |path: &str| path.split('/').all(is_plain);
+        let name = &self.name;
+        match &self.place {
+            _ if !is_path(name) => Err(format!(
+                "secret name '{name}' must be a path without empty parts, '.' and '..'"
+            )),
+            SecretPlace::Variable(variable)
+                if variable.is_empty() || variable.contains(['=', '\0']) =>
+            {
+                Err(format!(
+                    "secret '{name}': '{variable}' is not a valid environment variable name"
+                ))
+            }
+            SecretPlace::File(at) if !is_path(at.strip_prefix('/').unwrap_or(at)) => Err(format!(
+                "secret '{name}': file '{at}' must be a path without empty parts, '.' and '..'"
+            )),
+            SecretPlace::Variable(_) | SecretPlace::File(_) | SecretPlace::PullConfig => Ok(()),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use shoal_api::call::{AgentName, Filters, Launch};
 use shoal_api::offer::Offer;
 use shoal_api::operation::Change;
+use shoal_api::secret::Secret;
 use shoal_api::task::Demand;
 use shoal_api::{OfferId, Resources, Slot, TaskSpec};
 
@@ -135,7 +136,7 @@ pub fn plan<'a>(runs: &Runs, offers: impl IntoIterator<Item = &'a Offer>) -> Pla
         let (offer, free, placement) = &mut open[at];
         free.subtract(wanted)
             .expect("what is contained can be taken");
-        let Some(spec) = task_spec(row, slot) else {
+        let Some(spec) = task_spec(row, runs.secrets(slot.run), slot) else {
             continue;
         };
         placement.launches.push(Launch::Task {
@@ -151,9 +152,10 @@ pub fn plan<'a>(runs: &Runs, offers: impl IntoIterator<Item = &'a Offer>) -> Pla
     plan
 }
 
-fn task_spec(row: &RunRow, slot: Slot) -> Option<Arc<TaskSpec>> {
+fn task_spec(row: &RunRow, secrets: &[Secret], slot: Slot) -> Option<Arc<TaskSpec>> {
     let id = slot.task_id(&row.spec.name).ok()?;
-    let image = row.spec.image.clone();
+    let image = row.spec.image.clone().map(Demand::Image);
+    let secrets = (!secrets.is_empty()).then(|| Demand::Secrets(secrets.to_vec()));
     Some(Arc::new(TaskSpec {
         id,
         name: Arc::clone(&row.spec.name),
@@ -164,7 +166,7 @@ fn task_spec(row: &RunRow, slot: Slot) -> Option<Arc<TaskSpec>> {
         kill_grace: row.spec.kill_grace,
         unsupported: None,
         raw: bytes::Bytes::new(),
-        demands: image.map(Demand::Image).into_iter().collect(),
+        demands: image.into_iter().chain(secrets).collect(),
     }))
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shoal_api::secret::Secret;
 use shoal_api::{AgentId, Exit, RunId, RunRefusal, RunSpec, Slot, SlotState, TaskState, Timestamp};
 use shoal_ledger::{
     Module, ModuleNumber, Row, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
@@ -21,6 +22,8 @@ pub enum RunsCommand {
     Create(Box<RunSpec>),
     /// End a run: waiting slots end at once, placed ones are to be killed.
     Kill(RunId),
+    /// Create a run whose tasks receive these secrets. Requires format level 2.
+    CreateWithSecrets(Box<RunSpec>, Vec<Secret>),
 }
 
 /// A run.
@@ -51,7 +54,12 @@ struct Mark;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Count(u64);
 
+/// The secrets that the tasks of a run receive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct SecretsRow(Vec<Secret>);
+
 impl Row for RunRow {}
+impl Row for SecretsRow {}
 impl Row for SlotRow {}
 impl Row for Mark {}
 impl Row for Count {}
@@ -90,6 +98,7 @@ pub struct Runs {
     queue: Table<Slot, Mark>,
     ended: Table<RunId, Mark>,
     counters: Table<Counter, Count>,
+    secrets: Table<RunId, SecretsRow>,
 }
 
 impl Default for Runs {
@@ -100,6 +109,7 @@ impl Default for Runs {
             queue: Table::new(section(3)),
             ended: Table::new(section(4)),
             counters: Table::new(section(5)),
+            secrets: Table::new(section(6)),
         }
     }
 }
@@ -108,6 +118,18 @@ impl Runs {
     /// One run.
     pub fn run(&self, run: RunId) -> Option<&RunRow> {
         self.runs.get(&run)
+    }
+
+    /// The secrets that the tasks of a run receive.
+    pub fn secrets(&self, run: RunId) -> &[Secret] {
+        self.secrets.get(&run).map_or(&[], |row| &row.0)
+    }
+
+    /// Attaches secrets to a run that was just created.
+    pub fn set_secrets(&mut self, run: RunId, secrets: Vec<Secret>) {
+        if !secrets.is_empty() {
+            self.secrets.insert(run, SecretsRow(secrets));
+        }
     }
 
     /// All remembered runs, oldest first.
@@ -313,6 +335,7 @@ impl Runs {
                 return;
             };
             self.ended.remove(&run);
+            self.secrets.remove(&run);
             if let Some(row) = self.runs.remove(&run) {
                 for number in 0..row.spec.count {
                     self.slots.remove(&Slot { run, number });
@@ -345,6 +368,7 @@ impl Module for Runs {
             .with(self.queue.hash())
             .with(self.ended.hash())
             .with(self.counters.hash())
+            .with(self.secrets.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -353,6 +377,7 @@ impl Module for Runs {
         self.queue.write(VERSION, writer);
         self.ended.write(VERSION, writer);
         self.counters.write(VERSION, writer);
+        self.secrets.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Runs, SnapshotError> {
@@ -362,6 +387,7 @@ impl Module for Runs {
             queue: Table::read(section(3), VERSION, snapshot)?,
             ended: Table::read(section(4), VERSION, snapshot)?,
             counters: Table::read(section(5), VERSION, snapshot)?,
+            secrets: Table::read_or_empty(section(6), VERSION, snapshot)?,
         })
     }
 

@@ -115,6 +115,8 @@ pub enum Request {
     ReadStale,
     /// Create a run.
     CreateRun(Box<RunSpec>),
+    /// Create a run whose tasks receive these secrets.
+    CreateRunWithSecrets(Box<RunSpec>, Vec<shoal_api::secret::Secret>),
     /// Change services, or what is under way for them.
     ChangeServices(ServicesCommand),
     /// Change jobs, or run them.

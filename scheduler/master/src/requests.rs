@@ -35,6 +35,10 @@ impl Master {
                 Ok(()) => self.founded(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
                 Err(refusal) => self.answer(ask, Answer::Refused(Refused::Run(refusal))),
             },
+            Request::CreateRunWithSecrets(spec, secrets) => {
+                let command = RunsCommand::CreateWithSecrets(spec, secrets);
+                self.founded(ask, LedgerCommand::Runs(command));
+            }
             Request::ChangeServices(command) => self.founded(ask, LedgerCommand::Services(command)),
             Request::ChangeJobs(command) => self.founded(ask, LedgerCommand::Jobs(command)),
             Request::KillRun(run) => {

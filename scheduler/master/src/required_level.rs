@@ -98,6 +98,7 @@ fn of_offers(command: &OffersCommand) -> FormatLevel {
 fn of_runs(command: &RunsCommand) -> FormatLevel {
     match command {
         RunsCommand::Create(..) | RunsCommand::Kill(..) => FormatLevel::FIRST,
+        RunsCommand::CreateWithSecrets(..) => FormatLevel(2),
     }
 }
 

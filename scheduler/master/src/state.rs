@@ -647,6 +647,13 @@ impl Join<'_> {
                 }
                 Outcome::RunCreated(created)
             }
+            RunsCommand::CreateWithSecrets(spec, secrets) => {
+                let outcome = self.apply_runs(RunsCommand::Create(spec));
+                if let Outcome::RunCreated(Ok(run)) = outcome {
+                    self.state.runs.set_secrets(run, secrets);
+                }
+                outcome
+            }
             RunsCommand::Kill(run) => {
                 let placed = match self.state.runs.kill(wall, run) {
                     Ok(placed) => placed,
