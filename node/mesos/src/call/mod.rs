@@ -14,6 +14,7 @@ mod framework;
 mod hosted;
 mod image;
 mod network;
+mod secret;
 pub(crate) mod task;
 mod validate;
 pub(crate) mod volume;

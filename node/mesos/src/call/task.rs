@@ -15,7 +15,7 @@ use shoal_api::resource::{Amount, Resource, Resources};
 use shoal_api::task::Demand;
 use shoal_api::{Role, TaskId, TaskSpec};
 
-use super::{agent_name, check, command, container, hosted, image, network, not_negative};
+use super::{agent_name, check, command, container, hosted, image, network, not_negative, secret};
 use crate::proto::v1;
 use crate::resources;
 
@@ -138,7 +138,8 @@ pub fn spec(task: &v1::TaskInfo) -> Result<(TaskSpec, Option<Role>), String> {
         );
     }
     let info = task.command.as_ref();
-    let spec = TaskSpec {
+    let (rest, secrets) = secret::split(task)?;
+    let mut spec = TaskSpec {
         id,
         name: Arc::from(task.name()),
         resources,
@@ -148,10 +149,13 @@ pub fn spec(task: &v1::TaskInfo) -> Result<(TaskSpec, Option<Role>), String> {
         environment: info.map(command::variables).unwrap_or_default(),
         user: info.and_then(command::user),
         kill_grace,
-        unsupported: unsupported_text(task),
+        unsupported: unsupported_text(&rest),
         raw: Bytes::new(),
         demands: demands(task, limits)?,
     };
+    if !secrets.is_empty() {
+        spec.demands.push(Demand::Secrets(secrets));
+    }
     network::check_ports(&spec, std::iter::once(&spec.resources))?;
     Ok((spec, role))
 }

@@ -98,6 +98,30 @@ pub fn why(changes: &Value) -> Arc<str> {
 }
 
 #[test]
+fn secrets_by_reference_become_variables_files_and_logins() {
+    use shoal_api::secret::SecretPlace::{File, PullConfig, Variable};
+    let named = |name: &str| json!({"type": "REFERENCE", "reference": {"name": name}});
+    let command = |secret: Value| json!({"value": "x", "environment": {"variables": [{"name": "A", "type": "SECRET", "secret": secret}]}});
+    let read = spec(
+        &json!({"command": command(named("/shop/db")), "container": {
+            "type": "MESOS",
+            "mesos": {"image": {"type": "DOCKER", "docker": {"name": "a", "config": named("hub")}}},
+            "volumes": [{"mode": "RO", "container_path": "key", "source": {"type": "SECRET", "secret": named("tls")}}],
+        }}),
+    );
+    let found: Vec<_> = read.secrets().map(|it| (&*it.name, &it.place)).collect();
+    let expected = [
+        ("shop/db", &Variable("A".into())),
+        ("tls", &File("key".into())),
+        ("hub", &PullConfig),
+    ];
+    assert_eq!((&found[..], &read.unsupported), (&expected[..], &None));
+    let keyed = json!({"type": "REFERENCE", "reference": {"name": "db", "key": "user"}});
+    let read = spec(&json!({"command": command(keyed)}));
+    assert!(read.unsupported.is_some() && read.secrets().next().is_none());
+}
+
+#[test]
 fn a_plain_task_keeps_all_that_was_sent() {
     let changes = json!({
         "command": {
