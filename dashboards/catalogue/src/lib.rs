@@ -144,6 +144,12 @@ catalogue! {
         "Whether the agent of this node reaches its keeper: 1 or 0.";
     AGENT_DISK_FULL = Kind::Gauge, "shoal_agent_disk_full", [],
         "Whether the disk of the agent of this node is full or read-only, so that it takes no new task: 1 or 0.";
+    SECRET_DELIVERIES = Kind::Counter, "shoal_secret_deliveries_total", ["result"],
+        "Requests from agents for the secrets of a task that this master answered, by result: delivered, refused or unavailable.";
+    SECRET_LOADS = Kind::Counter, "shoal_agent_secret_loads_total", ["source"],
+        "Task starts on this node's agent that needed cluster secrets, by source: master, copy or none.";
+    SECRET_TASKS = Kind::Gauge, "shoal_agent_secret_tasks", [],
+        "Live tasks on this node's agent that refer to secrets; it keeps an encrypted copy of their cluster secrets.";
     TRASH_ENTRIES = Kind::Gauge, "shoal_agent_trash_entries", [],
         "Volumes in the trash of this node's agent.";
     TRASH_BYTES = Kind::Gauge, "shoal_agent_trash_bytes", [],

@@ -11,7 +11,7 @@ pub fn board() -> Board {
         name: "agents",
         title: "Shoal: agents",
         about: "Agents, their tasks, and the machines under them.",
-        rows: vec![sessions(), tasks(), trash(), machine()],
+        rows: vec![sessions(), tasks(), secrets(), trash(), machine()],
     }
 }
 
@@ -133,6 +133,30 @@ fn image_pulls() -> Panel {
     .with(
         "registry retries on {{instance}}",
         of_agents(&rate(&catalogue::AGENT_REGISTRY_RETRIES, &[])),
+    )
+}
+
+fn secrets() -> Row {
+    let tasks = of_agents(&shown(&catalogue::SECRET_TASKS, &[]));
+    let loads = rate(&catalogue::SECRET_LOADS, &[]);
+    let deliveries = rate(&catalogue::SECRET_DELIVERIES, &[]);
+    row(
+        "Secrets",
+        vec![
+            areas("Tasks with secrets", Unit::Count, "{{instance}}", tasks),
+            lines(
+                "Loads of secrets by agents",
+                Unit::PerSecond,
+                "{{source}}",
+                format!("sum by (source) ({loads})"),
+            ),
+            lines(
+                "Requests for secrets to masters",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) ({deliveries})"),
+            ),
+        ],
     )
 }
 

@@ -1,4 +1,4 @@
-//! Secrets of jobs: their agents have them, by what stands here as their sources, as with apps of Marathon.
+//! Secrets of jobs: each source names a cluster secret or a file in `secrets_dir`, as in a Marathon app.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ fn sources(given: &Map<String, Value>) -> Result<BTreeMap<&str, Arc<str>>, Strin
         let source = source.map(|source| source.trim_start_matches('/'));
         let Some(source) = source.filter(|source| source.split('/').all(is_plain)) else {
             return Err(format!(
-                "the secret '{name}' must have a source: a path below secrets_dir of the agents"
+                "the secret '{name}' must have a source: the path of a secret, such as /shop/db"
             ));
         };
         sources.insert(name.as_str(), Arc::from(source));

@@ -28,10 +28,10 @@ const STANDARD: Size = Size {
 };
 
 /// This terminal hands on every key, until this is dropped.
-struct Raw(Termios);
+pub(crate) struct Raw(Termios);
 
 impl Raw {
-    fn set() -> Option<Raw> {
+    pub(crate) fn set() -> Option<Raw> {
         let before = tcgetattr(io::stdin()).ok()?;
         let mut raw = before.clone();
         raw.make_raw();

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use shoal_client::secrets::SecretName;
 
 /// `shoal dashboards`.
 #[derive(Args, Clone, Debug)]
@@ -135,6 +136,12 @@ pub struct RunFlags {
     /// A variable of the environment; may be given more than once.
     #[arg(long, value_name = "NAME=VALUE", value_parser = environment)]
     pub env: Vec<(String, String)>,
+    /// Put a secret into an environment variable; may be given more than once.
+    #[arg(long, value_name = "NAME=SECRET", value_parser = placed_secret)]
+    pub secret_env: Vec<(String, SecretName)>,
+    /// Mount a secret as an in-memory file; may be given more than once.
+    #[arg(long, value_name = "PATH=SECRET", value_parser = placed_secret)]
+    pub secret_file: Vec<(String, SecretName)>,
     /// How many tasks to run.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub count: u32,
@@ -344,6 +351,13 @@ fn environment(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         Some(_) | None => Err("expected NAME=VALUE".to_owned()),
     }
+}
+
+fn placed_secret(text: &str) -> Result<(String, SecretName), String> {
+    let pair = text.rsplit_once('=').filter(|(place, _)| !place.is_empty());
+    let (place, name) = pair.ok_or("expected a variable or a path, '=' and a secret name")?;
+    let name = name.parse::<SecretName>();
+    Ok((place.to_owned(), name.map_err(|error| error.to_string())?))
 }
 
 pub fn seconds(text: &str) -> Result<Duration, String> {

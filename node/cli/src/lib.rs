@@ -41,6 +41,7 @@ pub mod resources;
 pub mod restore;
 pub mod roles;
 pub mod run;
+pub mod secret;
 pub mod services;
 pub mod tasks;
 pub mod teardown;

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 use shoal_client::client::Client;
+use shoal_client::secrets::RunSecret;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -52,7 +53,7 @@ impl Follow {
 /// # Errors
 /// [`Exit::RunFailed`] if Shoal failed; a bad request keeps [`Exit::Usage`].
 pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Failure> {
-    let wanted = request(flags);
+    let wanted = with_secrets(request(flags), flags);
     if flags.detach {
         let created = client.post("/shoal/v1/runs", &wanted).map_err(as_run)?;
         match form {
@@ -110,6 +111,25 @@ fn request(flags: &RunFlags) -> Value {
         "priority": flags.priority,
         "user": flags.user,
     })
+}
+
+/// Adds the field `secrets` only if there are any, because a master of release 0.1 rejects it.
+fn with_secrets(mut request: Value, flags: &RunFlags) -> Value {
+    let variables = flags.secret_env.iter().map(|(name, source)| RunSecret {
+        source: source.clone(),
+        variable: Some(name.clone()),
+        file: None,
+    });
+    let files = flags.secret_file.iter().map(|(path, source)| RunSecret {
+        source: source.clone(),
+        variable: None,
+        file: Some(path.clone()),
+    });
+    let secrets: Vec<RunSecret> = variables.chain(files).collect();
+    if !secrets.is_empty() {
+        request["secrets"] = json!(secrets);
+    }
+    request
 }
 
 /// The task's code is what `run` returns, so its own failures have one code apart.

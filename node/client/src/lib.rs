@@ -14,6 +14,7 @@ pub mod jobs;
 pub mod lifecycle;
 pub mod limits;
 pub mod rollouts;
+pub mod secrets;
 pub mod stream;
 pub mod target;
 pub mod tokens;

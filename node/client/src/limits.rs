@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// Bytes in the name of a cluster secret, with its leading slash. A longer name is rejected.
+pub const SECRET_NAME_BYTES: usize = 255;
+/// Bytes in the value of a cluster secret. A larger value is rejected.
+pub const SECRET_VALUE_BYTES: usize = 64 * 1024;
+
 pub(crate) use shoal_http::limits::HTTP_REQUEST;
 
 /// Bytes in one message about a command. More: the connection ends. Ours.

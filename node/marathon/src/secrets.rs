@@ -1,4 +1,4 @@
-//! Secrets of apps and pods: their agents have them, by what stands here as their sources. Source: 5 and 8.
+//! Secrets of apps and pods: each source names a cluster secret or a file in `secrets_dir`. Source: 5 and 8.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Reader<'_> {
                     sources.insert(Arc::from(name.as_str()), Arc::from(source));
                 }
                 None => {
-                    let why = "must have a source: a path below secrets_dir of the agents";
+                    let why = "must have a source: the path of a secret, such as /shop/db";
                     let at = format!("{}/{name}", self.fields.at("secrets"));
                     self.mistakes.of_rule(&at, why);
                 }

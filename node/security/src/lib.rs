@@ -9,6 +9,7 @@ mod leader;
 pub mod limits;
 pub mod master;
 pub mod rotation;
+mod secrets;
 mod seed;
 mod serve;
 pub mod trust;

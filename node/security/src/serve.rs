@@ -45,7 +45,7 @@ async fn answer(master: Master, feed: Feed, connection: Connection) {
 
         Purpose::Trust => trust::service::serve(&master, feed, connection).await,
 
-        Purpose::Secrets => {}
+        Purpose::Secrets => crate::secrets::answer(&master, connection).await,
 
         Purpose::Raft
         | Purpose::Forward

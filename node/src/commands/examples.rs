@@ -336,6 +336,22 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         ],
     ),
     (
+        &["secret", "set"],
+        &[
+            "shoal secret set /shop/db",
+            "shoal secret set /shop/tls.key --file server.key",
+        ],
+    ),
+    (
+        &["secret", "get"],
+        &[
+            "shoal secret get /shop/db",
+            "shoal secret get /shop/db --version 2",
+        ],
+    ),
+    (&["secret", "list"], &["shoal secret list /shop"]),
+    (&["secret", "delete"], &["shoal secret delete /shop/db"]),
+    (
         &["trash", "list"],
         &["shoal trash list", "shoal trash list --service /db -o json"],
     ),

@@ -149,6 +149,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Reserve(flags) => resources::reserve(&client()?, form, flags),
         Command::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
         Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
+        Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command),
         Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
         Command::Completions(flags) => pages::completions(flags),
         Command::Man(flags) => pages::man(flags),

@@ -18,6 +18,7 @@ use shoal_cli::maintenance::MaintenanceCommand;
 use shoal_cli::members_flags::MembersCommand;
 use shoal_cli::output::OutputForm;
 use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
+use shoal_cli::secret::SecretCommand;
 use shoal_cli::services::ServicesCommand;
 use shoal_cli::trash::TrashCommand;
 use shoal_cli::upgrade::UpgradeCommand;
@@ -215,6 +216,12 @@ pub enum Command {
         /// What to do with them.
         #[command(subcommand)]
         command: Option<VolumesCommand>,
+    },
+    /// Store, read, list and delete the cluster's secrets.
+    Secret {
+        /// What to do.
+        #[command(subcommand)]
+        command: SecretCommand,
     },
     /// List, restore or purge the volumes of removed services.
     Trash {

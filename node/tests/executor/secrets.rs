@@ -34,6 +34,6 @@ fn a_task_has_the_secrets_of_its_agent_and_nothing_beside_them() {
     for (number, name) in [(2, "other"), (3, "../word")] {
         let last = run(number, name);
         assert_eq!(last.reason, Some(Reason::ContainerLaunchFailed), "{name}");
-        assert!(last.message.contains("its secret"), "{last:?}");
+        assert!(last.message.contains("cannot load secret"), "{last:?}");
     }
 }

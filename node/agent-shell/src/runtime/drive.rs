@@ -113,6 +113,7 @@ impl Driver {
         logs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut measure = tokio::time::interval(limits::MEASURE);
         measure.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.recover_secrets();
         self.take(Input::Calendar(clock::calendar()));
         let masters = ears.masters.borrow_and_update().clone();
         self.take(Input::Masters(masters));
@@ -376,7 +377,7 @@ impl Driver {
                     connection,
                     message,
                 } => self.send(connection, message),
-                Output::Checkpoint { ticket, record } => self.unwritten.take(ticket, &record),
+                Output::Checkpoint { ticket, record } => self.checkpoint(ticket, &record),
                 Output::Expect(spawn) => self.preparer.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),
                 Output::Signal { task, signal } => self.signal(task, signal),
@@ -427,6 +428,21 @@ impl Driver {
             self.unwritten.by = Some(tokio::time::Instant::now() + limits::WRITE_LATE);
         }
         Ok(round)
+    }
+
+    fn checkpoint(&mut self, ticket: Ticket, record: &Record) {
+        if let Some(secrets) = &self.preparer.workshop.around.secrets {
+            secrets.observe(record);
+        }
+        self.unwritten.take(ticket, record);
+    }
+
+    fn recover_secrets(&self) {
+        if let Some(secrets) = &self.preparer.workshop.around.secrets {
+            let tasks = self.agent.tasks();
+            let live = tasks.filter(|(_, state, _)| !state.is_terminal());
+            secrets.recover(live.filter_map(|(task, ..)| Some(&**self.agent.find_task(task)?.0)));
+        }
     }
 
     fn session(&self, change: &SessionChange) {

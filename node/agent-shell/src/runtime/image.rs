@@ -80,8 +80,8 @@ pub fn provide(
         }
         Some(secret) => {
             let owner = means.owner(around.isolation.run_as.identity(&spawn.assignment)?)?;
-            let config = around.isolation.pull_config(&secret.name, owner.as_ref())?;
-            Some(config.into())
+            let values = around.load_secrets(&spawn.assignment, &[secret], owner.as_ref(), cancel);
+            values?.pop().map(Into::into)
         }
         None => wanted.login.clone(),
     };

@@ -75,6 +75,7 @@ use shoal_host::clock;
 use shoal_host::stop::Stop;
 use shoal_keeper::BootId;
 use shoal_peer::{Identity, Stream};
+use shoal_secrets::agent::TaskSecrets;
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -195,7 +196,8 @@ impl Executor {
         let (store_events, store_ears) = mpsc::channel(limits::EVENTS);
         let (checkpoint, io) = (data.join("checkpoint"), Arc::new(shoal_disk::System));
         let (store, records) = store::Store::start(&checkpoint, io, store_events)?;
-        let around = prepare::Surroundings::of(&config, &data)?;
+        let mut around = prepare::Surroundings::of(&config, &data)?;
+        around.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
         tokio::spawn(network::watch_firewall(Arc::downgrade(&around.networks)));
         let (show, status) = watch::channel(Status::default());
         let machine = Config {

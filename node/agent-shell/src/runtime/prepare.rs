@@ -17,6 +17,7 @@ use shoal_images::{Images, Root};
 use shoal_keeper::protocol::{
     Confinement, Group, Identity, Output, Request, Runtime, Seclusion, Spec,
 };
+use shoal_secrets::agent::TaskSecrets;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -112,6 +113,8 @@ pub struct Surroundings {
     ipc: Arc<IpcSpaces>,
     /// The open log files of tasks.
     pub(super) log_handles: Arc<LogHandles>,
+    /// The cluster's secrets, if the agent uses TLS.
+    pub(super) secrets: Option<Arc<TaskSecrets>>,
 }
 
 impl Surroundings {
@@ -140,6 +143,7 @@ impl Surroundings {
             docker: docker.map_err(|error| folder(data, error))?.map(Arc::new),
             ipc: Arc::new(IpcSpaces::of(config.info.node)),
             log_handles: Arc::new(LogHandles::new(data)),
+            secrets: None,
         })
     }
 }
@@ -207,9 +211,13 @@ impl Preparer {
     /// there. The tasks of one user share a thread: they would only wait for each other's directories, and a slow
     /// lookup of that user delays no other task. Tasks that fetch files have threads of their own.
     pub fn start(&mut self, spawns: Vec<Spawn>, life: Life) {
+        let has_cluster_secrets = self.workshop.around.secrets.is_some();
         let fetches = |spawn: &Spawn| {
             let spec = &spawn.assignment.spec;
-            !spec.uris().is_empty() || !spec.networks().is_empty() || spec.image().is_some()
+            !spec.uris().is_empty()
+                || !spec.networks().is_empty()
+                || spec.image().is_some()
+                || (has_cluster_secrets && spec.secrets().next().is_some())
         };
         let (slow, quick): (Vec<Spawn>, Vec<Spawn>) = spawns.into_iter().partition(fetches);
         let mut by_user: BTreeMap<String, Vec<Spawn>> = BTreeMap::new();
@@ -493,7 +501,7 @@ impl Workshop {
         }
         let place = self.network(assignment)?;
         let places = (place.as_ref(), root);
-        self.request(spawn, identity, &view, means, places)
+        self.request(spawn, identity, &view, means, places, cancel)
     }
 
     /// Creates the task's volumes, and returns them followed by `shared`.
@@ -566,11 +574,12 @@ impl Workshop {
         view: &View<'_>,
         means: &Means,
         (place, root): (Option<&Place>, Option<&Root>),
+        cancel: &Cancel,
     ) -> Result<Request, String> {
         let (assignment, around) = (&spawn.assignment, &self.around);
         let (key, isolation) = (keeper::key_text(&spawn.task), &around.isolation);
         let mut confinement = isolation.confinement(around.node, spawn, view, means)?;
-        let (task, secrets) = isolation.reveal(&assignment.spec, identity.as_ref())?;
+        let (task, secrets) = around.reveal(assignment, identity.as_ref(), cancel)?;
         let mut mounts = isolation.mounts(&task, view, identity.as_ref())?;
         if confinement.private.is_some() {
             view.check(&mounts.fixtures)?;
@@ -692,6 +701,7 @@ mod tests {
             docker: None,
             ipc: Arc::new(IpcSpaces::of(node)),
             log_handles: Arc::new(LogHandles::new(data)),
+            secrets: None,
             isolation,
         };
         Preparer::new(data, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop

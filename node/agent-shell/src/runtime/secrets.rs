@@ -1,10 +1,10 @@
-//! Secrets that tasks have by name: files in a folder of the agent's operator. A task has those that its user may read,
-//! so that whoever is allowed to run tasks as that user has them, and nobody else. The folder itself may be closed to
-//! all but the agent.
+//! Gives a task its secrets as variables and files. A file in `secrets_dir` takes precedence over a cluster secret.
+//!
+//! A task gets such a file only if its user may read it. The directory itself may be closed to all but the agent.
 
 use std::borrow::Cow;
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -13,15 +13,18 @@ use std::sync::Arc;
 use rustix::fs::{CWD, Mode, OFlags};
 use shoal_api::TaskSpec;
 use shoal_api::isolation::{Mount, Mounted};
-use shoal_api::secret::SecretPlace;
-use shoal_api::task::Demand;
+use shoal_api::secret::{Secret, SecretPlace};
+use shoal_api::task::{Assignment, Demand};
+use shoal_client::secrets::SecretName;
+use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::Identity;
+use shoal_secrets::limits::TASK_BYTES as BYTES;
+use tokio::runtime::Handle;
 
 use super::isolation::Isolation;
+use super::prepare::Surroundings;
 use super::volumes::inside;
 
-/// Bytes of all secrets of a task together. Ours: the keeper gets them in one piece with the rest of it.
-const BYTES: usize = 1024 * 1024;
 /// To read a file, in the bits of its mode for everybody.
 const READ: u32 = 0o4;
 /// The same, to get to what is in a folder.
@@ -30,21 +33,22 @@ const SEARCH: u32 = 0o1;
 /// A task with its secrets among its mounts, and those that are variables.
 pub type Revealed<'a> = (Cow<'a, TaskSpec>, Vec<(String, String)>);
 
-impl Isolation {
-    /// Looks up the secrets of a task that runs as this user; as the agent's own without one.
+impl Surroundings {
+    /// Looks up the secrets of a task that runs as this user; as the agent's own without one. It may wait for a master.
     ///
     /// # Errors
     /// For people: which of them it cannot have, and why.
     pub fn reveal<'a>(
         &self,
-        spec: &'a TaskSpec,
+        task: &'a Assignment,
         owner: Option<&Identity>,
+        cancel: &Cancel,
     ) -> Result<Revealed<'a>, String> {
-        let (mut mounted, mut variables, mut room) = (Vec::new(), Vec::new(), BYTES);
-        for secret in spec.secrets().filter(|secret| !secret.is_pull_config()) {
-            let failed = |why: String| format!("its secret '{}': {why}", secret.name);
-            let bytes = self.secret(&secret.name, owner, room).map_err(failed)?;
-            room -= bytes.len();
+        let spec = &*task.spec;
+        let (mut mounted, mut variables) = (Vec::new(), Vec::new());
+        let secrets: Vec<&Secret> = spec.secrets().filter(|one| !one.is_pull_config()).collect();
+        let values = self.load_secrets(task, &secrets, owner, cancel)?;
+        for (secret, bytes) in secrets.into_iter().zip(values) {
             match &secret.place {
                 SecretPlace::File(at) => mounted.push(Mounted {
                     at: Arc::clone(at),
@@ -55,8 +59,8 @@ impl Isolation {
                 SecretPlace::Variable(name) => {
                     let text = String::from_utf8(shoal_host::text::to_utf8(&bytes).into()).ok();
                     let text = text.filter(|text| !text.contains('\0'));
-                    let text =
-                        text.ok_or_else(|| failed("is no text for a variable".to_owned()))?;
+                    let why = "a variable cannot hold binary data; mount it as a file";
+                    let text = text.ok_or_else(|| cannot_load(secret, why))?;
                     // Editors and `echo` end files with one.
                     let text = text
                         .strip_suffix("\r\n")
@@ -77,19 +81,73 @@ impl Isolation {
         Ok((Cow::Owned(with), variables))
     }
 
-    /// Reads the secret with the registry credentials of a task, under the same rules as its other secrets.
+    /// The value of each of these secrets of a task, in order.
     ///
     /// # Errors
-    /// Why the task cannot use it.
-    pub fn pull_config(&self, name: &str, owner: Option<&Identity>) -> Result<Vec<u8>, String> {
-        let bytes = self.secret(name, owner, BYTES);
-        bytes.map_err(|why| format!("cannot load the pullConfig secret '{name}': {why}"))
+    /// Says which secret cannot be loaded, and why.
+    pub fn load_secrets(
+        &self,
+        task: &Assignment,
+        secrets: &[&Secret],
+        owner: Option<&Identity>,
+        cancel: &Cancel,
+    ) -> Result<Vec<Vec<u8>>, String> {
+        let cluster_name = |secret: &&Secret| {
+            let is_remote = self.secrets.is_some() && !self.isolation.has_secret(&secret.name);
+            secret.name.parse().ok().filter(|_| is_remote)
+        };
+        let names: Vec<Option<SecretName>> = secrets.iter().map(cluster_name).collect();
+        let needed: Vec<SecretName> = names.iter().flatten().cloned().collect();
+        let remote = match self.secrets.as_ref().filter(|_| !needed.is_empty()) {
+            Some(cluster) => Handle::current()
+                .block_on(cancel.interrupt(cluster.load(task, &needed)))
+                .map_err(|cancelled| cancelled.to_string())?
+                .map_err(|why| format!("cannot load the task's secrets: {why}"))?,
+            None => shoal_secrets::protocol::Values::default(),
+        };
+        let (mut values, mut room) = (Vec::new(), BYTES);
+        for (secret, name) in secrets.iter().zip(names) {
+            let value = match name {
+                Some(name) => remote.expose(&name).map(<[u8]>::to_vec).ok_or_else(|| {
+                    format!("it does not exist; create it with `shoal secret set {name}`")
+                }),
+                None => self.isolation.secret(&secret.name, owner, room),
+            };
+            let value = value.map_err(|why| cannot_load(secret, &why))?;
+            let left = room.checked_sub(value.len());
+            room = left.ok_or_else(|| cannot_load(secret, &too_large()))?;
+            values.push(value);
+        }
+        Ok(values)
+    }
+}
+
+fn cannot_load(secret: &Secret, why: &str) -> String {
+    format!("cannot load secret '{}': {why}", secret.name)
+}
+
+fn too_large() -> String {
+    format!("a task has at most {BYTES} bytes of secrets")
+}
+
+impl Isolation {
+    /// Whether `secrets_dir` claims a name. A file that cannot be used still does, so that no other value replaces it.
+    fn has_secret(&self, name: &str) -> bool {
+        let (Some(folder), Ok(name)) = (&self.secrets, inside(name)) else {
+            return false;
+        };
+        match fs::symlink_metadata(folder.join(name)) {
+            Ok(found) => !found.is_dir(),
+            Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        }
     }
 
     /// One that has `room` bytes at most.
     fn secret(&self, name: &str, owner: Option<&Identity>, room: usize) -> Result<Vec<u8>, String> {
         let folder = self.secrets.as_ref();
-        let folder = folder.ok_or("this agent has none: its operator names a secrets_dir")?;
+        let folder = folder.ok_or(
+            "secrets_dir is not set on this agent, and a cluster secret needs TLS and a name such as /shop/db",
+        )?;
         let name = inside(name).map_err(|error| error.to_string())?;
         let folder = fs::canonicalize(folder).map_err(|error| error.to_string())?;
         let opened = open(&folder.join(name));
@@ -115,7 +173,7 @@ impl Isolation {
         let read = file.take(room as u64 + 1).read_to_end(&mut bytes);
         read.map_err(|error| error.to_string())?;
         match bytes.len() > room {
-            true => Err(format!("a task has at most {BYTES} bytes of secrets")),
+            true => Err(too_large()),
             false => Ok(bytes),
         }
     }
@@ -180,6 +238,9 @@ mod tests {
         for name in ["none", "large", "link", "pipe", "in", "../word", ""] {
             assert!(secret(name, None).is_err(), "{name}");
         }
+        let claimed = ["in/word", "link", "in", "none", "in/word/below"];
+        let claimed = claimed.map(|name| isolation.has_secret(name));
+        assert_eq!(claimed, [true, true, false, false, false]);
         let none = Isolation::default();
         assert!(none.secret("in/word", None, BYTES).is_err());
     }

@@ -160,8 +160,8 @@ settings! {
         "what of the machine tasks may have as volumes, with all that is below it";
     gpu_devices: Vec<Gpu>, Unset("none that the agent keeps apart"), Restart,
         "the GPUs that the agent offers as `gpus`: a task finds the devices of as many as it has, and nothing at the others";
-    secrets_dir: Option<PathBuf>, Unset("tasks have no secrets by name"), Restart,
-        "the folder whose files tasks have as secrets, by their names, if their users may read them";
+    secrets_dir: Option<PathBuf>, Unset("tasks use only cluster secrets"), Restart,
+        "a directory of secrets for tasks whose users may read them; a file takes precedence over the cluster secret of that name";
     seccomp_config_dir: Option<PathBuf>, Unset("only the built-in profile"), Restart,
         "the directory with the seccomp profiles that tasks can select by file name, in Docker's JSON format";
     network_bridge_name: NetworkName, Value("mesos-bridge"), Restart,

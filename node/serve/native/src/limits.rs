@@ -71,6 +71,10 @@ pub const TRASH_KEEPALIVE: Duration = Duration::from_secs(10);
 pub const TIMES: usize = 1_000;
 /// Bytes of the command and the environment of `shoal run` together; more are refused.
 pub const COMMAND_BYTES: usize = 128 * 1024;
+/// Secrets of one run. A run with more is rejected.
+pub const RUN_SECRETS: usize = 64;
+/// Bytes in the variable name or the path that receives a secret of a run. A longer one is rejected.
+pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 
 /// API tokens that have not expired. Every node stores their hashes. More: 409.
 pub const API_TOKENS: usize = 1000;

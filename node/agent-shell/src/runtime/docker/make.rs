@@ -106,7 +106,7 @@ pub fn request(
             options.add("security-opt", format!("seccomp={}", path.display()));
         }
     }
-    let (task, secrets) = around.isolation.reveal(spec, identity)?;
+    let (task, secrets) = around.reveal(assignment, identity, cancel)?;
     mount(&mut options, workshop, spawn, &task, identity, view)?;
     let variables = variables(assignment, &name, view.sandbox, &around.http);
     let variables = words::variables(&mut options, &variables, &secrets)?;

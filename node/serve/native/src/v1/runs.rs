@@ -6,16 +6,18 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_agent::image::ImageName;
+use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::standing::Priority;
 use shoal_api::{Command, Image, Resources, RunId, RunRefusal, RunSpec, Slot};
 use shoal_auth::authorize::{List, Object};
 use shoal_auth::workload::Workload;
+use shoal_client::secrets::RunSecret;
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request, State};
 use shoal_serve_core::visibility::Seen;
 
 use super::{Call, Outcome, allowed, done, listing, lists, refusal, unexpected};
-use crate::limits::COMMAND_BYTES;
+use crate::limits::{COMMAND_BYTES, RUN_SECRET_PLACE_BYTES, RUN_SECRETS};
 
 /// The body of a request for a run.
 #[derive(Debug, Deserialize)]
@@ -28,6 +30,8 @@ struct NewRun {
     image: Option<String>,
     #[serde(default)]
     environment: Vec<Variable>,
+    #[serde(default)]
+    secrets: Vec<RunSecret>,
     resources: String,
     #[serde(default)]
     user: Option<String>,
@@ -103,6 +107,35 @@ fn spec(run: NewRun) -> Result<RunSpec, String> {
     })
 }
 
+fn secrets(given: &[RunSecret]) -> Result<Vec<Secret>, String> {
+    if given.len() > RUN_SECRETS {
+        return Err(format!("a run has at most {RUN_SECRETS} secrets"));
+    }
+    let mut secrets: Vec<Secret> = Vec::new();
+    for one in given {
+        let source = &one.source;
+        let (place, text) = match (&one.variable, &one.file) {
+            (Some(name), None) => (SecretPlace::Variable(Arc::from(&**name)), name),
+            (None, Some(path)) => (SecretPlace::File(Arc::from(&**path)), path),
+            (Some(_), Some(_)) | (None, None) => {
+                return Err(format!("secret {source} needs either `variable` or `file`"));
+            }
+        };
+        if text.len() > RUN_SECRET_PLACE_BYTES {
+            return Err(format!(
+                "the variable or path of secret {source} has more than {RUN_SECRET_PLACE_BYTES} bytes"
+            ));
+        }
+        if secrets.iter().any(|other| other.place == place) {
+            return Err(format!("'{text}' receives more than one secret"));
+        }
+        let name = Arc::from(source.as_str().trim_start_matches('/'));
+        secrets.push(Secret { name, place });
+    }
+    secrets.iter().try_for_each(Secret::check)?;
+    Ok(secrets)
+}
+
 /// What its tasks run: with an image, what `docker run` would.
 fn command(run: &NewRun) -> Result<Command, String> {
     let arguments: Vec<Arc<str>> = run.command.iter().map(|word| Arc::from(&**word)).collect();
@@ -138,7 +171,9 @@ impl Call<'_> {
             let error = "the run cannot be created as asked";
             Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
         };
-        let mut spec = spec(self.json()?).map_err(bad)?;
+        let run: NewRun = self.json()?;
+        let secrets = secrets(&run.secrets).map_err(bad)?;
+        let mut spec = spec(run).map_err(bad)?;
         if let Some(prefix) = self
             .caller
             .prefix()
@@ -149,9 +184,16 @@ impl Call<'_> {
         spec.check().map_err(|refused| bad(refused.to_string()))?;
         let user = spec.user.as_deref().unwrap_or_default();
         self.may(List::RunTasks, Object::Named(user))?;
-        allowed(self.caller.may_run(&Workload::of_user(user)))?;
+        allowed(self.caller.may_run(&Workload {
+            secrets: &secrets,
+            ..Workload::of_user(user)
+        }))?;
         let (name, count) = (Arc::clone(&spec.name), spec.count);
-        match self.master.ask(Request::CreateRun(Box::new(spec))).await {
+        let request = match secrets.is_empty() {
+            true => Request::CreateRun(Box::new(spec)),
+            false => Request::CreateRunWithSecrets(Box::new(spec), secrets),
+        };
+        match self.master.ask(request).await {
             Answer::RunCreated(run) => {
                 let tasks: Vec<Value> = (0..count)
                     .filter_map(|number| Slot { run, number }.task_id(&name).ok())
@@ -244,6 +286,26 @@ mod tests {
 
     fn read(text: &str) -> Result<RunSpec, String> {
         spec(serde_json::from_str(text).map_err(|error| error.to_string())?)
+    }
+
+    #[test]
+    fn each_secret_of_a_run_has_one_valid_place_of_its_own() {
+        let read = |list: &str| secrets(&serde_json::from_str::<Vec<RunSecret>>(list).unwrap());
+        let expected = Secret {
+            name: Arc::from("shop/db"),
+            place: SecretPlace::File(Arc::from("keys/db")),
+        };
+        let found = read(r#"[{"source":"/shop/db","file":"keys/db"}]"#);
+        assert_eq!(found, Ok(vec![expected]));
+        for bad in [
+            r#"[{"source":"a"}]"#,
+            r#"[{"source":"a","file":"f","variable":"V"}]"#,
+            r#"[{"source":"a","file":"../f"}]"#,
+            r#"[{"source":"a","variable":"A=B"}]"#,
+            r#"[{"source":"a","variable":"V"},{"source":"b","variable":"V"}]"#,
+        ] {
+            assert!(read(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]

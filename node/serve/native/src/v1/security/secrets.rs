@@ -1,16 +1,150 @@
-//! Serves secrets.
+//! `/shoal/v1/secrets`: lists, reads, sets and deletes cluster secrets.
 
 use http::StatusCode;
+use http::header::{CACHE_CONTROL, HeaderValue};
+use serde::Serialize;
+use shoal_auth::grant::SecretUse::{List, Read, Write};
+use shoal_auth::prefix::Prefix;
+use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName};
+use shoal_host::clock;
+use shoal_http::reply::{self, Reply};
+use shoal_master::Request;
+use shoal_pki::ClusterKey;
+use shoal_secrets::references::{self, Reference};
+use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
 
+use super::super::allowed;
 use super::{Call, Outcome, problem};
 
+/// How many references the refusal of a deletion names.
+const NAMED_REFERENCES: usize = 5;
+
 impl Call<'_> {
-    pub(super) async fn secrets(&self, _route: SecretRoute) -> Outcome {
-        Err(problem(
-            StatusCode::NOT_FOUND,
-            "this build does not serve secrets",
-            "",
-        ))
+    pub(super) async fn secrets(&self, route: SecretRoute) -> Outcome {
+        let (_, key) = self.trust()?;
+        let name = |how, text: &str| -> Result<SecretName, Box<Reply>> {
+            let name = parse(text)?;
+            allowed(self.caller.may_use_secret(how, name.as_str()))?;
+            Ok(name)
+        };
+        match route {
+            SecretRoute::List => self.list_secrets().await,
+            SecretRoute::Get(text) => self.get_secret(key, &name(Read, &text)?).await,
+            SecretRoute::Set(text) => self.set_secret(key, &name(Write, &text)?).await,
+            SecretRoute::Delete(text) => self.delete_secret(&name(Write, &text)?).await,
+        }
     }
+
+    async fn list_secrets(&self) -> Outcome {
+        let prefix = self.parameter("prefix").unwrap_or_default();
+        let prefix = Some(prefix.trim_end_matches('/')).filter(|prefix| !prefix.is_empty());
+        let prefix = prefix.map(parse).transpose()?;
+        let is_wanted = |name: &SecretName| {
+            prefix.as_ref().is_none_or(|it| name.is_under(it))
+                && self.caller.may_use_secret(List, name.as_str()).is_ok()
+        };
+        let view = self.view().await?;
+        let secrets = store::list(&view.state.records).filter(|secret| is_wanted(&secret.name));
+        Ok(document(&Listing {
+            secrets: secrets.collect(),
+        }))
+    }
+
+    async fn get_secret(&self, key: &ClusterKey, name: &SecretName) -> Outcome {
+        let version = self.parameter("version").map(|text| text.parse());
+        let version = version.transpose().map_err(|_| {
+            let hint = "omit it for the latest version";
+            problem(StatusCode::BAD_REQUEST, "version is not a number", hint)
+        })?;
+        let view = self.view().await?;
+        let revealed = store::get(&view.state.records, key, name, version);
+        Ok(document(&revealed.map_err(rejection)?))
+    }
+
+    async fn set_secret(&self, key: &ClusterKey, name: &SecretName) -> Outcome {
+        // The parser's message is dropped, because it may quote the value.
+        let NewValue { value } = serde_json::from_slice(self.body).map_err(|_| {
+            let why = format!("the body does not contain a value for secret {name}");
+            problem(StatusCode::BAD_REQUEST, why, r#"send {"value": "BASE64"}"#)
+        })?;
+        let stored = self.update_records(|records, transaction| {
+            let now = clock::calendar();
+            store::set(records, transaction, key, name, &value, now).map_err(rejection)
+        });
+        Ok(document(&stored.await?))
+    }
+
+    async fn delete_secret(&self, name: &SecretName) -> Outcome {
+        let users = match self.parameter("force").as_deref() == Some("true") {
+            true => Vec::new(),
+            false => references::to(&self.ask_for_view(Request::Read).await?.state, name),
+        };
+        let deleted = self.update_records(|records, transaction| {
+            let deleted = store::delete(records, transaction, name).map_err(rejection)?;
+            match users.is_empty() {
+                true => Ok(deleted),
+                false => Err(in_use(name, &users, self.caller.prefix())),
+            }
+        });
+        Ok(document(&deleted.await?))
+    }
+}
+
+fn parse(text: &str) -> Result<SecretName, Box<Reply>> {
+    let invalid = |error: InvalidName| problem(StatusCode::BAD_REQUEST, error.to_string(), "");
+    text.parse().map_err(invalid)
+}
+
+/// A token with a prefix sees only the names that its prefix covers.
+fn in_use(name: &SecretName, users: &[Reference], prefix: Option<&Prefix>) -> Box<Reply> {
+    let is_visible = |user: &&Reference| {
+        prefix.is_none_or(|prefix| match user {
+            Reference::Service(id) => prefix.covers(id.as_str()),
+            Reference::Job(job) => prefix.covers_name(job.as_str()),
+            Reference::Run(_) | Reference::Task(_) => false,
+        })
+    };
+    let named = users.iter().filter(is_visible).take(NAMED_REFERENCES);
+    let named: Vec<String> = named.map(ToString::to_string).collect();
+    let users = match (named.join(", "), users.len() - named.len()) {
+        (names, 0) => names,
+        (names, _) if names.is_empty() => "a service, job or task".to_owned(),
+        (names, more) => format!("{names} and {more} more"),
+    };
+    let why = format!("secret {name} is used by {users}");
+    let hint = "remove the references first, or add ?force=true; new tasks that need it then fail to start";
+    problem(StatusCode::CONFLICT, why, hint)
+}
+
+fn rejection(error: StoreError) -> Box<Reply> {
+    let (status, hint) = match &error {
+        StoreError::NotFound(_) => (
+            StatusCode::NOT_FOUND,
+            "`shoal secret list` shows the secrets",
+        ),
+        StoreError::NoVersion { .. } => (StatusCode::NOT_FOUND, ""),
+        StoreError::Empty(_) => (
+            StatusCode::BAD_REQUEST,
+            "check the file or the command that produces it",
+        ),
+        StoreError::TooLarge(_) => (
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "put a larger file into secrets_dir on the agents",
+        ),
+        StoreError::Full => (StatusCode::CONFLICT, "delete secrets that are unused"),
+        StoreError::Undecryptable(_) => (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "compare its file tls/cluster.key with the recovery key",
+        ),
+    };
+    problem(status, error.to_string(), hint)
+}
+
+fn document(document: &impl Serialize) -> Reply {
+    let text = serde_json::to_string(document).expect("the document is plain data");
+    let mut reply = reply::whole(StatusCode::OK, "application/json", text + "\n");
+    let no_store = HeaderValue::from_static("no-store");
+    reply.headers_mut().insert(CACHE_CONTROL, no_store);
+    reply
 }

@@ -1,0 +1,308 @@
+//! The agent's side: loads the secrets of a task from a master or from its encrypted copy.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use shoal_agent::Record;
+use shoal_api::task::Assignment;
+use shoal_api::{HostPort, TaskKey};
+use shoal_auth::purpose::Purpose;
+use shoal_client::secrets::SecretName;
+use shoal_peer::Identity;
+use shoal_pki::ClusterKey;
+use shoal_telemetry::metrics::{catalogue, counter};
+use tokio::sync::watch;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::copies::{Copies, lock};
+use crate::limits;
+use crate::protocol::{Outcome, Request, Response, Values};
+
+/// The directory of the copies, in the agent's directory.
+pub const DIRECTORY: &str = "secret-copies";
+
+/// Answers requests for secrets.
+pub trait Source: Send + Sync + 'static {
+    /// Makes one attempt, within a bounded time.
+    fn ask(&self, request: &Request) -> impl Future<Output = Outcome> + Send;
+}
+
+/// The masters, over mutual TLS.
+#[derive(Debug)]
+pub struct Masters {
+    identity: Identity,
+    addresses: watch::Receiver<Vec<HostPort>>,
+}
+
+impl Masters {
+    async fn ask_one(&self, address: &HostPort, request: &Request) -> Result<Outcome, String> {
+        let dialled = shoal_peer::dial(&self.identity, address, Purpose::Secrets).await;
+        let mut connection = dialled.map_err(|error| error.to_string())?;
+        let sent = connection.send(request).await;
+        sent.map_err(|error| error.to_string())?;
+        let response = connection.receive::<Response>().await;
+        let outcome = response.map_err(|error| error.to_string())?.outcome;
+        outcome.ok_or_else(|| "its response is unknown to this version".to_owned())
+    }
+}
+
+impl Source for Masters {
+    async fn ask(&self, request: &Request) -> Outcome {
+        let addresses = self.addresses.borrow().clone();
+        let mut last = "no master is reachable".to_owned();
+        for address in addresses {
+            last = match timeout(limits::REQUEST, self.ask_one(&address, request)).await {
+                Ok(Ok(Outcome::Unavailable(why)) | Err(why)) => format!("master {address}: {why}"),
+                Ok(Ok(outcome @ (Outcome::Delivered(_) | Outcome::Refused(_)))) => return outcome,
+                Err(_) => format!("master {address} did not answer in time"),
+            };
+        }
+        Outcome::Unavailable(last)
+    }
+}
+
+/// The cluster secrets of one agent. Only [`TaskSecrets::load`] waits; the other methods need a Tokio runtime.
+#[derive(Debug)]
+pub struct TaskSecrets<S = Masters> {
+    fetcher: Arc<Fetcher<S>>,
+    /// Refreshes the copy of each agent-local job, by its pin. Dropping an entry stops that.
+    refreshers: Mutex<BTreeMap<TaskKey, JoinSet<()>>>,
+}
+
+impl TaskSecrets {
+    /// For the agent with this directory. Returns `None` if it does not use TLS.
+    pub fn open(
+        directory: &Path,
+        identity: &Identity,
+        addresses: watch::Receiver<Vec<HostPort>>,
+    ) -> Option<TaskSecrets> {
+        let node_key = identity.trust.as_ref()?.key().private_der();
+        let key = ClusterKey::derive(node_key, "copies of task secrets");
+        let masters = Masters {
+            identity: identity.clone(),
+            addresses,
+        };
+        Some(TaskSecrets::new(directory, key, masters))
+    }
+}
+
+impl<S: Source> TaskSecrets<S> {
+    fn new(directory: &Path, key: ClusterKey, source: S) -> TaskSecrets<S> {
+        let copies = Arc::new(Copies::new(directory.join(DIRECTORY), key));
+        TaskSecrets {
+            fetcher: Arc::new(Fetcher { source, copies }),
+            refreshers: Mutex::default(),
+        }
+    }
+
+    /// Keeps the copies of the tasks that are live after a restart of the agent, and removes the others.
+    pub fn recover<'a>(&self, live: impl Iterator<Item = &'a Assignment>) {
+        live.for_each(|task| self.track(task));
+        let copies = Arc::clone(&self.fetcher.copies);
+        spawn_blocking(move || copies.prune());
+    }
+
+    /// Follows the agent's checkpoint, in which tasks begin and end.
+    pub fn observe(&self, record: &Record) {
+        if let Record::Launched { assignment, .. } = record {
+            self.track(assignment);
+        } else if let Record::Forgotten { task, .. } = record {
+            self.release(task);
+        } else if let Record::Updated(update) = record
+            && update.state.is_terminal()
+        {
+            self.release(&update.task);
+        }
+    }
+
+    fn track(&self, task: &Assignment) {
+        if task.spec.secrets().next().is_none() || task.spec.local_run().is_some() {
+            return;
+        }
+        self.fetcher.copies.allow(&task.key);
+        // A pin has no process, and the first run of its job may be due while no master is reachable.
+        if task.spec.local_job().is_some() {
+            let mut refresher = JoinSet::new();
+            refresher.spawn(Arc::clone(&self.fetcher).refresh(task.key.clone()));
+            lock(&self.refreshers).insert(task.key.clone(), refresher);
+        }
+    }
+
+    fn release(&self, task: &TaskKey) {
+        if self.fetcher.copies.disallow(task) {
+            lock(&self.refreshers).remove(task);
+            let (copies, task) = (Arc::clone(&self.fetcher.copies), task.clone());
+            spawn_blocking(move || copies.remove(&task));
+        }
+    }
+
+    /// The values for a task that is about to start. A name in `needed` that does not exist is absent from them.
+    ///
+    /// A task that starts again gets the values of its first start. A run of an agent-local job gets the latest
+    /// values if a master answers promptly, and those of its pin's copy otherwise.
+    ///
+    /// # Errors
+    /// There is no copy, and the masters refuse or do not answer.
+    pub async fn load(&self, task: &Assignment, needed: &[SecretName]) -> Result<Values, String> {
+        let pin = task.spec.local_run().map(|run| &run.pin);
+        let holder = pin.unwrap_or(&task.key);
+        let (copies, key) = (Arc::clone(&self.fetcher.copies), holder.clone());
+        let copy = spawn_blocking(move || copies.read(&key)).await;
+        let is_complete = |copy: &Values| needed.iter().all(|name| copy.expose(name).is_some());
+        let (source, values) = match copy.ok().flatten().filter(is_complete) {
+            Some(copy) if pin.is_none() => ("copy", Ok(copy)),
+            Some(copy) => match timeout(limits::LOCAL_RUN_WAIT, self.fetcher.fetch(holder)).await {
+                Ok(Outcome::Delivered(values)) => ("master", Ok(values)),
+                Ok(Outcome::Refused(_) | Outcome::Unavailable(_)) | Err(_) => ("copy", Ok(copy)),
+            },
+            None => match self.fetcher.fetch_with_retries(holder).await {
+                Ok(values) => ("master", Ok(values)),
+                Err(why) => ("none", Err(why)),
+            },
+        };
+        counter(&catalogue::SECRET_LOADS, &[source]).increment(1);
+        values
+    }
+}
+
+/// Asks for secrets, and stores what it receives.
+#[derive(Debug)]
+struct Fetcher<S> {
+    source: S,
+    copies: Arc<Copies>,
+}
+
+impl<S: Source> Fetcher<S> {
+    async fn fetch(&self, task: &TaskKey) -> Outcome {
+        let outcome = self.source.ask(&Request::new(task)).await;
+        if let Outcome::Delivered(values) = &outcome {
+            let (copies, task, values) = (Arc::clone(&self.copies), task.clone(), values.clone());
+            // An error means that the agent is stopping.
+            let _stopping = spawn_blocking(move || copies.write(&task, &values)).await;
+        }
+        outcome
+    }
+
+    async fn fetch_with_retries(&self, task: &TaskKey) -> Result<Values, String> {
+        let deadline = Instant::now() + limits::LAUNCH_WAIT;
+        loop {
+            match self.fetch(task).await {
+                Outcome::Delivered(values) => return Ok(values),
+                Outcome::Refused(why) => return Err(why),
+                Outcome::Unavailable(why) if Instant::now() >= deadline => {
+                    let seconds = limits::LAUNCH_WAIT.as_secs();
+                    return Err(format!("no master delivered them in {seconds} s: {why}"));
+                }
+                Outcome::Unavailable(why) => tracing::debug!(%task, why, "waiting for secrets"),
+            }
+            sleep(limits::RETRY).await;
+        }
+    }
+
+    async fn refresh(self: Arc<Self>, pin: TaskKey) {
+        loop {
+            let pause = match self.fetch(&pin).await {
+                Outcome::Delivered(_) | Outcome::Refused(_) => limits::REFRESH,
+                Outcome::Unavailable(_) => limits::REFRESH_RETRY,
+            };
+            sleep(pause).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::fs;
+
+    use shoal_api::Timestamp;
+    use shoal_api::local::{LocalRun, Progress};
+    use shoal_api::task::Demand;
+
+    use super::*;
+    use crate::delivery::tests::assignment;
+
+    /// Gives these outcomes in order, and is then offline.
+    struct Script(Mutex<VecDeque<Outcome>>);
+
+    impl Source for Script {
+        async fn ask(&self, _: &Request) -> Outcome {
+            lock(&self.0).pop_front().unwrap_or_else(offline)
+        }
+    }
+
+    fn offline() -> Outcome {
+        Outcome::Unavailable("offline".to_owned())
+    }
+
+    fn delivered(value: &str) -> Outcome {
+        let mut values = Values::default();
+        values.insert(&"db".parse().unwrap(), value.as_bytes());
+        Outcome::Delivered(values)
+    }
+
+    fn agent(directory: &Path, node_key: &str, script: &[Outcome]) -> TaskSecrets<Script> {
+        let key = ClusterKey::derive(node_key.as_bytes(), "test");
+        let script = Script(Mutex::new(script.iter().cloned().collect()));
+        TaskSecrets::new(directory, key, script)
+    }
+
+    async fn load(agent: &TaskSecrets<Script>, task: &Assignment) -> Result<String, String> {
+        let name: SecretName = "db".parse().unwrap();
+        let values = agent.load(task, std::slice::from_ref(&name)).await?;
+        Ok(String::from_utf8_lossy(values.expose(&name).unwrap()).into_owned())
+    }
+
+    /// Paused time does not advance while blocking work runs, so this waits for the removals.
+    async fn files(directory: &Path) -> usize {
+        let _elapsed = timeout(limits::RETRY, std::future::pending::<()>()).await;
+        fs::read_dir(directory.join(DIRECTORY)).unwrap().count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_keeps_its_first_values_across_offline_restarts_until_it_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, task) = (directory.path(), assignment("web", &["db"]));
+        let ended = assignment("ended", &["db"]);
+        let script = [offline(), offline(), delivered("one"), delivered("two")];
+        let first = agent(path, "key", &script);
+        first.recover([&task, &ended].into_iter());
+        assert_eq!(load(&first, &task).await.unwrap(), "one");
+        assert_eq!(load(&first, &task).await.unwrap(), "one");
+        assert_eq!(load(&first, &ended).await.unwrap(), "two");
+
+        let other_node = load(&agent(path, "other key", &[]), &task).await;
+        let expected = "no master delivered them in 120 s: offline";
+        assert_eq!(other_node.unwrap_err(), expected);
+
+        let restarted = agent(path, "key", &[delivered("late")]);
+        restarted.recover([&task].into_iter());
+        assert_eq!(files(path).await, 1);
+        assert_eq!(load(&restarted, &task).await.unwrap(), "one");
+        restarted.release(&task.key);
+        assert_eq!(files(path).await, 0);
+        assert_eq!(load(&restarted, &task).await.unwrap(), "late");
+        assert_eq!(files(path).await, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_local_run_takes_the_latest_values_or_else_the_copy_of_its_pin() {
+        let directory = tempfile::tempdir().unwrap();
+        let (pin, mut run) = (assignment("pin", &["db"]), assignment("run", &["db"]));
+        let local = Demand::Run(Arc::new(LocalRun {
+            pin: pin.key.clone(),
+            due: Timestamp::from_nanos(1),
+            attempt: 0,
+            progress: Progress::default(),
+        }));
+        Arc::make_mut(&mut run.spec).demands.push(local);
+        let script = [delivered("one"), delivered("two")];
+        let agent = agent(directory.path(), "key", &script);
+        agent.recover([&pin, &run].into_iter());
+        for expected in ["one", "two", "two"] {
+            assert_eq!(load(&agent, &run).await.unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Decides which secrets a master sends to an agent.
+
+use std::collections::BTreeSet;
+
+use shoal_api::{AgentId, NodeId};
+use shoal_client::secrets::SecretName;
+use shoal_ledger::records::Records;
+use shoal_master::State;
+use shoal_offers::{Standing, TaskRow};
+use shoal_pki::ClusterKey;
+
+use crate::limits::TASK_BYTES;
+use crate::protocol::{Outcome, Request, Values};
+use crate::store::{self, StoreError};
+
+/// Answers the agent whose certificate names `node`. `state` must come from a linearizable read, so that it contains
+/// every launch that the agent has received.
+pub fn answer(state: &State, key: &ClusterKey, node: NodeId, request: &Request) -> Outcome {
+    let task = request.task().and_then(|task| state.offers.task(&task));
+    deliver(&state.records, key, state.offers.agent_of(node), task)
+}
+
+fn deliver(
+    records: &Records,
+    key: &ClusterKey,
+    agent: Option<AgentId>,
+    task: Option<&TaskRow>,
+) -> Outcome {
+    // The definition of an orphan comes from its agent, so it could name any secret.
+    let is_entitled = |task: &&TaskRow| {
+        Some(task.assignment.agent) == agent && task.holds() && task.standing == Standing::Launched
+    };
+    let Some(task) = task.filter(is_entitled) else {
+        let why = "the ledger has no live task that a master launched on this agent under this id";
+        return Outcome::Refused(why.to_owned());
+    };
+    let names = task.assignment.spec.secrets();
+    let names: BTreeSet<SecretName> = names.filter_map(|one| one.name.parse().ok()).collect();
+    let (mut values, mut bytes) = (Values::default(), 0);
+    for name in names {
+        let value = match store::get(records, key, &name, None) {
+            Ok(revealed) => revealed.value,
+            // The agent may have it in `secrets_dir`.
+            Err(StoreError::NotFound(_)) => continue,
+            Err(error) => return Outcome::Unavailable(error.to_string()),
+        };
+        bytes += value.expose().len();
+        if bytes > TASK_BYTES {
+            return Outcome::Refused(format!("a task has at most {TASK_BYTES} bytes of secrets"));
+        }
+        values.insert(&name, value.expose());
+    }
+    Outcome::Delivered(values)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::secret::{Secret, SecretPlace};
+    use shoal_api::task::{Assignment, Demand};
+    use shoal_api::{
+        FrameworkId, LaunchIndex, Origin, Resources, Role, TaskId, TaskKey, TaskSpec, TaskState,
+        Timestamp,
+    };
+
+    use super::*;
+    use crate::store::tests::store;
+
+    fn agent(number: u64) -> AgentId {
+        let origin = Origin(1);
+        AgentId { origin, number }
+    }
+
+    pub fn assignment(id: &str, secrets: &[&str]) -> Assignment {
+        let secrets = secrets.iter().map(|name| Secret {
+            name: Arc::from(*name),
+            place: SecretPlace::Variable(Arc::from("V")),
+        });
+        let spec = TaskSpec {
+            id: TaskId::new(id).unwrap(),
+            name: Arc::from(id),
+            resources: Resources::new(),
+            command: None,
+            environment: Vec::new(),
+            user: None,
+            kill_grace: None,
+            unsupported: None,
+            raw: Vec::new().into(),
+            demands: vec![Demand::Secrets(secrets.collect())],
+        };
+        Assignment {
+            key: TaskKey {
+                framework: FrameworkId::new("f").unwrap(),
+                task: spec.id.clone(),
+                launch: LaunchIndex(1),
+            },
+            agent: agent(1),
+            role: Role::new("web").unwrap(),
+            spec: Arc::new(spec),
+            framework_user: Arc::from(""),
+            framework_name: Arc::from(""),
+        }
+    }
+
+    fn row(secrets: &[&str]) -> TaskRow {
+        TaskRow {
+            assignment: shoal_ledger::Sealed::new(Arc::new(assignment("t", secrets))),
+            reported: TaskState::Staging,
+            sequence: 0,
+            statuses: Vec::new(),
+            pending: Vec::new(),
+            kill: None,
+            unreachable_since: None,
+            standing: Standing::Launched,
+            launched: Timestamp::from_nanos(1),
+        }
+    }
+
+    #[test]
+    fn only_the_agent_of_a_live_launched_task_receives_its_secrets() {
+        let (mut records, key) = (Records::default(), ClusterKey::generate());
+        store(&mut records, &key, "shop/db", b"one").unwrap();
+        store(&mut records, &key, "bank/db", b"two").unwrap();
+        let task = row(&["shop/db", "shop/../bank/db", "shop/missing"]);
+        let mut expected = Values::default();
+        expected.insert(&"/shop/db".parse().unwrap(), b"one");
+        let outcome = deliver(&records, &key, Some(agent(1)), Some(&task));
+        assert_eq!(format!("{outcome:?}"), r#"Delivered({"/shop/db"})"#);
+        assert_eq!(outcome, Outcome::Delivered(expected));
+
+        let (mut ended, mut orphan) = (task.clone(), task.clone());
+        ended.reported = TaskState::Finished;
+        orphan.standing = Standing::Orphan;
+        for (agent, task) in [
+            (Some(agent(2)), Some(&task)),
+            (None, Some(&task)),
+            (Some(agent(1)), Some(&ended)),
+            (Some(agent(1)), Some(&orphan)),
+            (Some(agent(1)), None),
+        ] {
+            let outcome = deliver(&records, &key, agent, task);
+            assert!(matches!(outcome, Outcome::Refused(_)), "{agent:?} {task:?}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Finds what refers to a secret, so that a deletion does not break it by accident.
+
+use std::fmt;
+
+use shoal_api::job::JobName;
+use shoal_api::secret::Secret;
+use shoal_api::task::Demand;
+use shoal_api::{RunId, ServiceId, ServiceSpec, TaskId};
+use shoal_client::secrets::SecretName;
+use shoal_master::State;
+
+/// Something that refers to a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reference {
+    /// An app or a pod.
+    Service(ServiceId),
+    /// A job.
+    Job(JobName),
+    /// An unfinished run.
+    Run(RunId),
+    /// A live task.
+    Task(TaskId),
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reference::Service(id) => write!(f, "service {id}"),
+            Reference::Job(name) => write!(f, "job {name}"),
+            Reference::Run(id) => write!(f, "run {id}"),
+            Reference::Task(id) => write!(f, "task {id}"),
+        }
+    }
+}
+
+/// The services, jobs and unfinished runs that refer to a secret; without any, the live tasks that do.
+pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
+    let is_it = |secret: &Secret| secret.name.parse().as_ref() == Ok(name);
+    let uses = |spec: &ServiceSpec| {
+        let containers = spec.containers().iter().flat_map(|one| &one.demands);
+        let mut demands = spec.demands.iter().chain(containers);
+        demands.any(|demand| matches!(demand, Demand::Secrets(all) if all.iter().any(is_it)))
+    };
+    let mut found = Vec::new();
+    for (id, row) in state.services.services() {
+        // During an update, instances of the previous definition can still be launched.
+        let former = row.goal.former.iter().map(|former| &former.spec);
+        if former
+            .chain([&row.spec, &row.goal.spec])
+            .any(|spec| uses(spec))
+        {
+            found.push(Reference::Service(id.clone()));
+        }
+    }
+    for (job, row) in state.jobs.jobs() {
+        if row.spec.secrets.iter().any(is_it) {
+            found.push(Reference::Job(job.clone()));
+        }
+    }
+    for (run, row) in state.runs.runs() {
+        if row.unfinished > 0 && state.runs.secrets(*run).iter().any(is_it) {
+            found.push(Reference::Run(*run));
+        }
+    }
+    if found.is_empty() {
+        let live = state.offers.tasks().filter(|task| task.row.holds());
+        let tasks = live.filter(|task| task.row.assignment.spec.secrets().any(is_it));
+        found.extend(tasks.map(|task| Reference::Task(task.key.task.clone())));
+    }
+    found
+}

@@ -1,0 +1,50 @@
+//! Answers an agent's request for the secrets of one of its tasks.
+
+use shoal_api::NodeId;
+use shoal_master_shell::records;
+use shoal_peer::Connection;
+use shoal_secrets::delivery;
+use shoal_secrets::limits::REQUEST;
+use shoal_secrets::protocol::{Outcome, Request, Response};
+use shoal_telemetry::metrics::{catalogue, counter};
+use tokio::time::timeout;
+
+use crate::master::Master;
+
+/// Serves one connection. Without a verified certificate it is closed unanswered.
+pub async fn answer(master: &Master, mut connection: Connection) {
+    let peer = &connection.peer;
+    let Some(certificate) = peer.certificate.as_ref().filter(|_| peer.is_verified) else {
+        return;
+    };
+    let node = certificate.identity.node;
+    let exchange = async {
+        let request = connection.receive().await.ok()?;
+        let outcome = Some(decide(master, node, &request).await);
+        connection.send(&Response { outcome }).await.ok()
+    };
+    if !matches!(timeout(REQUEST, exchange).await, Ok(Some(()))) {
+        tracing::debug!(%node, "a request for secrets did not complete");
+    }
+}
+
+async fn decide(master: &Master, node: NodeId, request: &Request) -> Outcome {
+    let outcome = match records::read(&master.mailbox).await {
+        Ok(state) => delivery::answer(&state, &master.cluster_key, node, request),
+        Err(refused) => Outcome::Unavailable(refused.to_string()),
+    };
+    let task = request.task().map(tracing::field::display);
+    let result = match &outcome {
+        Outcome::Delivered(names) => {
+            tracing::debug!(%node, task, ?names, "delivering secrets");
+            "delivered"
+        }
+        Outcome::Refused(why) => {
+            tracing::warn!(%node, task, why, "refused a request for secrets");
+            "refused"
+        }
+        Outcome::Unavailable(_) => "unavailable",
+    };
+    counter(&catalogue::SECRET_DELIVERIES, &[result]).increment(1);
+    outcome
+}
