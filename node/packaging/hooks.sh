@@ -1,0 +1,61 @@
+# shellcheck shell=sh
+# What the .deb and the .rpm do on installation and removal.
+
+has_systemd() {
+  [ -d /run/systemd/system ]
+}
+
+# On Debian, deb-systemd-invoke obeys the administrator's policy-rc.d.
+control_node() {
+  if command -v deb-systemd-invoke >/dev/null; then
+    deb-systemd-invoke "$1" shoal.service
+  else
+    systemctl "$1" shoal.service
+  fi
+}
+
+after_install() {
+  getent passwd shoal-task >/dev/null || {
+    getent group shoal-task >/dev/null || groupadd --system shoal-task
+    useradd --system --gid shoal-task --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin \
+      --comment "Shoal tasks" shoal-task
+  }
+  for file in /usr/local/bin/shoal /usr/local/lib/systemd/system/shoal.service /etc/systemd/system/shoal.service; do
+    if [ -f "$file" ] && [ ! -L "$file" ]; then
+      echo "warning: $file takes precedence over this package's file; remove it and restart the node" >&2
+    fi
+  done
+
+  if has_systemd; then
+    systemctl daemon-reload || true
+    # The keeper and its tasks survive the restart.
+    if systemctl --quiet is-active shoal.service; then
+      control_node restart || echo "warning: the Shoal node did not restart; see \`journalctl -u shoal\`" >&2
+      return 0
+    fi
+  fi
+  if [ ! -e /etc/shoal/shoal.toml ]; then
+    echo "To create a Shoal cluster, run: shoal cluster init --bind ADDRESS"
+    echo "To join one, run the command that \`shoal cluster init\` printed on its first machine."
+  elif has_systemd; then
+    echo "The Shoal node is not running. To start it, run: systemctl enable --now shoal"
+  else
+    echo "Start or restart the Shoal node with: shoal node --config /etc/shoal/shoal.toml"
+  fi
+}
+
+before_removal() {
+  if has_systemd; then
+    control_node stop || true
+    systemctl --quiet disable shoal.service || true
+  fi
+}
+
+after_removal() {
+  if has_systemd; then
+    systemctl daemon-reload || true
+  fi
+  if [ -e /etc/shoal ] || [ -e /var/lib/shoal ]; then
+    echo "Shoal's keys and data remain in /etc/shoal and /var/lib/shoal. Running tasks were not stopped."
+  fi
+}
