@@ -90,6 +90,10 @@ catalogue! {
         "Frames to or from peers that were dropped, by cause.";
     PEER_REFUSED = Kind::Counter, "shoal_peer_handshakes_refused_total", ["cause"],
         "Peer connections refused at their handshake, by cause.";
+    PEER_REVOKED = Kind::Counter, "shoal_peer_connections_revoked_total", ["cause"],
+        "Open peer connections that this node closed, by cause: evicted, plain (TLS became mandatory), hello (an agent's hello contradicts its certificate).";
+    HTTP_TLS_REFUSED = Kind::Counter, "shoal_http_tls_refused_total", ["cause"],
+        "Clients that an HTTPS port refused, by cause: plain (a request without TLS), handshake, timeout.";
     MACHINE_INPUTS = Kind::Counter, "shoal_machine_inputs_total", ["machine"],
         "Inputs that a machine took, by machine.";
     MACHINE_BATCH = Kind::Histogram(SIZES), "shoal_machine_batch_inputs", ["machine"],

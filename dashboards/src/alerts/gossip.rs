@@ -229,6 +229,10 @@ fn refused() -> Alert {
         &[
             "other_cluster: a node comes with the data of another cluster.",
             "malformed or timeout: something that is no node dials this port.",
+            "tls, no_certificate or displaced: likewise, or many connections stay idle.",
+            "tls_required or no_tls: only one of the two nodes has `tls = true`.",
+            "untrusted, mismatch or evicted: the node must be reset and joined again.",
+            "outdated: the node's certificate has expired, and it has not renewed it yet.",
         ],
     )
     .fires(

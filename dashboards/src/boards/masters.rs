@@ -286,6 +286,8 @@ fn peers() -> Row {
     let open = shown(&catalogue::PEER_CONNECTIONS, &[]);
     let dropped = rate(&catalogue::PEER_DROPPED, &[]);
     let refused = rate(&catalogue::PEER_REFUSED, &[]);
+    let revoked = rate(&catalogue::PEER_REVOKED, &[]);
+    let https = rate(&catalogue::HTTP_TLS_REFUSED, &[]);
     let raft = rate(&catalogue::RAFT_MESSAGES_DROPPED, &[]);
     row(
         "Peers",
@@ -318,6 +320,8 @@ fn peers() -> Row {
                 "handshakes {{cause}}",
                 format!("sum by (cause) ({refused})"),
             )
+            .with("revoked {{cause}}", format!("sum by (cause) ({revoked})"))
+            .with("HTTPS {{cause}}", format!("sum by (cause) ({https})"))
             .with(
                 "Raft messages {{cause}}",
                 format!("sum by (cause) ({raft})"),

@@ -25,3 +25,6 @@ pub const RATE_LIMITED_PRINCIPALS: usize = 10_000;
 pub const ACLS_BYTES: usize = 16 * 1024 * 1024;
 /// Rules in all of its lists.
 pub const ACL_RULES: usize = 10_000;
+/// CA certificates that a node presents or follows. A node that missed more CA rotations must join again.
+/// Source: rustls, whose handshake messages hold 64 KiB.
+pub const TLS_CHAIN_CAS: usize = 100;

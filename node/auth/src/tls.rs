@@ -1,5 +1,6 @@
 //! TLS configuration for outgoing connections: which servers are trusted, and which certificate is presented.
 
+pub mod node;
 mod verifier;
 
 use std::sync::{Arc, OnceLock};
@@ -10,6 +11,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use self::verifier::Verifier;
+
+/// The first byte of a TLS connection. Neither an HTTP request nor a plain peer handshake starts with it.
+pub const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// What does the arithmetic.
 #[expect(

@@ -1,8 +1,6 @@
 //! One open peer connection: frames out in batches, frames in one by one, both bounded in size.
 
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -10,14 +8,13 @@ use metrics::Counter;
 use prost::Message;
 use shoal_auth::purpose::Purpose;
 use shoal_telemetry::metrics::{catalogue, counter};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::frame::Frame;
 use crate::identity::PeerIdentity;
 use crate::limits;
+use crate::transport::Transport;
 
 /// Why nothing more comes from a connection.
 #[derive(Debug, thiserror::Error)]
@@ -41,45 +38,46 @@ pub struct Connection {
     pub reader: FrameReader,
     /// Its outgoing side.
     pub writer: FrameWriter,
-    /// Its place among the connections that others opened.
-    _place: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
     pub(super) fn new(
-        stream: TcpStream,
+        transport: Transport,
         peer: PeerIdentity,
         purpose: Purpose,
-        place: Option<OwnedSemaphorePermit>,
-    ) -> Connection {
-        let (read, write) = stream.into_split();
-        Connection {
+        frame_bytes: usize,
+    ) -> io::Result<Connection> {
+        if matches!(purpose, Purpose::Raft | Purpose::Forward) {
+            transport.read_ahead(limits::PEER_TLS_READ_BYTES)?;
+        }
+        Ok(Connection {
             peer,
             purpose,
             reader: FrameReader {
-                stream: read,
+                stream: transport.clone(),
                 buffer: BytesMut::new(),
+                frame_bytes,
                 counted: Counted::new("in", purpose),
             },
             writer: FrameWriter {
-                stream: write,
+                stream: transport,
+                closes_on_drop: true,
                 buffer: BytesMut::new(),
                 counted: Counted::new("out", purpose),
             },
-            _place: place,
-        }
+        })
     }
-}
 
-impl Connection {
+    pub(super) fn revoke_when(&self, reason: impl Future<Output = &'static str> + Send + 'static) {
+        self.reader.stream.revoke_when(reason);
+    }
+
     /// The same connection, watched by the runtime that this is called on: another one would have to wake it.
     ///
     /// # Errors
     /// The kernel refuses.
-    pub fn on_this_runtime(mut self) -> io::Result<Connection> {
-        let halves = self.reader.stream.reunite(self.writer.stream);
-        let stream = halves.map_err(io::Error::other)?.into_std()?;
-        (self.reader.stream, self.writer.stream) = TcpStream::from_std(stream)?.into_split();
+    pub fn on_this_runtime(self) -> io::Result<Connection> {
+        self.reader.stream.move_to_this_runtime()?;
         Ok(self)
     }
 
@@ -106,52 +104,17 @@ impl Connection {
     ///
     /// # Errors
     /// More was read than frames.
-    pub fn into_stream(self) -> io::Result<Stream> {
+    pub fn into_stream(mut self) -> io::Result<Stream> {
         if !self.reader.buffer.is_empty() {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let halves = self.reader.stream.reunite(self.writer.stream);
-        Ok(Stream {
-            stream: halves.map_err(io::Error::other)?,
-            _place: self._place,
-        })
+        self.writer.closes_on_drop = false;
+        Ok(self.reader.stream)
     }
 }
 
-/// A connection after its handshake that carries bytes.
-#[derive(Debug)]
-pub struct Stream {
-    stream: TcpStream,
-    _place: Option<OwnedSemaphorePermit>,
-}
-
-impl AsyncRead for Stream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Stream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
+/// A connection after its handshake that carries bytes. What is written may stay in a buffer until it is flushed.
+pub type Stream = Transport;
 
 struct Counted {
     frames: Counter,
@@ -182,8 +145,9 @@ impl std::fmt::Debug for Counted {
 /// The incoming side.
 #[derive(Debug)]
 pub struct FrameReader {
-    stream: OwnedReadHalf,
+    stream: Transport,
     buffer: BytesMut,
+    frame_bytes: usize,
     counted: Counted,
 }
 
@@ -193,7 +157,7 @@ impl FrameReader {
     /// # Errors
     /// [`ReadError`]; nothing more can be read then.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
-        let limit = limits::PEER_FRAME_BYTES;
+        let limit = self.frame_bytes;
         let Some(bytes) = next_frame(&mut self.stream, &mut self.buffer, limit).await? else {
             return Ok(None);
         };
@@ -234,12 +198,21 @@ pub(super) async fn next_frame(
     }
 }
 
-/// The outgoing side.
+/// The outgoing side. When it is dropped, the peer reads the end of the connection.
 #[derive(Debug)]
 pub struct FrameWriter {
-    stream: OwnedWriteHalf,
+    stream: Transport,
+    closes_on_drop: bool,
     buffer: BytesMut,
     counted: Counted,
+}
+
+impl Drop for FrameWriter {
+    fn drop(&mut self) {
+        if self.closes_on_drop {
+            self.stream.close_write();
+        }
+    }
 }
 
 impl FrameWriter {
@@ -254,12 +227,24 @@ impl FrameWriter {
         }
         self.counted.count(count, self.buffer.len());
         self.stream.write_all(&self.buffer).await?;
+        self.stream.flush().await?;
         self.buffer.clear();
         if self.buffer.capacity() > limits::PEER_BUFFER_BYTES {
             self.buffer = BytesMut::new();
         }
         Ok(())
     }
+}
+
+/// Sends a handshake or its answer.
+pub(super) async fn send_first_frame(
+    transport: &mut Transport,
+    message: &impl Message,
+) -> io::Result<()> {
+    let mut buffer = BytesMut::new();
+    put(&mut buffer, message);
+    transport.write_all(&buffer).await?;
+    transport.flush().await
 }
 
 /// Appends a message after its length.

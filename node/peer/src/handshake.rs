@@ -1,221 +1,201 @@
-//! The first frames of a connection, on both sides, each within a time limit.
+//! The listener's side of the handshake.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use metrics::Counter;
 use prost::Message;
-use shoal_api::agent::HostPort;
-use shoal_auth::authorize::{Action, Caller, Object, Policy};
+use shoal_auth::authorize::{Action, Caller, Object, Policy, Reach};
 use shoal_auth::purpose::Purpose;
+use shoal_auth::tls::HANDSHAKE_RECORD;
+use shoal_host::clock;
 use shoal_telemetry::metrics::{catalogue, counter};
-use tokio::io::AsyncWriteExt;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
+use tokio_rustls::TlsAcceptor;
 
-use crate::connection::{Connection, ReadError, next_frame, put};
+use crate::admission::{self, Presented};
+use crate::connection::{Connection, ReadError, next_frame, prepare, send_first_frame};
 use crate::frame::{Answer, AnswerBody, Handshake};
 use crate::identity::{self, HandshakeError, Identity, PeerIdentity};
-use crate::{limits, methods};
+use crate::methods::{self, Proof};
+use crate::slots::Slot;
+use crate::transport::{Socket, Transport};
+use crate::{limits, tls};
 
-/// Why there is no connection.
-#[derive(Debug, thiserror::Error)]
-pub enum DialError {
-    /// The name has no address, or nobody listens there.
-    #[error("{to} cannot be reached: {error}")]
-    Unreachable {
-        /// Where to.
-        to: HostPort,
-        /// Why.
-        error: io::Error,
-    },
-    /// It took too long.
-    #[error("{to} did not answer within {} s", limits::PEER_HANDSHAKE.as_secs())]
-    TooSlow {
-        /// Where to.
-        to: HostPort,
-    },
-    /// The other side said no.
-    #[error("{to} refused: {why}")]
-    Refused {
-        /// Where to.
-        to: HostPort,
-        /// In its words.
-        why: String,
-    },
-    /// The other side's introduction is not acceptable.
-    #[error("{to} is no peer of this node: {error}")]
-    Handshake {
-        /// Where to.
-        to: HostPort,
-        /// Why.
-        error: HandshakeError,
-    },
+/// What all handshakes of one listener share.
+pub struct Acceptor {
+    me: Identity,
+    policy: Policy,
+    tls: Option<TlsAcceptor>,
+    connections: Arc<Semaphore>,
+    refusals: Vec<(&'static str, Counter)>,
 }
 
-/// Opens a connection. Tries all addresses of the host within one time limit.
-///
-/// # Errors
-/// [`DialError`] says why not; nothing is left open.
-pub async fn dial(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Connection, DialError> {
-    match tokio::time::timeout(limits::PEER_HANDSHAKE, open(me, to, purpose)).await {
-        Ok(result) => result,
-        Err(_) => Err(DialError::TooSlow { to: to.clone() }),
+impl Acceptor {
+    /// For this node.
+    ///
+    /// # Errors
+    /// TLS does not support the node's key.
+    pub fn new(me: Identity, policy: Policy) -> Result<Acceptor, rustls::Error> {
+        let handle = |label: &&'static str| (*label, counter(&catalogue::PEER_REFUSED, &[label]));
+        Ok(Acceptor {
+            tls: me.trust.as_ref().map(tls::acceptor).transpose()?,
+            me,
+            policy,
+            connections: Arc::new(Semaphore::new(limits::PEER_CONNECTIONS)),
+            refusals: HandshakeError::LABELS.iter().map(handle).collect(),
+        })
     }
-}
 
-async fn open(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Connection, DialError> {
-    let unreachable = |error| DialError::Unreachable {
-        to: to.clone(),
-        error,
-    };
-    let refused = |error| DialError::Handshake {
-        to: to.clone(),
-        error,
-    };
-    let stream = TcpStream::connect((&*to.host, to.port)).await;
-    let mut stream = stream.map_err(unreachable)?;
-    crate::connection::prepare(&stream).map_err(unreachable)?;
-    let mut out = BytesMut::new();
-    put(&mut out, &me.handshake(purpose));
-    stream.write_all(&out).await.map_err(unreachable)?;
-    let answer = first_frame(&mut stream)
-        .await
-        .map_err(|error| match error {
-            ReadError::Malformed => refused(HandshakeError::Malformed),
-            ReadError::Broken(error) => unreachable(error),
-        })?;
-    let answer = Answer::decode(answer).map_err(|_| refused(HandshakeError::Malformed))?;
-    let welcome = match answer.body {
-        Some(AnswerBody::Welcome(welcome)) => welcome,
-        Some(AnswerBody::Refused(why)) => {
-            let why = why.chars().filter(|c| !c.is_control()).take(300).collect();
-            return Err(DialError::Refused {
-                to: to.clone(),
-                why,
+    /// Counts a refusal.
+    pub fn count(&self, label: &'static str) {
+        let of = self.refusals.iter().find(|(known, _)| *known == label);
+        of.expect("every label is listed").1.increment(1);
+    }
+
+    /// Answers a new connection. `None` if it is refused or broken. The caller limits the time.
+    pub async fn accept(&self, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
+        prepare(&stream).ok()?;
+        let mut first = [0];
+        stream.peek(&mut first).await.ok()?;
+        let wants_tls = first == [HANDSHAKE_RECORD];
+        let (socket, presented) = match self.tls.as_ref().filter(|_| wants_tls) {
+            Some(acceptor) => match tls::accept(acceptor, stream).await {
+                Ok(socket) => {
+                    let chain = socket.peer_chain().to_vec();
+                    (socket, Some(chain))
+                }
+                Err(error) => {
+                    tracing::debug!(%from, %error, "a peer's TLS handshake failed");
+                    self.count("tls");
+                    return None;
+                }
+            },
+            None => (Socket::Plain(stream), None),
+        };
+        let mut transport = Transport::new(socket);
+        let handshake = match first_frame(&mut transport).await {
+            Ok(frame) => Handshake::decode(frame).map_err(|_| HandshakeError::Malformed),
+            Err(ReadError::Malformed) if wants_tls && self.tls.is_none() => {
+                Err(HandshakeError::NoTls)
+            }
+            Err(ReadError::Malformed) => Err(HandshakeError::Malformed),
+            Err(ReadError::Broken(_)) => return None,
+        };
+        let checked = handshake.and_then(|handshake| {
+            let checked = self.check(&handshake, presented.as_deref(), from)?;
+            let slot = Arc::clone(&self.connections).try_acquire_owned();
+            transport.occupy(slot.map_err(|_| HandshakeError::Busy)?);
+            Ok(checked)
+        });
+        match checked {
+            Ok((peer, purpose)) => self.welcome(transport, peer, purpose).await,
+            Err(error) => {
+                tracing::debug!(%from, %error, "a peer connection is refused");
+                self.count(error.label());
+                let body = Some(AnswerBody::Refused(error.to_string()));
+                let sent = send_first_frame(&mut transport, &Answer { body }).await;
+                if sent.is_ok() && error == HandshakeError::NoTls {
+                    // A close with an unread ClientHello would reset the connection and discard the answer.
+                    let mut unread = transport.take(limits::PEER_HANDSHAKE_BYTES as u64);
+                    drop(unread.read_to_end(&mut Vec::new()).await);
+                }
+                None
+            }
+        }
+    }
+
+    fn check(
+        &self,
+        handshake: &Handshake,
+        presented: Presented<'_>,
+        from: SocketAddr,
+    ) -> Result<(PeerIdentity, Purpose), HandshakeError> {
+        let mut peer = identity::read(&self.me, handshake)?;
+        let purpose = Purpose::from_number(handshake.purpose).ok_or(HandshakeError::Malformed)?;
+        match &self.me.trust {
+            Some(trust) => {
+                let bundle = &trust.current().bundle;
+                admission::admit(bundle, presented, purpose, &mut peer, clock::calendar())?;
+            }
+            None if methods::proof(purpose) == Proof::Certificate => {}
+            None => return Err(HandshakeError::NoTls),
+        }
+        let roles = peer.roles;
+        let not_allowed = HandshakeError::NotAllowed { roles, purpose };
+        if !methods::allows(purpose, roles, self.me.roles) {
+            return Err(not_allowed);
+        }
+        if roles.master && peer.raft.is_none() {
+            return Err(HandshakeError::Malformed);
+        }
+        let mut policy = self.policy.clone();
+        if presented.is_some() {
+            // TLS replaces the restriction to loopback.
+            policy.reach = Reach::Insecure;
+        }
+        let caller = Caller {
+            grant: None,
+            principal: None,
+            from,
+        };
+        match policy.authorize(&caller, Action::Connect(purpose), Object::Everything) {
+            Ok(()) => Ok((peer, purpose)),
+            Err(_) => Err(not_allowed),
+        }
+    }
+
+    async fn welcome(
+        &self,
+        mut transport: Transport,
+        peer: PeerIdentity,
+        purpose: Purpose,
+    ) -> Option<Connection> {
+        let body = Some(AnswerBody::Welcome(self.me.handshake(purpose)));
+        let sent = send_first_frame(&mut transport, &Answer { body }).await;
+        sent.ok()?;
+        let frame_bytes = match peer.is_verified || methods::proof(purpose) == Proof::Certificate {
+            true => limits::PEER_FRAME_BYTES,
+            false => limits::PEER_UNVERIFIED_FRAME_BYTES,
+        };
+        Connection::new(transport, peer, purpose, frame_bytes).ok()
+    }
+
+    /// Arranges for an accepted connection to end when its peer loses the right to it. A peer without any identity
+    /// keeps its handshake slot, and has a time limit.
+    pub fn supervise(&self, connection: &Connection, mut slot: Slot) -> Option<Slot> {
+        if methods::proof(connection.purpose) == Proof::JoinToken {
+            connection.revoke_when(async move {
+                let _elapsed = tokio::time::timeout(limits::PEER_ENROLL, slot.displaced()).await;
+                "the enrollment took too long"
+            });
+            return None;
+        }
+        if let Some(trust) = &self.me.trust {
+            let revocation = admission::revocation(trust, &connection.peer);
+            let gets_notice = methods::proof(connection.purpose) == Proof::KnownKey;
+            connection.revoke_when(async move {
+                let reason = revocation.await;
+                if gets_notice {
+                    tokio::time::sleep(limits::PEER_EVICTION_NOTICE).await;
+                }
+                reason
             });
         }
-        None => return Err(refused(HandshakeError::Malformed)),
-    };
-    let peer = identity::read(me, &welcome).map_err(refused)?;
-    if !methods::allows(purpose, me.roles, peer.roles) {
-        return Err(refused(HandshakeError::NotAllowed {
-            roles: peer.roles,
-            purpose,
-        }));
+        Some(slot)
     }
-    Ok(Connection::new(stream, peer, purpose, None))
 }
 
-/// The first frame of a side; it is short, and nothing follows it before the answer.
-async fn first_frame(stream: &mut TcpStream) -> Result<bytes::Bytes, ReadError> {
+/// The dialer's first frame. It is short, and nothing may follow it before the answer.
+async fn first_frame(transport: &mut Transport) -> Result<Bytes, ReadError> {
     let mut buffer = BytesMut::new();
-    let frame = next_frame(stream, &mut buffer, limits::PEER_HANDSHAKE_BYTES).await?;
+    let frame = next_frame(transport, &mut buffer, limits::PEER_HANDSHAKE_BYTES).await?;
     if !buffer.is_empty() {
         return Err(ReadError::Malformed);
     }
     frame.ok_or_else(|| ReadError::Broken(io::ErrorKind::UnexpectedEof.into()))
-}
-
-/// Counters of what was refused.
-pub struct Refusals(Vec<(&'static str, Counter)>);
-
-impl std::fmt::Debug for Refusals {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Refusals")
-    }
-}
-
-impl Refusals {
-    /// Looks every handle up once.
-    pub fn new() -> Refusals {
-        let handle = |label: &&'static str| (*label, counter(&catalogue::PEER_REFUSED, &[label]));
-        Refusals(HandshakeError::LABELS.iter().map(handle).collect())
-    }
-
-    /// Counts one.
-    pub fn count(&self, label: &'static str) {
-        let of = self.0.iter().find(|(known, _)| *known == label);
-        of.expect("every label is listed").1.increment(1);
-    }
-}
-
-impl Default for Refusals {
-    fn default() -> Refusals {
-        Refusals::new()
-    }
-}
-
-/// Answers a connection that somebody opened; `None` if it is not to be used.
-pub async fn accept(
-    me: &Identity,
-    policy: &Policy,
-    refusals: &Refusals,
-    places: &Arc<Semaphore>,
-    mut stream: TcpStream,
-) -> Option<Connection> {
-    let from = stream.peer_addr().ok()?;
-    crate::connection::prepare(&stream).ok()?;
-    let handshake =
-        match tokio::time::timeout(limits::PEER_HANDSHAKE, first_frame(&mut stream)).await {
-            Ok(Ok(frame)) => Handshake::decode(frame).map_err(|_| HandshakeError::Malformed),
-            Ok(Err(ReadError::Malformed)) => Err(HandshakeError::Malformed),
-            Ok(Err(ReadError::Broken(_))) => return None,
-            Err(_) => {
-                refusals.count("timeout");
-                return None;
-            }
-        };
-    let caller = Caller {
-        grant: None,
-        principal: None,
-        from,
-    };
-    let checked = handshake.and_then(|handshake| {
-        let (peer, purpose) = check(me, policy, &caller, &handshake)?;
-        let place = Arc::clone(places).try_acquire_owned();
-        Ok((peer, purpose, place.map_err(|_| HandshakeError::Busy)?))
-    });
-    let mut out = BytesMut::new();
-    let body = match &checked {
-        Ok((_, purpose, _)) => AnswerBody::Welcome(me.handshake(*purpose)),
-        Err(error) => {
-            tracing::debug!(%from, %error, "a peer connection is refused");
-            refusals.count(error.label());
-            AnswerBody::Refused(error.to_string())
-        }
-    };
-    put(&mut out, &Answer { body: Some(body) });
-    let sent = tokio::time::timeout(limits::PEER_HANDSHAKE, stream.write_all(&out)).await;
-    match (checked, sent) {
-        (Ok((peer, purpose, place)), Ok(Ok(()))) => {
-            Some(Connection::new(stream, peer, purpose, Some(place)))
-        }
-        _ => None,
-    }
-}
-
-fn check(
-    me: &Identity,
-    policy: &Policy,
-    caller: &Caller,
-    handshake: &Handshake,
-) -> Result<(PeerIdentity, Purpose), HandshakeError> {
-    let peer = identity::read(me, handshake)?;
-    let purpose = Purpose::from_number(handshake.purpose).ok_or(HandshakeError::Malformed)?;
-    let not_allowed = HandshakeError::NotAllowed {
-        roles: peer.roles,
-        purpose,
-    };
-    if !methods::allows(purpose, peer.roles, me.roles) {
-        return Err(not_allowed);
-    }
-    if peer.roles.master && peer.raft.is_none() {
-        return Err(HandshakeError::Malformed);
-    }
-    match policy.authorize(caller, Action::Connect(purpose), Object::Everything) {
-        Ok(()) => Ok((peer, purpose)),
-        Err(_) => Err(not_allowed),
-    }
 }

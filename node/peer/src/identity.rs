@@ -79,8 +79,8 @@ pub struct PeerIdentity {
     pub protocol: Protocol,
     /// The certificate whose key it proved to hold. `None` on a plain connection and for [`Purpose::Enroll`].
     pub certificate: Option<CertificateInfo>,
-    /// Whether that certificate is unexpired and signed by a trusted CA. Only [`Purpose::Trust`] admits one that is
-    /// not, and its service must then compare the key with the node's record.
+    /// Whether that certificate is unexpired, signed by a trusted CA and not evicted. Only [`Purpose::Trust`] admits
+    /// one that is not, and its service must then check the node's record.
     pub is_verified: bool,
 }
 
@@ -121,6 +121,48 @@ pub enum HandshakeError {
     /// Too many connections are open already.
     #[error("this node has too many peer connections open")]
     Busy,
+    /// One side has no TLS, and the other requires it.
+    #[error(
+        "the cluster requires TLS; run `shoal cluster join` on the dialling node, which sets `tls = true`"
+    )]
+    TlsRequired,
+    /// The dialer uses TLS, and the listener does not.
+    #[error(
+        "the peer port does not use TLS; check the address, and that the master has `tls = true`"
+    )]
+    NoTls,
+    /// The dialer presented no certificate.
+    #[error("this connection needs a node certificate; run `shoal cluster join`")]
+    NoCertificate,
+    /// The chain does not lead to a trusted CA.
+    #[error(
+        "the certificate is not from a CA that this cluster trusts; check that both nodes joined the same cluster"
+    )]
+    Untrusted,
+    /// The chain does not lead to the pinned CA.
+    #[error(
+        "its certificate is not from the CA that the join token pins; use a current token of this cluster"
+    )]
+    OtherPin,
+    /// The certificate has expired, or its CA is retired.
+    #[error("the certificate has expired or its CA is retired; the node renews it automatically")]
+    Outdated,
+    /// The bundle lists the node.
+    #[error("node {0} was evicted from the cluster; reset it and join it again")]
+    Evicted(NodeId),
+    /// The listener's certificate lacks the master role.
+    #[error("its certificate is for node {0}, which is not a master")]
+    NoMaster(NodeId),
+    /// The handshake claims more than the certificate grants.
+    #[error(
+        "the certificate is for node {node} with the roles {roles}, which the handshake contradicts; a `tls` directory works only in the data directory that joined"
+    )]
+    Mismatch {
+        /// The node in the certificate.
+        node: NodeId,
+        /// The roles in the certificate.
+        roles: NodeRoles,
+    },
 }
 
 impl HandshakeError {
@@ -132,6 +174,13 @@ impl HandshakeError {
             HandshakeError::OtherCluster { .. } => "other_cluster",
             HandshakeError::NotAllowed { .. } => "not_allowed",
             HandshakeError::Busy => "busy",
+            HandshakeError::TlsRequired => "tls_required",
+            HandshakeError::NoTls => "no_tls",
+            HandshakeError::NoCertificate => "no_certificate",
+            HandshakeError::Untrusted | HandshakeError::OtherPin => "untrusted",
+            HandshakeError::Outdated => "outdated",
+            HandshakeError::Evicted(_) => "evicted",
+            HandshakeError::NoMaster(_) | HandshakeError::Mismatch { .. } => "mismatch",
         }
     }
 
@@ -143,6 +192,15 @@ impl HandshakeError {
         "not_allowed",
         "busy",
         "timeout",
+        "displaced",
+        "tls",
+        "tls_required",
+        "no_tls",
+        "no_certificate",
+        "untrusted",
+        "outdated",
+        "evicted",
+        "mismatch",
     ];
 }
 
@@ -273,7 +331,10 @@ pub mod tests {
 
         me.level.raise(shoal_api::FormatLevel(2));
         for purpose in Purpose::ALL {
-            let of_agents = matches!(purpose, Purpose::Session | Purpose::Tunnel);
+            let of_agents = !matches!(
+                purpose,
+                Purpose::Raft | Purpose::Forward | Purpose::Bootstrap
+            );
             assert_eq!(negotiate(purpose, 1), of_agents.then_some(1), "{purpose}");
             assert_eq!(
                 me.handshake(purpose).protocol_min == 1,

@@ -1,4 +1,5 @@
-//! The peer port: Raft, forwarding and agent sessions between nodes, behind one handshake.
+//! The peer port: Raft, forwarding and agent sessions between nodes, behind one handshake and,
+//! in a TLS cluster, mutual TLS.
 //!
 //! What deliberately does not live here: the meaning of payloads, and any decision that rests on
 //! them. A connection is accepted, refused or broken; that is all.
@@ -6,7 +7,10 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod admission;
+mod chain;
 mod connection;
+mod dialer;
 mod frame;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -17,10 +21,13 @@ pub mod limits;
 mod link;
 mod listener;
 mod methods;
+mod slots;
+mod tls;
+mod transport;
 pub mod tunnel;
 
 pub use connection::{Connection, FrameReader, FrameWriter, ReadError, Stream};
-pub use handshake::{DialError, dial};
+pub use dialer::{DialError, dial, dial_enroll};
 pub use identity::{HandshakeError, Identity, PeerIdentity};
 pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};

@@ -4,8 +4,19 @@ use std::time::Duration;
 
 pub(crate) use shoal_host::limits::{ACCEPT_PAUSE, TCP_UNREAD};
 
-/// Connections whose handshake is not done. The accept loop waits when full.
-pub const PEER_HANDSHAKES: usize = 256;
+/// Connections in their handshake or enrolling, and at most a quarter of the file descriptors. Full: the oldest one
+/// of the address that has the most is closed and counted.
+pub const PEER_HANDSHAKES: usize = 1024;
+/// How long such a connection is safe from being closed for a newer one. The accept loop waits meanwhile.
+pub const PEER_HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
+/// How long a machine without a certificate may stay connected to enroll. Longer: closed.
+pub const PEER_ENROLL: Duration = Duration::from_secs(30);
+/// How long the trust connection of an evicted node stays open, so that the master can report the eviction.
+pub const PEER_EVICTION_NOTICE: Duration = Duration::from_secs(2);
+/// Bytes in one frame from a peer without a valid certificate, which enrolls or renews. More: the connection is closed.
+pub const PEER_UNVERIFIED_FRAME_BYTES: usize = 32 * 1024;
+/// Bytes that a TLS connection between masters reads from the kernel at once.
+pub const PEER_TLS_READ_BYTES: usize = 64 * 1024;
 /// Connections that others may have open. More: refused and counted. Ours: every agent of a large
 /// cluster on one master, once the others are gone.
 pub const PEER_CONNECTIONS: usize = 20_000;

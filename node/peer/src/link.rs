@@ -17,7 +17,7 @@ use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::sync::{Notify, mpsc};
 
 use crate::connection::Connection;
-use crate::handshake::dial;
+use crate::dialer::dial;
 use crate::identity::Identity;
 use crate::limits;
 

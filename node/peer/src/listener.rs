@@ -1,16 +1,19 @@
 //! The accept loop of the peer port.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use shoal_auth::authorize::Policy;
+use shoal_host::descriptors;
 use shoal_host::stop::Stop;
-use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 
 use crate::connection::Connection;
-use crate::handshake::{Refusals, accept};
+use crate::handshake::Acceptor;
 use crate::identity::Identity;
 use crate::limits;
+use crate::slots::{Slot, Slots};
 
 /// Accepts until `stop` is set, and hands connections on whose handshake is done.
 ///
@@ -23,31 +26,49 @@ pub async fn serve(
     accepted: mpsc::Sender<Connection>,
     mut stop: Stop,
 ) {
-    let room = Arc::new(Semaphore::new(limits::PEER_HANDSHAKES));
-    let places = Arc::new(Semaphore::new(limits::PEER_CONNECTIONS));
-    let refusals = Arc::new(Refusals::new());
-    loop {
-        let permit = Arc::clone(&room).acquire_owned().await;
-        let permit = permit.expect("the semaphore is never closed");
-        let stream = tokio::select! {
-            result = listener.accept() => match result {
-                Ok((stream, _)) => stream,
+    let acceptor = match Acceptor::new(me, policy) {
+        Ok(acceptor) => Arc::new(acceptor),
+        Err(error) => return tracing::error!(%error, "cannot use the node's key on the peer port"),
+    };
+    let mut slots = Slots::new(limits::PEER_HANDSHAKES.min(descriptors::limit() / 4));
+    let accepting = async {
+        loop {
+            match listener.accept().await {
+                Ok((stream, from)) => {
+                    let slot = slots.take(from.ip()).await;
+                    let (acceptor, accepted) = (Arc::clone(&acceptor), accepted.clone());
+                    tokio::spawn(admit(acceptor, stream, from, slot, accepted));
+                }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a peer connection");
                     tokio::time::sleep(limits::ACCEPT_PAUSE).await;
-                    continue;
                 }
-            },
-            () = stop.wanted() => return,
-        };
-        let (me, refusals, accepted) = (me.clone(), Arc::clone(&refusals), accepted.clone());
-        let (places, policy) = (Arc::clone(&places), policy.clone());
-        tokio::spawn(async move {
-            if let Some(connection) = accept(&me, &policy, &refusals, &places, stream).await {
-                // An error means that the node is ending; the connection ends with it.
-                drop(accepted.send(connection).await);
             }
-            drop(permit);
-        });
+        }
+    };
+    tokio::select! {
+        () = accepting => {}
+        () = stop.wanted() => {}
     }
+}
+
+async fn admit(
+    acceptor: Arc<Acceptor>,
+    stream: TcpStream,
+    from: SocketAddr,
+    mut slot: Slot,
+    accepted: mpsc::Sender<Connection>,
+) {
+    let handshake = tokio::time::timeout(limits::PEER_HANDSHAKE, acceptor.accept(stream, from));
+    let connection = tokio::select! {
+        result = handshake => match result {
+            Ok(Some(connection)) => connection,
+            Ok(None) => return,
+            Err(_) => return acceptor.count("timeout"),
+        },
+        () = slot.displaced() => return acceptor.count("displaced"),
+    };
+    let _slot = acceptor.supervise(&connection, slot);
+    // An error means that the node is stopping, which closes the connection.
+    drop(accepted.send(connection).await);
 }

@@ -1,102 +1,84 @@
-//! Which role may open which kind of connection to which role: one table, asked at each handshake.
+//! The access table of the peer port: for each purpose, the role that may dial and what it must prove.
+//! Only masters listen.
 
 use shoal_auth::purpose::Purpose;
 use shoal_host::roles::NodeRoles;
 
-/// A line of the table.
-struct Rule {
-    purpose: Purpose,
-    /// Whether a node that is this may dial.
-    dials: fn(NodeRoles) -> bool,
-    /// Whether a node that is this may be dialled.
-    listens: fn(NodeRoles) -> bool,
+/// The role that a dialer needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Dialer {
+    Master,
+    Agent,
+    Any,
 }
 
-fn master(roles: NodeRoles) -> bool {
-    roles.master
+/// What a dialer must prove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// An unexpired certificate from a trusted CA. Nothing, in a cluster that does not enforce TLS.
+    Certificate,
+    /// The same, and TLS is always required.
+    CertificateAlways,
+    /// TLS with any certificate that the cluster has issued. The service checks the key and the eviction in the
+    /// node's record.
+    KnownKey,
+    /// TLS without a certificate. The service checks a join token.
+    JoinToken,
 }
 
-fn agent(roles: NodeRoles) -> bool {
-    roles.agent
+fn rule(purpose: Purpose) -> (Dialer, Proof) {
+    match purpose {
+        Purpose::Raft | Purpose::Forward | Purpose::Bootstrap => {
+            (Dialer::Master, Proof::Certificate)
+        }
+        Purpose::Session | Purpose::Tunnel => (Dialer::Agent, Proof::Certificate),
+        Purpose::Secrets => (Dialer::Agent, Proof::CertificateAlways),
+        Purpose::Trust => (Dialer::Any, Proof::KnownKey),
+        Purpose::Enroll => (Dialer::Any, Proof::JoinToken),
+    }
 }
 
-fn any(_: NodeRoles) -> bool {
-    true
-}
-
-const TABLE: [Rule; 8] = [
-    Rule {
-        purpose: Purpose::Raft,
-        dials: master,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Forward,
-        dials: master,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Session,
-        dials: agent,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Bootstrap,
-        dials: master,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Tunnel,
-        dials: agent,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Enroll,
-        dials: any,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Trust,
-        dials: any,
-        listens: master,
-    },
-    Rule {
-        purpose: Purpose::Secrets,
-        dials: agent,
-        listens: master,
-    },
-];
-
-/// Whether the table allows it.
+/// Whether nodes with these roles may have a connection for a purpose.
 pub fn allows(purpose: Purpose, dialer: NodeRoles, listener: NodeRoles) -> bool {
-    TABLE
-        .iter()
-        .any(|rule| rule.purpose == purpose && (rule.dials)(dialer) && (rule.listens)(listener))
+    let has_role = match rule(purpose).0 {
+        Dialer::Master => dialer.master,
+        Dialer::Agent => dialer.agent,
+        Dialer::Any => true,
+    };
+    has_role && listener.master
+}
+
+/// What the dialer must prove for a purpose.
+pub fn proof(purpose: Purpose) -> Proof {
+    rule(purpose).1
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// The matrix in `tests::tls` is generated from the table, so this pins the table itself.
     #[test]
-    fn every_purpose_has_one_line() {
+    fn each_role_opens_only_its_purposes() {
+        let master = NodeRoles::from_bits(1);
+        let open = |bits| {
+            let all = Purpose::ALL.into_iter();
+            let allowed = all.filter(|it| allows(*it, NodeRoles::from_bits(bits), master));
+            allowed.map(Purpose::label).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(open(0), "enroll trust");
+        assert_eq!(open(1), "raft forward bootstrap enroll trust");
+        assert_eq!(open(2), "session tunnel enroll trust secrets");
         for purpose in Purpose::ALL {
-            assert_eq!(
-                TABLE.iter().filter(|rule| rule.purpose == purpose).count(),
-                1
-            );
+            let (both, agent) = (NodeRoles::from_bits(3), NodeRoles::from_bits(2));
+            assert!(!allows(purpose, both, agent), "{purpose}");
         }
-    }
-
-    #[test]
-    fn agents_open_sessions_and_tunnels_only() {
-        let (master, agent) = (NodeRoles::from_bits(1), NodeRoles::from_bits(2));
-        for purpose in Purpose::ALL {
-            let of_agents = matches!(purpose, Purpose::Session | Purpose::Tunnel);
-            assert_eq!(allows(purpose, agent, master), of_agents);
-            assert_eq!(allows(purpose, master, master), !of_agents);
-            assert!(!allows(purpose, master, agent));
-            assert!(!allows(purpose, NodeRoles::default(), master));
-        }
+        let with = |wanted| -> Vec<Purpose> {
+            let all = Purpose::ALL.into_iter();
+            all.filter(|it| proof(*it) == wanted).collect()
+        };
+        assert_eq!(with(Proof::JoinToken), [Purpose::Enroll]);
+        assert_eq!(with(Proof::KnownKey), [Purpose::Trust]);
+        assert_eq!(with(Proof::CertificateAlways), [Purpose::Secrets]);
     }
 }

@@ -1,5 +1,7 @@
 //! The peer port over real sockets.
 
+mod tls;
+
 use bytes::Bytes;
 use shoal_api::RaftId;
 use shoal_api::agent::HostPort;
