@@ -86,7 +86,9 @@ impl Master {
                 self.submit(LedgerCommand::Offers(command), Waiter::Fact);
                 self.outputs.push_back(Output::CloseSession(conn));
             }
-            AgentMessage::FilePiece { request, piece } => self.file_piece(request, piece),
+            AgentMessage::FilePiece { request, piece } => {
+                self.file_piece_from(agent, request, piece)
+            }
             AgentMessage::Words(words) => self.say_to_framework(Via::Here, agent, words),
             AgentMessage::VolumeTrashed(volume) => self.volume_trashed(agent, volume),
             // It is repeated with every answer to a ping.

@@ -117,8 +117,21 @@ impl Master {
         }
     }
 
+    /// An agent sent a piece. It counts only if the request is for that agent.
+    pub(crate) fn file_piece_from(
+        &mut self,
+        agent: AgentId,
+        number: u64,
+        piece: Result<FilePiece, FileError>,
+    ) {
+        let wanted = self.files.wanted.get(&number);
+        if wanted.is_some_and(|wanted| wanted.agent == agent) {
+            self.file_piece(number, piece);
+        }
+    }
+
     /// A piece arrived from the agent, or the word that there is none.
-    pub(crate) fn file_piece(&mut self, number: u64, piece: Result<FilePiece, FileError>) {
+    fn file_piece(&mut self, number: u64, piece: Result<FilePiece, FileError>) {
         if let Some(wanted) = self.files.wanted.remove(&number) {
             self.hand_over(wanted.asker, piece);
         }

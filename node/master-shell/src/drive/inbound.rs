@@ -4,16 +4,18 @@
 use bytes::Bytes;
 use metrics::Counter;
 use shoal_api::limits as words;
-use shoal_api::session::{AgentMessage, MasterMessage};
+use shoal_api::session::{AgentMessage, MasterMessage, SessionRefusal};
 use shoal_auth::purpose::Purpose;
 use shoal_failpoint::{Point, pass};
 use shoal_ledger::hash::append_postcard;
 use shoal_master::{Conn, LedgerMessage, PeerMessage};
 use shoal_peer::{Connection, FrameReader, FrameWriter, LinkEvent};
+use shoal_pki::NodeIdentity;
 use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use super::hello;
 use super::mailbox::{Inbound, Mail, Mailbox, connection};
 use super::tunnels::Tunnels;
 use crate::limits;
@@ -146,7 +148,8 @@ async fn write_all(mut writer: FrameWriter, mut waiting: mpsc::Receiver<Bytes>) 
 
 async fn session(open: Connection, mailbox: Mailbox) {
     let protocol = open.peer.protocol;
-    let Connection { reader, writer, .. } = open;
+    let certified = open.peer.certificate.map(|info| info.identity);
+    let (reader, mut writer) = (open.reader, open.writer);
     let conn = mailbox.conn();
     let (out, inbound) = connection(limits::AGENT_MESSAGES);
     if !mailbox
@@ -159,26 +162,47 @@ async fn session(open: Connection, mailbox: Mailbox) {
     {
         return;
     }
-    tokio::select! {
-        () = read_session(reader, conn, &mailbox) => {}
-        () = write_session(writer, inbound) => {}
-    }
+    let refusal = tokio::select! {
+        refusal = read_session(reader, certified.as_ref(), conn, &mailbox) => refusal,
+        () = write_session(&mut writer, inbound) => None,
+    };
     mailbox.send(Mail::SessionClosed(conn)).await;
+    if let Some(why) = refusal {
+        tracing::warn!(node = %open.peer.node, why, "an agent's hello contradicts its certificate");
+        counter(&catalogue::PEER_REVOKED, &["hello"]).increment(1);
+        let mut bytes = Vec::new();
+        let message = MasterMessage::Refused(SessionRefusal::Invalid(why.into()));
+        append_postcard(&message, &mut bytes);
+        let mut payloads = vec![bytes.into()];
+        drop(tokio::time::timeout(limits::PEER_HANDSHAKE, writer.write(&mut payloads)).await);
+    }
 }
 
-async fn read_session(mut reader: FrameReader, conn: Conn, mailbox: &Mailbox) {
+/// Reads until the session ends. Returns why a hello is refused, if one is.
+async fn read_session(
+    mut reader: FrameReader,
+    certified: Option<&NodeIdentity>,
+    conn: Conn,
+    mailbox: &Mailbox,
+) -> Option<String> {
     while let Ok(Some(payload)) = reader.next().await {
         let Ok(message) = postcard::from_bytes::<AgentMessage>(&payload) else {
             malformed().increment(1);
-            return;
+            break;
         };
+        if let (AgentMessage::Hello(hello), Some(certified)) = (&message, certified)
+            && let Err(why) = hello::check(&hello.info, certified)
+        {
+            return Some(why);
+        }
         if !mailbox.send(Mail::Session { conn, message }).await {
-            return;
+            break;
         }
     }
+    None
 }
 
-async fn write_session(mut writer: FrameWriter, mut inbound: Inbound<MasterMessage>) {
+async fn write_session(writer: &mut FrameWriter, mut inbound: Inbound<MasterMessage>) {
     let mut batch = Vec::new();
     let mut payloads = Vec::new();
     let give_up = inbound.give_up();

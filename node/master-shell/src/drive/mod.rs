@@ -9,6 +9,7 @@ mod disk;
 mod export;
 mod feed;
 mod founding;
+pub mod hello;
 mod hold;
 mod inbound;
 mod level;

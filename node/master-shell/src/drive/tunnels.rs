@@ -13,8 +13,9 @@ use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use shoal_api::session::Tunnel;
-use shoal_api::{AgentId, HostPort};
+use shoal_api::{AgentId, HostPort, NodeId};
 use shoal_host::entropy;
+use shoal_master::Answer;
 use shoal_peer::{Connection, Stream};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -42,7 +43,10 @@ pub trait RequestBody: Body<Data: Send, Error: Error + Send + Sync> + Send + 'st
 impl<B: Body<Data: Send, Error: Error + Send + Sync> + Send + 'static> RequestBody for B {}
 
 /// Those who wait for a connection, by the number that it has to say.
-type Waiting = BTreeMap<u128, oneshot::Sender<Stream>>;
+type Waiting = BTreeMap<u128, oneshot::Sender<Arrival>>;
+
+/// A connection, and the node in its certificate if it has one.
+type Arrival = (Stream, Option<NodeId>);
 
 /// The tunnels of one master. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -70,9 +74,11 @@ impl Tunnels {
         };
         let number = <[u8; 16]>::try_from(&number[..]).map(u128::from_be_bytes);
         let waits = number.ok().and_then(|number| self.lock().remove(&number));
+        let certificate = connection.peer.certificate.as_ref();
+        let node = certificate.map(|info| info.identity.node);
         if let (Some(waits), Ok(stream)) = (waits, connection.into_stream()) {
             // Who has given up closes it by this.
-            drop(waits.send(stream));
+            drop(waits.send((stream, node)));
         }
     }
 
@@ -121,7 +127,13 @@ impl Tunnels {
             let told = shoal_master::Request::OpenTunnel { agent, tunnel };
             // What counts is that the agent comes.
             let _told = master.ask(told).await;
-            if let Ok(Ok(stream)) = timeout(limits::TUNNEL_AGAIN, &mut stream).await {
+            if let Ok(Ok((stream, node))) = timeout(limits::TUNNEL_AGAIN, &mut stream).await {
+                if let Some(node) = node
+                    && !runs_on(master, agent, node).await
+                {
+                    tracing::warn!(%agent, %node, "another node answered for an agent");
+                    break;
+                }
                 return converse(stream)
                     .await
                     .map_err(|error| Unreached::Broken(agent, error));
@@ -129,6 +141,12 @@ impl Tunnels {
         }
         Err(Unreached::Silent(agent))
     }
+}
+
+/// Whether the ledger has this agent on this node.
+async fn runs_on(master: &Mailbox, agent: AgentId, node: NodeId) -> bool {
+    let answer = master.ask(shoal_master::Request::ReadStale).await;
+    matches!(answer, Answer::State(view) if view.state.offers.agent_of(node) == Some(agent))
 }
 
 /// Speaks HTTP on a stream until either side has had enough.

@@ -51,6 +51,15 @@ fn who_reads_a_file_is_answered_though_the_master_between_dies() {
         request: read.request,
         piece: Ok(piece.clone()),
     };
+    // Another agent cannot answer in its place.
+    let conn = cluster.agent(leader, 101);
+    cluster.run(Duration::from_secs(1));
+    let forged = Input::Session {
+        conn,
+        message: message.clone(),
+    };
+    cluster.step(leader, forged);
+    assert!(!cluster.answers.contains_key(&ask));
     cluster.step(
         leader,
         Input::Session {

@@ -546,6 +546,29 @@ fn run_of_three() -> Request {
 }
 
 #[test]
+fn an_agent_cannot_report_the_task_of_another() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(5));
+    let leader = cluster.leader();
+    let stage = Stage::set(&mut cluster, leader);
+    let accept = stage.accept(stage.offer.id);
+    assert!(matches!(cluster.ask(leader, accept), Answer::Done));
+    let mut sent = cluster.to_agents.iter();
+    let key = sent.find_map(|(_, _, message)| match message {
+        MasterMessage::Launch { assignment, .. } => Some(assignment.key.clone()),
+        _ => None,
+    });
+    let (key, conn) = (key.unwrap(), cluster.agent(leader, 101));
+    cluster.run(Duration::from_secs(1));
+    let message = AgentMessage::Update(cluster.status(&key, 1, TaskState::Failed));
+    cluster.step(leader, Input::Session { conn, message });
+    cluster.run(Duration::from_millis(50));
+    let is_update = |(_, _, notice): &(_, _, Notice)| matches!(notice, Notice::Update(_));
+    assert!(!cluster.notices.iter().any(is_update));
+    stage.report(&mut cluster, &key, 1, TaskState::Running);
+}
+
+#[test]
 fn a_run_is_refused_until_the_cluster_is_founded() {
     let mut cluster = Cluster::new(1);
     let answer = cluster.ask(RaftId(1), run_of_three());
