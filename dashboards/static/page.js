@@ -43,7 +43,7 @@ function link(path, text) {
 // A link to another node, if its address looks like one.
 function node(address) {
   const text = String(address ?? "-");
-  return /^[\w.\-:[\]]+:\d+$/.test(text) ? link(`http://${text}/`, text) : text;
+  return /^[\w.\-:[\]]+:\d+$/.test(text) ? link(`//${text}/`, text) : text;
 }
 
 // `cpus:4;mem:1024;ports:[1-2]` as numbers by name; ranges are left out.

@@ -172,7 +172,7 @@ async fn of_master(
             let reader = sandboxes::Reader::new(api, caller, master);
             reader.answer(which, asked).await
         }
-        Endpoint::Redirect => v0::redirect(api),
+        Endpoint::Redirect => v0::redirect(api, &request),
         Endpoint::Chronos(which) => chronos::answer(api, caller, master, which, request).await,
         Endpoint::Marathon(which) => marathon::answer(api, caller, master, which, request).await,
         Endpoint::Page(_)

@@ -64,6 +64,11 @@ pub trait Surroundings {
 
     /// The address at which a task on that agent can be reached, if it is known.
     fn address_of(&self, agent: &AgentId) -> Option<IpAddr>;
+
+    /// The URL scheme of the agents' APIs.
+    fn scheme(&self) -> &'static str {
+        "http"
+    }
 }
 
 /// A notice as a record, with its length in front; none of what the framework is not told.
@@ -83,6 +88,7 @@ fn frame(event: &wire::Event, codec: Codec) -> Bytes {
 
 /// A notice as a message; none of what the framework is not told.
 pub fn event(notice: &Notice, dialect: Dialect, around: &dyn Surroundings) -> Option<wire::Event> {
+    let scheme = around.scheme();
     Some(match notice {
         Notice::Changed(_) => return None,
         Notice::Subscribed { framework } => subscribed(framework, around.master()),
@@ -93,7 +99,13 @@ pub fn event(notice: &Notice, dialect: Dialect, around: &dyn Surroundings) -> Op
                     .iter()
                     .map(|made| v1::Offer {
                         executor_ids: made.executors.iter().map(executor_id).collect(),
-                        ..offer(&made.offer, &made.agent, made.unavailability, dialect)
+                        ..offer(
+                            &made.offer,
+                            &made.agent,
+                            made.unavailability,
+                            dialect,
+                            scheme,
+                        )
                     })
                     .collect(),
             }),
@@ -109,7 +121,7 @@ pub fn event(notice: &Notice, dialect: Dialect, around: &dyn Surroundings) -> Op
         },
         Notice::InverseOffers(offers) => wire::Event {
             inverse_offers: Some(event::InverseOffers {
-                inverse_offers: offers.iter().map(inverse_offer).collect(),
+                inverse_offers: offers.iter().map(|it| inverse_offer(it, scheme)).collect(),
             }),
             ..of(Type::InverseOffers)
         },
@@ -245,6 +257,7 @@ pub fn offer(
     agent: &AgentInfo,
     unavailability: Option<Unavailability>,
     dialect: Dialect,
+    scheme: &str,
 ) -> v1::Offer {
     let role = offer.role.as_str();
     v1::Offer {
@@ -256,7 +269,7 @@ pub fn offer(
         }),
         agent_id: Some(agent_id(&offer.agent)),
         hostname: Some(agent.http.host.to_string()),
-        url: Some(url(&agent.http)),
+        url: Some(url(scheme, &agent.http)),
         resources: resources::to_wire(&offer.resources, role, dialect),
         attributes: attributes(agent),
         domain: agent.domain().map(master::domain),
@@ -271,12 +284,12 @@ pub fn offer(
 }
 
 /// An inverse offer as a message.
-pub fn inverse_offer(offer: &InverseOffer) -> v1::InverseOffer {
+pub fn inverse_offer(offer: &InverseOffer, scheme: &str) -> v1::InverseOffer {
     v1::InverseOffer {
         id: Some(v1::OfferId {
             value: Some(offer.id.to_string()),
         }),
-        url: Some(url(&offer.http)),
+        url: Some(url(scheme, &offer.http)),
         framework_id: Some(v1::FrameworkId {
             value: Some(offer.framework.to_string()),
         }),
@@ -287,9 +300,9 @@ pub fn inverse_offer(offer: &InverseOffer) -> v1::InverseOffer {
 }
 
 /// Where an agent's API is.
-fn url(http: &HostPort) -> v1::Url {
+fn url(scheme: &str, http: &HostPort) -> v1::Url {
     v1::Url {
-        scheme: Some("http".to_owned()),
+        scheme: Some(scheme.to_owned()),
         address: Some(master::address(http)),
         path: Some("/slave(1)".to_owned()),
         ..v1::Url::default()

@@ -262,6 +262,10 @@ pub trait Source {
         }
         counts
     }
+    /// The URL scheme of the agents' APIs.
+    fn scheme(&self) -> &'static str {
+        "http"
+    }
     /// One agent as it describes itself.
     fn agent_info(&self, agent: AgentId) -> Option<&AgentInfo>;
     /// All frameworks that were not removed.

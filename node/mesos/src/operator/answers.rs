@@ -121,12 +121,14 @@ fn with_offers(entry: &FrameworkEntry<'_>, source: &dyn Source) -> get_framework
     let offers = source.offers(entry.id).filter_map(|offer| {
         let agent = source.agent_info(offer.agent)?;
         let unavailability = source.unavailability(offer.agent);
-        Some(show::offer(offer, agent, unavailability))
+        Some(show::offer(offer, agent, unavailability, source.scheme()))
     });
     let inverse = source.inverse_offers(entry.id);
     get_frameworks::Framework {
         offers: offers.collect(),
-        inverse_offers: inverse.map(|offer| event::inverse_offer(&offer)).collect(),
+        inverse_offers: inverse
+            .map(|offer| event::inverse_offer(&offer, source.scheme()))
+            .collect(),
         offer_constraints: Some(constraints_to_wire(entry.constraints)),
         ..show::framework(entry)
     }

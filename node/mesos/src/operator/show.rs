@@ -160,8 +160,9 @@ pub fn offer(
     offer: &Offer,
     agent: &AgentInfo,
     unavailability: Option<Unavailability>,
+    scheme: &str,
 ) -> v1::Offer {
-    event::offer(offer, agent, unavailability, PLAIN)
+    event::offer(offer, agent, unavailability, PLAIN, scheme)
 }
 
 /// A task.

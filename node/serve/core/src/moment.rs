@@ -26,6 +26,7 @@ pub struct Moment<'a> {
     /// Tasks that ended, by framework.
     completed: BTreeMap<&'a FrameworkId, Vec<&'a CompletedTask>>,
     shown: Shown<'a>,
+    scheme: &'static str,
 }
 
 /// What is left out.
@@ -59,6 +60,7 @@ impl<'a> Moment<'a> {
             offers: &state.offers,
             completed,
             shown: Shown::Work(sight),
+            scheme: "http",
         }
     }
 
@@ -68,7 +70,14 @@ impl<'a> Moment<'a> {
             offers: &state.offers,
             completed: BTreeMap::new(),
             shown: Shown::All,
+            scheme: "http",
         }
+    }
+
+    /// Sets the scheme of the URLs in offers.
+    #[must_use]
+    pub fn with_scheme(self, scheme: &'static str) -> Moment<'a> {
+        Moment { scheme, ..self }
     }
 
     /// Single rows of this state, for whoever sees so much of them.
@@ -262,6 +271,10 @@ pub fn status(report: &Report, aware: bool) -> StatusEntry<'_> {
 }
 
 impl Source for Moment<'_> {
+    fn scheme(&self) -> &'static str {
+        self.scheme
+    }
+
     fn agents(&self) -> Entries<'_, AgentEntry<'_>> {
         Box::new(self.offers.agents().map(|(id, row)| self.agent(id, row)))
     }

@@ -70,6 +70,14 @@ pub struct Api {
 }
 
 impl Api {
+    /// The URL scheme that the HTTP ports of all nodes accept. During a migration to TLS, that is `http`.
+    pub fn scheme(&self) -> &'static str {
+        match self.trust.get() {
+            Some(trust) if !trust.current().bundle.authority.permissive => "https",
+            Some(_) | None => "http",
+        }
+    }
+
     /// For one node, whose master, if it is one, has not started.
     pub fn new(board: Arc<Board>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
         Api {

@@ -326,6 +326,7 @@ async fn carry(
                         domain: api.facts.domain.clone(),
                     },
                     addresses: addresses(&view),
+                    scheme: api.scheme(),
                 };
                 let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
                 if head.send(streamed(codec, stream, body)).is_ok() {
@@ -354,6 +355,7 @@ async fn carry(
 struct Around {
     master: Master,
     addresses: BTreeMap<AgentId, IpAddr>,
+    scheme: &'static str,
 }
 
 impl Surroundings for Around {
@@ -363,6 +365,10 @@ impl Surroundings for Around {
 
     fn address_of(&self, agent: &AgentId) -> Option<IpAddr> {
         self.addresses.get(agent).copied()
+    }
+
+    fn scheme(&self) -> &'static str {
+        self.scheme
     }
 }
 
@@ -403,6 +409,7 @@ async fn pump(
             audience = Audience::new(info, audience.codec);
         }
         learn(&notice, master, &mut around).await;
+        around.scheme = api.scheme();
         let Some(bytes) = record(&notice, audience, &around) else {
             continue;
         };

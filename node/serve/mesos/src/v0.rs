@@ -20,9 +20,19 @@ use shoal_serve_core::moment::Moment;
 use shoal_serve_core::route::Listing;
 use shoal_serve_core::state::Api;
 
-/// `/redirect`: the leader, without a path.
-pub fn redirect(api: &Api) -> Reply {
-    let location = leader(api).map(|info| HeaderValue::from_str(&format!("//{}", info.http)));
+/// `/redirect`: the leader, without a scheme or a path. A client of `plain_http` cannot reach the leader's TLS port,
+/// so it stays with this master, which answers every call for the leader.
+pub fn redirect<B>(api: &Api, request: &http::Request<B>) -> Reply {
+    let is_plain = request
+        .extensions()
+        .get::<shoal_http::server::Encrypted>()
+        .is_none();
+    let host = request.headers().get(http::header::HOST);
+    let host = host.and_then(|host| http::uri::Authority::try_from(host.as_bytes()).ok());
+    let here = host.filter(|_| is_plain && api.scheme() == "https");
+    let to =
+        leader(api).map(|info| here.map_or_else(|| info.http.to_string(), |it| it.to_string()));
+    let location = to.map(|to| HeaderValue::from_str(&format!("//{to}")));
     match location {
         Some(Ok(location)) => {
             let mut reply = reply::empty(StatusCode::TEMPORARY_REDIRECT);

@@ -79,7 +79,7 @@ pub async fn answer(
     ] {
         headers.insert(name, HeaderValue::from_static(value));
     }
-    let leader = listing::leader(api).map(|leader| format!("http://{}", leader.http));
+    let leader = listing::leader(api).map(|leader| format!("{}://{}", api.scheme(), leader.http));
     if let Some(Ok(leader)) = leader.map(|leader| HeaderValue::from_str(&leader)) {
         headers.insert(HeaderName::from_static("x-marathon-leader"), leader);
     }

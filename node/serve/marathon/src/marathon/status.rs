@@ -270,7 +270,7 @@ impl Call<'_> {
     async fn have_abdicated(&self) -> Outcome {
         let leader = listing::leader(self.api).ok_or_else(|| no_leader(self.api))?;
         let path = "/shoal/v1/quorum/transfer";
-        let asked = forward::forward(self.headers, leader.http.to_string(), path, b"{}").await;
+        let asked = forward::forward(self.api, self.headers, &leader.http, path, b"{}").await;
         let unavailable = |why: &str| Box::new(told(StatusCode::SERVICE_UNAVAILABLE, why));
         let (status, body) = asked.map_err(|failure| unavailable(&failure.error))?;
         if status == 200 {
@@ -283,7 +283,7 @@ impl Call<'_> {
 
     /// Source: 11. More keys end marathon-python.
     pub(super) fn info(&self) -> Outcome {
-        let http = self.api.board.http();
+        let (scheme, http) = (self.api.scheme(), self.api.board.http());
         let leader = listing::leader(self.api).map(|leader| leader.http.to_string());
         let document = json!({
             "name": "marathon",
@@ -301,13 +301,13 @@ impl Call<'_> {
                 "hostname": &*http.host,
                 "local_port_min": PORTS.start,
                 "local_port_max": PORTS.end,
-                "master": format!("http://{http}"),
+                "master": format!("{scheme}://{http}"),
                 "mesos_role": "*",
                 "features": [],
                 "access_control_allow_origin": [],
                 "executor": "//cmd",
                 "mesos_bridge_name": "mesos-bridge",
-                "mesos_leader_ui_url": leader.as_ref().map(|leader| format!("http://{leader}/")),
+                "mesos_leader_ui_url": leader.as_ref().map(|leader| format!("{scheme}://{leader}/")),
                 // Marathon always writes these and the ZooKeeper timeouts. Shoal has no such settings.
                 "task_lost_expunge_initial_delay": 0,
                 "task_lost_expunge_interval": 0,

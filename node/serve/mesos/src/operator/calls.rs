@@ -136,7 +136,14 @@ pub async fn answer(
     };
     if let Some(part) = of_ledger {
         let sight = api.policy.sight(caller);
-        let write = move || answers::part(part, &Moment::new(&view.state, &sight), codec);
+        let scheme = api.scheme();
+        let write = move || {
+            answers::part(
+                part,
+                &Moment::new(&view.state, &sight).with_scheme(scheme),
+                codec,
+            )
+        };
         return long(codec, aside(api, write).await);
     }
     let sight = api.policy.sight(caller);

@@ -44,7 +44,9 @@ pub async fn subscribe(api: &Arc<Api>, caller: &Caller, master: &Mailbox, codec:
     let (at, state) = (after(view.index), Arc::clone(&view.state));
     let sight = api.policy.sight(caller);
     let translator = Translator::new(&state, sight.clone());
-    let write = move || events::subscribed(&Moment::new(&view.state, &sight), codec);
+    let scheme = api.scheme();
+    let write =
+        move || events::subscribed(&Moment::new(&view.state, &sight).with_scheme(scheme), codec);
     let first = match aside(api, write).await {
         Ok(first) => first,
         Err(refusal) => return *refusal,

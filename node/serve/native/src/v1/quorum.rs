@@ -198,7 +198,7 @@ impl Call<'_> {
         if !leading && !self.headers.contains_key(PASSED_ON) {
             let masters = self.api.board.masters();
             if let Some(info) = masters.iter().find(|info| Some(info.raft) == leader) {
-                return self.pass_on(info.http.to_string(), path).await;
+                return self.pass_on(&info.http, path).await;
             }
         }
         let transfer = matches!(request, Request::TransferLeadership(_));
@@ -245,8 +245,8 @@ impl Call<'_> {
         before
     }
 
-    async fn pass_on(&self, to: String, path: &'static str) -> Outcome {
-        match forward(self.headers, to, path, self.body).await {
+    async fn pass_on(&self, to: &shoal_api::HostPort, path: &'static str) -> Outcome {
+        match forward(self.api, self.headers, to, path, self.body).await {
             Ok((status, body)) => {
                 let status = StatusCode::from_u16(status);
                 let status = status.unwrap_or(StatusCode::BAD_GATEWAY);

@@ -21,8 +21,11 @@ impl Call<'_> {
             .filter(|member| member.status == MemberStatus::Alive && sight.prefix().is_none());
         let nodes = living.filter_map(|member| {
             let http = tags::http(member)?;
-            let labels =
+            let mut labels =
                 json!({ "__meta_shoal_node": member.name.as_ref().map(|name| name.as_str()) });
+            if self.api.scheme() == "https" {
+                labels["__scheme__"] = json!("https");
+            }
             Some(json!({ "targets": [http.to_string()], "labels": labels }))
         });
         let mut targets: Vec<Value> = nodes.collect();
