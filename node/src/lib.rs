@@ -13,6 +13,8 @@ pub mod doctor;
 mod duplicate;
 pub mod facts;
 pub mod limits;
+mod listeners;
 pub mod node;
 pub mod reload;
 mod security;
+mod standing;

@@ -1,7 +1,5 @@
 //! One node from start to end: opens everything, wires it, and takes it down in order.
 
-use std::io;
-use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
@@ -19,7 +17,7 @@ use shoal_auth::rate_limits::Limiter;
 use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
 use shoal_gossip_shell::gossip::memory::{self, Memory};
-use shoal_gossip_shell::gossip::{self, End, Given, Gossip, Standing};
+use shoal_gossip_shell::gossip::{self, Given, Gossip};
 use shoal_gossip_shell::handlers::{self, Handlers};
 use shoal_gossip_shell::keyring::{self, Keys};
 use shoal_gossip_shell::{master_tags, masters, tags};
@@ -27,7 +25,6 @@ use shoal_host::entropy::{self, mint};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stop, Stopper};
 use shoal_host::{clock, descriptors, program};
-use shoal_http::server;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
 use shoal_master_shell::notify::dispatcher;
@@ -37,15 +34,16 @@ use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
 use shoal_pki::TrustStore;
 use shoal_security::trust::Local;
-use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_mesos::agent::relayed;
-use shoal_serve_native::{autoscaler, dns};
+use shoal_serve_native::autoscaler;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::{dispatch, duplicate, facts, limits, security};
+use crate::listeners::{Listeners, bind, cannot_listen};
+use crate::standing::gossip_over;
+use crate::{duplicate, facts, limits, security};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -224,12 +222,7 @@ impl Node {
             true => Some(bind("--peer", config.peer.bind)?),
             false => None,
         };
-        let http = bind_api(&config)?;
-        let agent_http = match config.roles.agent {
-            true => Some(bind("--agent-http", config.agent_http.bind)?),
-            false => None,
-        };
-        let names = open_names(config.dns).await?;
+        let listeners = Listeners::bind(&config, me.trust.as_ref()).await?;
         let memory = Memory::load(&config.data);
         let mut told = gossip_config(&config, &data, &me, started, &dice)?;
         told.clocks = memory.clocks();
@@ -245,8 +238,7 @@ impl Node {
         if let Some(trust) = &me.trust {
             api.trust.get_or_init(|| trust.clone());
         }
-        let listeners = serve(http, agent_http, &api);
-        answer_names(names, &config, &api);
+        let listeners = listeners.serve(&config, &api);
         tokio::spawn(show_members(gossip.watch_members(), Arc::clone(&api)));
         let handlers = handlers::start(gossip.clone(), config.event_handlers.clone());
         let joined = gossip.join(whom_to_join(&config, &memory)).await;
@@ -482,6 +474,7 @@ impl Node {
         let (stopper, stopped) = stop::pair();
         let mut attributes = self.config.attributes.clone();
         attributes.extend(self.config.domain.clone().map(Attribute::from));
+        security::add_site(self.me.trust.as_ref(), &mut attributes);
         let known = self.config.credentials.as_ref();
         let config = ExecutorConfig {
             data: self.data.agent(),
@@ -547,18 +540,6 @@ impl Node {
         let _late = tokio::time::timeout(limits::NODE_END, flushed).await;
         tracing::info!(name = %self.config.name, "node stopped");
     }
-}
-
-/// Answers on the node's address and, on an agent, on the agent's, until what it gives says stop.
-fn serve(http: Vec<TcpListener>, agent_http: Option<TcpListener>, api: &Arc<Api>) -> Stopper {
-    let (listeners, stopped) = stop::pair();
-    let agent = agent_http.map(|listener| (vec![listener], Door::Agent));
-    for (sockets, door) in std::iter::once((http, Door::Node)).chain(agent) {
-        let api = Arc::clone(api);
-        let handler = move |from, request| dispatch::handle(Arc::clone(&api), door, from, request);
-        tokio::spawn(server::serve_all(sockets, handler, stopped.clone()));
-    }
-    listeners
 }
 
 /// Waits for the end of the agent; for ever without one. An agent that the cluster does not take leaves the
@@ -690,58 +671,6 @@ fn policy(config: &NodeConfig) -> Policy {
     }
 }
 
-/// Waits until this node may not gossip any more. A member that runs tasks, or may be a voter, does not end for
-/// a name that another has, too, nor does one that was a member in an earlier life: it says so from time to time.
-async fn gossip_over(
-    mut standing: watch::Receiver<Standing>,
-    is_needed: bool,
-    was_member: bool,
-) -> Failure {
-    let mut patience = limits::NAME_PATIENCE;
-    loop {
-        let seen = standing.borrow_and_update().clone();
-        match seen {
-            Standing::Running => {}
-            Standing::NameRefused {
-                ref name,
-                holder,
-                joined,
-            } => {
-                let told = format!("another living node, {holder}, has the name {name}");
-                match tokio::time::timeout(patience, standing.changed()).await {
-                    Ok(Ok(())) => continue,
-                    Err(_) if is_needed && (joined || was_member) => {
-                        let hint = "start one of them again with another --name";
-                        let how = match joined {
-                            true => "both go on, and are told apart by their ids only",
-                            false => "this one stays outside the cluster until the name is free",
-                        };
-                        tracing::error!(hint, "{told}; {how}");
-                        patience = limits::NAME_REMINDER;
-                        continue;
-                    }
-                    Ok(Err(_)) | Err(_) => {
-                        return Failure::new(Exit::Failed, told, "choose another by --name");
-                    }
-                }
-            }
-            Standing::Ended(End::Superseded { by }) => {
-                return Failure::new(
-                    Exit::Failed,
-                    format!("another process runs as this node, in its life {by}"),
-                    "if this data directory is a copy or an old snapshot, `shoal reset DIR` makes it a new node",
-                );
-            }
-            Standing::Ended(End::Left | End::Abandoned) => {
-                return Failure::new(Exit::Failed, "the gossip ended", "");
-            }
-        }
-        if standing.changed().await.is_err() {
-            return Failure::new(Exit::Failed, "the gossip ended", "");
-        }
-    }
-}
-
 /// Keeps the board's list of members equal to the gossip's.
 async fn show_members(mut members: watch::Receiver<Arc<[Member]>>, api: Arc<Api>) {
     loop {
@@ -787,71 +716,4 @@ fn refused(error: &dyn std::fmt::Display) -> Failure {
 
 fn usage(what: &str, error: &dyn std::fmt::Display) -> Failure {
     Failure::new(Exit::Usage, format!("{what}: {error}"), "")
-}
-
-async fn open_names(address: Option<SocketAddr>) -> Result<Option<dns::Sockets>, Failure> {
-    let Some(address) = address else {
-        return Ok(None);
-    };
-    let sockets = dns::bind(address).await;
-    let sockets = sockets.map_err(|error| cannot_listen("--dns", address, &error))?;
-    Ok(Some(sockets))
-}
-
-fn answer_names(names: Option<dns::Sockets>, config: &NodeConfig, api: &Arc<Api>) {
-    if let Some(names) = names {
-        let domain = config.dns_domain.clone();
-        tokio::spawn(dns::serve(names, domain, Arc::clone(api)));
-    }
-}
-
-fn bind_api(config: &NodeConfig) -> Result<Vec<TcpListener>, Failure> {
-    let addresses = std::iter::once(&config.http.bind).chain(&config.other_http);
-    addresses.map(|address| bind("--http", *address)).collect()
-}
-
-fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
-    server::bind(address).map_err(|error| cannot_listen(flag, address, &error))
-}
-
-/// The failure of a listener, with what to do.
-fn cannot_listen(flag: &str, address: SocketAddr, error: &io::Error) -> Failure {
-    let hint = match error.kind() {
-        io::ErrorKind::AddrNotAvailable => format!(
-            "no interface of this machine has it: listen by {flag} on one that it has (`ip address`), and tell \
-             others by an --advertise flag where they reach it"
-        ),
-        _ => format!("another process may have it: choose another address by {flag}"),
-    };
-    let error = format!("cannot listen on {address}: {error}");
-    Failure::new(Exit::Failed, error, hint)
-}
-
-#[cfg(test)]
-mod tests {
-    use shoal_api::{Name, NodeId};
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_who_is_not_needed_ends_for_a_name_that_another_member_has() {
-        for (is_needed, joined, was_member, ends) in [
-            (false, true, true, true),
-            (false, false, false, true),
-            (true, false, false, true),
-            (true, false, true, false),
-            (true, true, false, false),
-        ] {
-            let refused = Standing::NameRefused {
-                name: Name::new("twin").expect("a name"),
-                holder: NodeId(2),
-                joined,
-            };
-            let (_shown, standing) = watch::channel(refused);
-            let over = gossip_over(standing, is_needed, was_member);
-            let over = tokio::time::timeout(limits::NAME_REMINDER * 3, over).await;
-            let case = (is_needed, joined, was_member);
-            assert_eq!(over.is_ok(), ends, "{case:?}");
-        }
-    }
 }

@@ -9,14 +9,15 @@ use metrics::{Counter, Gauge};
 use shoal_api::agent::HostPort;
 use shoal_config::given_tags::GivenTags;
 use shoal_config::key::Reload;
-use shoal_config::load;
 use shoal_config::problem::Problems;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::{KEYS, Settings};
+use shoal_config::{https, load};
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::handlers::{HandlerSpec, Handlers};
 use shoal_gossip_shell::keyring::{Given, Keys};
 use shoal_host::failure::{Exit, Failure};
+use shoal_http::server::CertificateCell;
 use shoal_telemetry::log::Log;
 use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::signal::unix::Signal;
@@ -28,6 +29,7 @@ pub struct Reloader {
     /// What holds: as at the start, but for the keys that a running node takes.
     current: Settings,
     log: Log,
+    https: CertificateCell,
     applied: Counter,
     refused: Counter,
     waiting: Gauge,
@@ -50,11 +52,12 @@ struct Change {
 
 impl Reloader {
     /// For a node that was started with these flags and got these settings.
-    pub fn new(flags: NodeFlags, current: Settings, log: Log) -> Reloader {
+    pub fn new(flags: NodeFlags, current: Settings, log: Log, https: CertificateCell) -> Reloader {
         Reloader {
             flags,
             current,
             log,
+            https,
             applied: counter(&catalogue::CONFIG_RELOADS, &["applied"]),
             refused: counter(&catalogue::CONFIG_RELOADS, &["refused"]),
             waiting: gauge(&catalogue::CONFIG_WAITING, &[]),
@@ -123,7 +126,12 @@ impl Reloader {
             let fit = gossip.bears_tags(tags.get().clone());
             fit.map_err(|error| Failure::new(Exit::Usage, format!("the tags: {error}"), ""))?;
         }
-        reload_keys(keys, new.keys()).await
+        let settings = new.clone();
+        let reading = tokio::task::spawn_blocking(move || https::read_certificate(&settings));
+        let certificate = reading.await.expect("reading a file does not panic")?;
+        reload_keys(keys, new.keys()).await?;
+        self.https.set(certificate);
+        Ok(())
     }
 
     fn refuse(&self, Problems(problems): &Problems) {
@@ -157,6 +165,8 @@ impl Reloader {
         self.current.join = new.join;
         self.current.event_handlers = new.event_handlers;
         self.current.tags = new.tags;
+        self.current.https_certificate = new.https_certificate;
+        self.current.https_key = new.https_key;
         self.current.gossip_encryption = new.gossip_encryption;
         self.current.gossip_key = new.gossip_key;
         self.current.gossip_key_file = new.gossip_key_file;
@@ -228,6 +238,8 @@ mod tests {
                 "gossip_encryption",
                 "gossip_key",
                 "gossip_key_file",
+                "https_certificate",
+                "https_key",
                 "tags",
                 "event_handlers",
                 "log_level"

@@ -11,7 +11,7 @@ use crate::settings::Settings;
 use crate::settings::layers::Layers;
 
 /// A key, what is wrong with its value, and what to do.
-type Found = (&'static str, String, String);
+pub(crate) type Found = (&'static str, String, String);
 
 /// Everything that makes no sense.
 pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
@@ -59,6 +59,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     }
     found.extend(capabilities(settings));
     found.extend(default_user(settings));
+    found.extend(crate::https::incomplete(settings));
     if settings.gossip_key.is_some() && settings.gossip_key_file.is_some() {
         found.push((
             "gossip_key",
@@ -153,6 +154,7 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
             "gossip" => ("advertise_gossip", settings.advertise_gossip.is_none()),
             "peer" => ("advertise_peer", settings.advertise_peer.is_none()),
             "http" if *address != settings.http.primary => continue,
+            "plain_http" => continue,
             "http" => ("advertise_http", settings.advertise_http.is_none()),
             _ => (
                 "advertise_agent_http",
@@ -183,6 +185,7 @@ pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
     let roles = NodeRoles::of(&settings.roles);
     let mut list = vec![("gossip", settings.gossip), ("peer", settings.peer)];
     list.extend(settings.http.all().map(|address| ("http", address)));
+    list.extend(settings.plain_http.map(|address| ("plain_http", address)));
     if roles.agent {
         list.push(("agent_http", settings.agent_http));
     }

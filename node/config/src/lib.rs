@@ -18,6 +18,7 @@ pub mod given_tags;
 pub mod gossip;
 pub mod gpus;
 pub mod http_hosts;
+pub mod https;
 pub mod images;
 pub mod isolation;
 pub mod key;

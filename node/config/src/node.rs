@@ -24,6 +24,7 @@ use shoal_gossip_shell::tags::Advertised;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::machine::Machine;
 use shoal_host::roles::NodeRoles;
+use shoal_http::server::CertificateCell;
 use shoal_images::Sources;
 use shoal_master::RemovalRate;
 use shoal_master_shell::drive::settings::MasterSettings;
@@ -74,6 +75,10 @@ pub struct NodeConfig {
     pub http_hosts: Vec<String>,
     /// The size of each of the two audit logs.
     pub audit_log_bytes: u64,
+    /// An address of the API without TLS.
+    pub plain_http: Option<SocketAddr>,
+    /// The operator's certificate for the HTTP ports. A reload replaces it.
+    pub https_certificate: CertificateCell,
     /// The agent's API; bound on agents only.
     pub agent_http: Listen,
     /// Where DNS is answered, if it is.
@@ -208,6 +213,8 @@ impl NodeConfig {
         let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
         let isolation = holding(&settings);
+        let https_certificate = CertificateCell::default();
+        https_certificate.set(crate::https::read_certificate(&settings)?);
         let resources = match settings.resources {
             Some(resources) => resources,
             None if roles.agent => detect(&data)?.share(0, 1),
@@ -231,6 +238,8 @@ impl NodeConfig {
             peer: listen(settings.peer, settings.advertise_peer),
             http: listen(settings.http.primary, settings.advertise_http),
             other_http: settings.http.others,
+            plain_http: settings.plain_http,
+            https_certificate,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             dns: settings.dns,
             dns_domain: settings.dns_domain,

@@ -14,6 +14,10 @@ pub const BACKLOG: u32 = 4096;
 pub const HTTP_REFUSALS: usize = 64;
 /// How long telling one may take.
 pub const HTTP_REFUSAL: Duration = Duration::from_secs(1);
+/// How long the TLS handshake of a client may take, from its first byte on. Longer: closed and counted.
+pub const HTTPS_HANDSHAKE: Duration = Duration::from_secs(10);
+/// Bytes in the file of `https_certificate` or `https_key`. More: refused.
+pub const HTTPS_PEM_BYTES: u64 = 256 * 1024;
 /// Headers of one request. More: 431.
 pub const HTTP_HEADERS: usize = 64;
 /// Bytes that hyper buffers per connection; a longer head: 431.

@@ -42,8 +42,9 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
 }
 
 fn live(flags: &NodeFlags, loaded: Loaded, log: Log) -> Result<ExitCode, Failure> {
-    let reloader = Reloader::new(flags.clone(), loaded.settings.clone(), log);
-    let config = NodeConfig::of(loaded.settings)?;
+    let config = NodeConfig::of(loaded.settings.clone())?;
+    let https = config.https_certificate.clone();
+    let reloader = Reloader::new(flags.clone(), loaded.settings, log, https);
     let lifeline = if flags.lifeline {
         Some(hold_lifeline()?)
     } else {

@@ -46,6 +46,10 @@ pub fn look(
                 findings.push(look(format!("{check} {address}"), Protocol::Tcp, None));
                 continue;
             }
+            "plain_http" => {
+                findings.push(look(check, Protocol::Tcp, None));
+                continue;
+            }
             "http" => &config.http.advertise,
             _ => &config.agent_http.advertise,
         };

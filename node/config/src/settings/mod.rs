@@ -244,6 +244,12 @@ settings! {
         "allow listening on addresses that other machines can reach, without authentication";
     tls: bool, Value("false"), Restart,
         "use the certificate from `shoal cluster init` or `shoal cluster join` on every port, and require API tokens";
+    https_certificate: Option<KeyFile>, Unset("only the node's certificate"), Live,
+        "a PEM certificate chain that the HTTP ports present for the names and addresses in it; needs `tls`, and is read again on SIGHUP";
+    https_key: Option<KeyFile>, Unset("none"), Live,
+        "the PEM private key of `https_certificate`";
+    plain_http: Option<SocketAddr>, Unset("none"), Restart,
+        "an additional address of the API without TLS, for clients that cannot use it; needs `tls`, and still requires tokens, which travel unencrypted";
     tags: GivenTags, Unset("none"), Live,
         "tags that other members find the node by; `shoal tags` changes them while it runs";
     event_handlers: Vec<HandlerSpec>, Unset("none"), Live,

@@ -4,6 +4,8 @@
 //! that has waited longest for its client goes, and when none waits, the new one is told so. Time is
 //! bounded per phase (`pace`); what a body may cost is bounded where bodies are read.
 
+mod certificate;
+mod https;
 mod pace;
 mod slots;
 #[cfg(test)]
@@ -37,7 +39,18 @@ use crate::reply::{self, Reply, ReplyBody};
 use crate::{limits, offload};
 use pace::{Pace, Paced, Phase};
 
+pub use certificate::{CertificateCell, CustomCertificate};
+pub use https::{Encrypted, Ends, Https};
 pub use pace::body;
+
+/// A bound socket and how it is served.
+#[derive(Debug)]
+pub struct Listener {
+    /// The socket.
+    pub socket: TcpListener,
+    /// `None` for plain HTTP.
+    pub https: Option<Https>,
+}
 
 /// Binds a listener that takes bursts of clients.
 ///
@@ -53,20 +66,21 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(limits::BACKLOG)
 }
 
-/// [`serve_all`] for one listener.
-pub async fn serve<H, F>(listener: TcpListener, handler: H, stop: Stop)
+/// [`serve_all`] for one plain listener.
+pub async fn serve<H, F>(socket: TcpListener, handler: H, stop: Stop)
 where
     H: Fn(SocketAddr, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
 {
-    serve_all(vec![listener], handler, stop).await;
+    let https = None;
+    serve_all(vec![Listener { socket, https }], handler, stop).await;
 }
 
 /// Accepts until `stop` is set; open connections end with the runtime.
 ///
 /// The listeners share one limit of connections, which is at most a quarter of the file descriptors:
 /// disks, peers and tasks need the rest.
-pub async fn serve_all<H, F>(mut listeners: Vec<TcpListener>, handler: H, mut stop: Stop)
+pub async fn serve_all<H, F>(mut listeners: Vec<Listener>, handler: H, mut stop: Stop)
 where
     H: Fn(SocketAddr, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
@@ -87,10 +101,16 @@ where
             },
             () = stop.wanted() => return,
         };
+        let https = listeners[0].https.clone();
         let seat = match seats.enter() {
             Entry::Seated(seat, evicted) => {
                 crowded.evicted.increment(evicted as u64);
                 seat
+            }
+            // A TLS client cannot read a plain 503, and a handshake is too costly for a refusal.
+            Entry::Full if https.is_some() => {
+                crowded.refused.increment(1);
+                continue;
             }
             Entry::Full => {
                 crowded.refuse(stream);
@@ -100,18 +120,18 @@ where
         let handler = handler.clone();
         let open = Open::new(&open);
         tokio::spawn(async move {
-            connection(stream, &seat, from, handler).await;
+            connection(stream, https, &seat, from, handler).await;
             drop((open, seat));
         });
     }
 }
 
-/// Accepts from any listener. They take turns, so that a busy one cannot starve the others.
-async fn accept(listeners: &mut [TcpListener]) -> io::Result<(TcpStream, SocketAddr)> {
+/// Accepts from any listener, and leaves that one first in the list. They take turns, so that a busy one cannot starve the others.
+async fn accept(listeners: &mut [Listener]) -> io::Result<(TcpStream, SocketAddr)> {
     std::future::poll_fn(|context| {
         for _ in 0..listeners.len() {
             listeners.rotate_left(1);
-            if let ready @ Poll::Ready(_) = listeners[0].poll_accept(context) {
+            if let ready @ Poll::Ready(_) = listeners[0].socket.poll_accept(context) {
                 return ready;
             }
         }
@@ -184,8 +204,13 @@ impl Drop for Open {
     }
 }
 
-async fn connection<H, F>(stream: TcpStream, seat: &Seat, from: SocketAddr, handler: H)
-where
+async fn connection<H, F>(
+    stream: TcpStream,
+    https: Option<Https>,
+    seat: &Seat,
+    from: SocketAddr,
+    handler: H,
+) where
     H: Fn(SocketAddr, Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
 {
@@ -195,7 +220,11 @@ where
     }
     // On the heap, since a connection has room for one answer in itself, idle or not.
     let answer = move |request| Box::pin(handler(from, request));
-    converse(stream, seat, answer).await;
+    match https {
+        // On the heap, so that plain connections do not have room for a handshake.
+        Some(https) => Box::pin(https.serve(stream, seat, answer)).await,
+        None => converse(stream, seat, answer).await,
+    }
 }
 
 /// Answers the requests of one connection until it ends or has to go.

@@ -264,10 +264,14 @@ async fn a_request_that_cannot_be_read_is_told_why() {
 
 #[tokio::test]
 async fn listeners_take_turns() {
-    let mut listeners = [(); 2].map(|()| bind(([127, 0, 0, 1], 0).into()).unwrap());
+    let listeners = [(); 2].map(|()| bind(([127, 0, 0, 1], 0).into()).unwrap());
     let [busy, quiet] = listeners.each_ref().map(|one| one.local_addr().unwrap());
     let _clients = [busy, busy, busy, quiet].map(|to| std::net::TcpStream::connect(to).unwrap());
     let mut accepted = Vec::new();
+    let mut listeners = listeners.map(|socket| Listener {
+        socket,
+        https: None,
+    });
     for _ in 0..2 {
         let (stream, _) = accept(&mut listeners).await.unwrap();
         accepted.push(stream.local_addr().unwrap());

@@ -1,0 +1,145 @@
+//! Binds a node's HTTP and DNS ports, and serves them.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use http::Request;
+use shoal_config::node::NodeConfig;
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::stop::{self, Stopper};
+use shoal_http::server::{self, Ends, Https, Listener};
+use shoal_pki::TrustStore;
+use shoal_serve_core::identity;
+use shoal_serve_core::route::{self, Door, Endpoint, Own};
+use shoal_serve_core::state::Api;
+use shoal_serve_native::dns;
+use tokio::net::TcpListener;
+
+use crate::dispatch;
+
+/// Ports that are bound and not served yet.
+#[derive(Debug)]
+pub struct Listeners {
+    http: Vec<(Door, Vec<Listener>)>,
+    dns: Option<dns::Sockets>,
+}
+
+impl Listeners {
+    /// Binds the ports. With a trust store, all HTTP ports except `plain_http` use TLS.
+    pub async fn bind(
+        config: &NodeConfig,
+        trust: Option<&TrustStore>,
+    ) -> Result<Listeners, Failure> {
+        let https = trust.map(|trust| Https::new(trust, config.https_certificate.clone()));
+        let https = https.transpose().map_err(|error| {
+            let error = format!("cannot use the node's key for HTTPS: {error}");
+            Failure::new(Exit::Failed, error, "")
+        })?;
+        let listen =
+            |flag, address, https| bind(flag, address).map(|socket| Listener { socket, https });
+        let mut api = Vec::new();
+        for address in std::iter::once(&config.http.bind).chain(&config.other_http) {
+            api.push(listen("--http", *address, https.clone())?);
+        }
+        if let Some(address) = config.plain_http {
+            api.push(listen("--plain-http", address, None)?);
+        }
+        let mut http = vec![(Door::Node, api)];
+        if config.roles.agent {
+            let bridge = config.isolation.networks.subnet;
+            let on_bridge = move |from| matches!(from, IpAddr::V4(from) if bridge.contains(from));
+            let https = https.map(|https| {
+                https.exempting(move |ends, request| is_local_executor(ends, on_bridge, request))
+            });
+            let listener = listen("--agent-http", config.agent_http.bind, https)?;
+            http.push((Door::Agent, vec![listener]));
+        }
+        let mut dns = None;
+        if let Some(address) = config.dns {
+            let sockets = dns::bind(address).await;
+            dns = Some(sockets.map_err(|error| cannot_listen("--dns", address, &error))?);
+        }
+        Ok(Listeners { http, dns })
+    }
+
+    /// Starts to answer. The result stops the HTTP listeners.
+    pub fn serve(self, config: &NodeConfig, api: &Arc<Api>) -> Stopper {
+        let (stopper, stopped) = stop::pair();
+        for (door, listeners) in self.http {
+            let api = Arc::clone(api);
+            let handler =
+                move |from, request| dispatch::handle(Arc::clone(&api), door, from, request);
+            tokio::spawn(server::serve_all(listeners, handler, stopped.clone()));
+        }
+        if let Some(sockets) = self.dns {
+            let domain = config.dns_domain.clone();
+            tokio::spawn(dns::serve(sockets, domain, Arc::clone(api)));
+        }
+        stopper
+    }
+}
+
+/// Whether a request is a Mesos executor's call from this machine. Executors speak plain HTTP to their agent. They
+/// use the operator API for nested containers, and then always send their token.
+fn is_local_executor<B>(
+    ends: Ends,
+    on_bridge: impl Fn(IpAddr) -> bool,
+    request: &Request<B>,
+) -> bool {
+    let (from, to) = (ends.from.ip().to_canonical(), ends.to.ip().to_canonical());
+    let endpoint = route::route(Door::Agent, request.uri().path());
+    let has_token = identity::token(request.headers()).is_some();
+    let is_executor = endpoint == Some(Endpoint::Own(Own::Executor))
+        || endpoint == Some(Endpoint::Own(Own::Operator)) && has_token;
+    is_executor && (from.is_loopback() || from == to || on_bridge(from))
+}
+
+/// Binds a TCP port that `flag` configures.
+pub fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
+    server::bind(address).map_err(|error| cannot_listen(flag, address, &error))
+}
+
+/// The failure of a listener, with what to do.
+pub fn cannot_listen(flag: &str, address: SocketAddr, error: &io::Error) -> Failure {
+    let hint = match error.kind() {
+        io::ErrorKind::AddrNotAvailable => format!(
+            "no interface of this machine has it: listen by {flag} on one that it has (`ip address`), and tell \
+             others by an --advertise flag where they reach it"
+        ),
+        _ => format!("another process may have it: choose another address by {flag}"),
+    };
+    let error = format!("cannot listen on {address}: {error}");
+    Failure::new(Exit::Failed, error, hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_executors_on_this_machine_may_skip_tls() {
+        let bridge: IpAddr = [172, 31, 128, 2].into();
+        for (from, path, token, expected) in [
+            ("10.0.0.1", "/api/v1/executor", false, true),
+            ("127.0.0.1", "/slave(1)/api/v1/executor", true, true),
+            ("172.31.128.2", "/api/v1/executor", true, true),
+            ("::ffff:10.0.0.1", "/api/v1", true, true),
+            ("10.0.0.2", "/api/v1/executor", true, false),
+            ("10.0.0.1", "/api/v1", false, false),
+            ("10.0.0.1", "/state", true, false),
+            ("10.0.0.1", "/files/read", true, false),
+        ] {
+            let ends = Ends {
+                from: SocketAddr::new(from.parse().unwrap(), 40_000),
+                to: "10.0.0.1:5051".parse().unwrap(),
+            };
+            let mut request = Request::post(path);
+            if token {
+                request = request.header("authorization", "Bearer t");
+            }
+            let found = is_local_executor(ends, |it| it == bridge, &request.body(()).unwrap());
+            assert_eq!(found, expected, "{from} {path}");
+        }
+    }
+}

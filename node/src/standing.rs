@@ -1,0 +1,88 @@
+//! Decides when a node must stop because of its standing in the gossip.
+
+use shoal_gossip_shell::gossip::{End, Standing};
+use shoal_host::failure::{Exit, Failure};
+use tokio::sync::watch;
+
+use crate::limits;
+
+/// Waits until this node may not gossip any more. A member that runs tasks, or may be a voter, does not end for
+/// a name that another has, too, nor does one that was a member in an earlier life: it says so from time to time.
+pub async fn gossip_over(
+    mut standing: watch::Receiver<Standing>,
+    is_needed: bool,
+    was_member: bool,
+) -> Failure {
+    let mut patience = limits::NAME_PATIENCE;
+    loop {
+        let seen = standing.borrow_and_update().clone();
+        match seen {
+            Standing::Running => {}
+            Standing::NameRefused {
+                ref name,
+                holder,
+                joined,
+            } => {
+                let told = format!("another living node, {holder}, has the name {name}");
+                match tokio::time::timeout(patience, standing.changed()).await {
+                    Ok(Ok(())) => continue,
+                    Err(_) if is_needed && (joined || was_member) => {
+                        let hint = "start one of them again with another --name";
+                        let how = match joined {
+                            true => "both go on, and are told apart by their ids only",
+                            false => "this one stays outside the cluster until the name is free",
+                        };
+                        tracing::error!(hint, "{told}; {how}");
+                        patience = limits::NAME_REMINDER;
+                        continue;
+                    }
+                    Ok(Err(_)) | Err(_) => {
+                        return Failure::new(Exit::Failed, told, "choose another by --name");
+                    }
+                }
+            }
+            Standing::Ended(End::Superseded { by }) => {
+                return Failure::new(
+                    Exit::Failed,
+                    format!("another process runs as this node, in its life {by}"),
+                    "if this data directory is a copy or an old snapshot, `shoal reset DIR` makes it a new node",
+                );
+            }
+            Standing::Ended(End::Left | End::Abandoned) => {
+                return Failure::new(Exit::Failed, "the gossip ended", "");
+            }
+        }
+        if standing.changed().await.is_err() {
+            return Failure::new(Exit::Failed, "the gossip ended", "");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{Name, NodeId};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_who_is_not_needed_ends_for_a_name_that_another_member_has() {
+        for (is_needed, joined, was_member, ends) in [
+            (false, true, true, true),
+            (false, false, false, true),
+            (true, false, false, true),
+            (true, false, true, false),
+            (true, true, false, false),
+        ] {
+            let refused = Standing::NameRefused {
+                name: Name::new("twin").expect("a name"),
+                holder: NodeId(2),
+                joined,
+            };
+            let (_shown, standing) = watch::channel(refused);
+            let over = gossip_over(standing, is_needed, was_member);
+            let over = tokio::time::timeout(limits::NAME_REMINDER * 3, over).await;
+            let case = (is_needed, joined, was_member);
+            assert_eq!(over.is_ok(), ends, "{case:?}");
+        }
+    }
+}
