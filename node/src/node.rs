@@ -659,6 +659,8 @@ fn gossip_config(
 
 fn policy(config: &NodeConfig) -> Policy {
     let reach = match config.insecure {
+        // Certificates and tokens decide who may call, not the caller's address.
+        _ if config.tls => Reach::Insecure,
         true => {
             tracing::warn!("listening without authentication: whoever reaches this node rules it");
             Reach::Insecure
