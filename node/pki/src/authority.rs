@@ -93,7 +93,7 @@ impl Authority {
     /// The cluster key is wrong.
     pub fn rotate(&mut self, key: &ClusterKey, now: Timestamp) -> Result<(), PkiError> {
         let generation = self.cas.last().map_or(1, |ca| ca.generation + 1);
-        let pair = KeyPair::generate()?;
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(&self.name_of(generation), now, limits::CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

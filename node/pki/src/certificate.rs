@@ -32,7 +32,9 @@ impl NodeKey {
     /// # Errors
     /// The kernel has no entropy.
     pub fn generate() -> Result<NodeKey, PkiError> {
-        Ok(NodeKey(KeyPair::generate()?))
+        Ok(NodeKey(KeyPair::generate_for(
+            &rcgen::PKCS_ECDSA_P256_SHA256,
+        )?))
     }
 
     pub(crate) fn from_pem(text: &str) -> Result<NodeKey, PkiError> {
