@@ -94,6 +94,8 @@ catalogue! {
         "Open peer connections that this node closed, by cause: evicted, plain (TLS became mandatory), hello (an agent's hello contradicts its certificate).";
     HTTP_TLS_REFUSED = Kind::Counter, "shoal_http_tls_refused_total", ["cause"],
         "Clients that an HTTPS port refused, by cause: plain (a request without TLS), handshake, timeout.";
+    ENROLLMENTS = Kind::Counter, "shoal_enrollments_total", ["outcome"],
+        "Requests to join the cluster that this master answered, by outcome.";
     MACHINE_INPUTS = Kind::Counter, "shoal_machine_inputs_total", ["machine"],
         "Inputs that a machine took, by machine.";
     MACHINE_BATCH = Kind::Histogram(SIZES), "shoal_machine_batch_inputs", ["machine"],

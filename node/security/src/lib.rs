@@ -4,7 +4,9 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod enroll;
 pub mod eviction;
+pub mod join_token;
 mod leader;
 pub mod limits;
 pub mod master;

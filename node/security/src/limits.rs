@@ -2,6 +2,33 @@
 
 use std::time::Duration;
 
+/// How long a join token for masters is valid by default.
+pub const MASTER_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
+/// How many masters can join with one token by default.
+pub const MASTER_TOKEN_USES: u32 = 2;
+/// How long a join token for agents is valid by default.
+pub const AGENT_TOKEN_LIFETIME: Duration = Duration::from_hours(24);
+/// How long a join token can be valid.
+pub const JOIN_TOKEN_LIFETIME: Duration = Duration::from_hours(365 * 24);
+/// Join tokens that have not expired. More: refused.
+pub const JOIN_TOKENS: usize = 1_000;
+/// Addresses of masters in one join token. More: omitted.
+pub const JOIN_TOKEN_MASTERS: usize = 7;
+/// Bytes of a join token.
+pub const JOIN_TOKEN_BYTES: usize = 4 * 1024;
+/// Bytes of a node's application to join.
+pub const APPLICATION_BYTES: usize = 16 * 1024;
+/// Nodes that have joined, including evicted ones. More: refused.
+pub const ENROLLED_NODES: usize = 100_000;
+/// How long a master waits for the request of a joining node, and for the node to take the answer.
+pub const ENROLL_MESSAGE: Duration = Duration::from_secs(10);
+/// Failing joins that a master examines in a burst. More: told to retry. A valid token is never throttled.
+pub const ENROLL_FAILURE_BURST: u32 = 20;
+/// After that burst, the interval at which it examines one more.
+pub const ENROLL_FAILURE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the name of a node that has joined but not started stays reserved.
+pub const NAME_RESERVATION: Duration = Duration::from_mins(5);
+
 /// The pause between attempts to commit the records of `shoal cluster init`.
 pub const SEED_RETRY: Duration = Duration::from_millis(100);
 

@@ -41,7 +41,7 @@ pub fn start(
 
 async fn answer(master: Master, feed: Feed, connection: Connection) {
     match connection.purpose {
-        Purpose::Enroll => {}
+        Purpose::Enroll => crate::enroll::serve(&master, connection).await,
 
         Purpose::Trust => trust::service::serve(&master, feed, connection).await,
 

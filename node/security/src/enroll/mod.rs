@@ -1,0 +1,177 @@
+//! The Enroll service: a master exchanges a join token for a node's first certificate.
+
+pub mod admission;
+pub mod message;
+#[cfg(test)]
+mod tests;
+mod throttle;
+
+use shoal_api::member::Member;
+use shoal_api::{NodeId, Timestamp};
+use shoal_host::clock;
+use shoal_host::roles::NodeRoles;
+use shoal_ledger::records::{Records, Transaction};
+use shoal_master::MasterInfo;
+use shoal_master_shell::records;
+use shoal_master_shell::status_cache::Board;
+use shoal_peer::Connection;
+use shoal_pki::records::NodeRecord;
+use shoal_pki::token::random;
+use shoal_pki::{Authority, Bundle, ClusterKey, PkiError};
+use shoal_telemetry::metrics::{catalogue, counter};
+use tokio::time::timeout;
+
+use crate::limits;
+use crate::master::Master;
+use admission::{Refusal, admit};
+use message::{Application, Challenge, Grant, Hello, Outcome, Request, Response};
+use throttle::Throttle;
+
+/// The failures of this process's master.
+static FAILURES: Throttle = Throttle::new();
+
+/// Why no certificate is issued.
+#[derive(Debug)]
+enum Failed {
+    Refused(Refusal),
+    Throttled,
+    Unavailable(String),
+}
+
+impl From<PkiError> for Failed {
+    fn from(error: PkiError) -> Failed {
+        Failed::Unavailable(error.to_string())
+    }
+}
+
+/// Answers one enrollment.
+pub(crate) async fn serve(master: &Master, mut connection: Connection) {
+    let challenge = Challenge {
+        nonce: random::<32>().to_vec(),
+    };
+    let request = timeout(limits::ENROLL_MESSAGE, async {
+        connection.receive::<Hello>().await.ok()?;
+        connection.send(&challenge).await.ok()?;
+        connection.receive::<Request>().await.ok()
+    });
+    let Ok(Some(request)) = request.await else {
+        return count("abandoned");
+    };
+    let application = request.verify(&challenge);
+    let result = match &application {
+        Some(application) => enroll(master, application).await,
+        None if FAILURES.allows(clock::now()) => Err(Failed::Refused(Refusal::Malformed)),
+        None => Err(Failed::Throttled),
+    };
+    let outcome = Some(report(application.as_ref(), result));
+    // A node that misses the answer asks again.
+    let _lost = timeout(
+        limits::ENROLL_MESSAGE,
+        connection.send(&Response { outcome }),
+    )
+    .await;
+}
+
+async fn enroll(master: &Master, application: &Application) -> Result<Grant, Failed> {
+    let (board, members) = (&master.board, master.board.members());
+    // Only a request that the local records refuse is throttled, so bad requests cannot lock out a good token.
+    let applied = board.watch_records().borrow().clone();
+    let mut dry_run = Transaction::new(&applied.records);
+    let now = clock::calendar();
+    if admit(application, &applied.records, &members, now, &mut dry_run).is_err()
+        && !FAILURES.allows(clock::now())
+    {
+        return Err(Failed::Throttled);
+    }
+    let granted = records::update(&master.mailbox, |records, transaction| {
+        let now = clock::calendar();
+        let admitted = admit(application, records, &members, now, transaction);
+        let (node, record) = admitted.map_err(Failed::Refused)?;
+        let masters = masters(board, records);
+        let mut grant = addresses(&masters, &members)?;
+        let peers = masters.iter().map(|it| it.peer.to_string()).collect();
+        let incarnation = board.watch_records().borrow().incarnation;
+        grant.bundle = Bundle::of(records, incarnation, &master.cluster_key, peers)?;
+        certify(&mut grant, records, &master.cluster_key, node, &record, now)?;
+        Ok(grant)
+    });
+    let granted = granted.await;
+    granted.map_err(|refused| Failed::Unavailable(refused.to_string()))?
+}
+
+/// The masters that a new node can contact: those in the ledger that are not evicted.
+pub fn masters(board: &Board, records: &Records) -> Vec<MasterInfo> {
+    let mut masters = board.masters().to_vec();
+    masters.retain(|master| {
+        let record = records.get::<NodeRecord>(&master.node.to_string());
+        record.is_none_or(|record| record.evicted.is_none())
+    });
+    masters
+}
+
+/// A grant with only the masters' addresses.
+fn addresses(masters: &[MasterInfo], members: &[Member]) -> Result<Grant, Failed> {
+    let is_master = |member: &&Member| masters.iter().any(|master| master.node == member.id);
+    let gossip = members.iter().filter(is_master);
+    let grant = Grant {
+        gossip: gossip.map(|member| member.gossip.to_string()).collect(),
+        http: masters.iter().map(|it| it.http.to_string()).collect(),
+        ..Grant::default()
+    };
+    match grant.gossip.is_empty() {
+        true => Err(Failed::Unavailable("the master is starting".to_owned())),
+        false => Ok(grant),
+    }
+}
+
+/// Adds the certificate and, for a master, the cluster key.
+fn certify(
+    grant: &mut Grant,
+    records: &Records,
+    key: &ClusterKey,
+    node: NodeId,
+    record: &NodeRecord,
+    now: Timestamp,
+) -> Result<(), PkiError> {
+    let authority = Authority::of(records)?;
+    let identity = record.identity(&authority.domain, node);
+    grant.certificate = authority.issue(key, &identity, &record.public_key, &record.hosts, now)?;
+    grant.cluster_key = identity.roles.master.then(|| key.text().to_string());
+    Ok(())
+}
+
+/// Counts and logs a result, and returns the answer to the node.
+fn report(application: Option<&Application>, result: Result<Grant, Failed>) -> Outcome {
+    // The fields of a malformed request can hold anything, even a secret.
+    let is_malformed = matches!(result, Err(Failed::Refused(Refusal::Malformed)));
+    let application = application.filter(|_| !is_malformed);
+    let name = application.map(|it| it.name.as_str());
+    match result {
+        Ok(grant) => {
+            count("granted");
+            let roles = application.map(|it| NodeRoles::from_bits(it.roles).to_string());
+            tracing::info!(name, roles, "a node has joined");
+            Outcome::Granted(Box::new(grant))
+        }
+        Err(Failed::Refused(refusal)) => {
+            count(refusal.label());
+            tracing::warn!(name, cause = refusal.label(), "refused a join");
+            match matches!(refusal, Refusal::NameTaken { .. }) {
+                true => Outcome::NameTaken(refusal.to_string()),
+                false => Outcome::Refused(refusal.to_string()),
+            }
+        }
+        Err(Failed::Throttled) => {
+            count("throttled");
+            Outcome::Unavailable("too many joins have failed recently".to_owned())
+        }
+        Err(Failed::Unavailable(why)) => {
+            count("unavailable");
+            Outcome::Unavailable(why)
+        }
+    }
+}
+
+fn count(outcome: &'static str) {
+    counter(&catalogue::ENROLLMENTS, &[outcome]).increment(1);
+}
