@@ -308,6 +308,10 @@ impl Endpoint {
         "quorum",
         "backup",
         "upgrade",
+        "cluster",
+        "tokens",
+        "secrets",
+        "audit",
         "none",
     ];
 
