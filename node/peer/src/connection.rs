@@ -81,6 +81,11 @@ impl Connection {
         Ok(self)
     }
 
+    /// The IP address of the other end, while it is connected.
+    pub fn remote_ip(&self) -> Option<std::net::IpAddr> {
+        Some(self.reader.stream.remote_address().ok()?.ip())
+    }
+
     /// Sends one protobuf message as a frame.
     ///
     /// # Errors

@@ -97,6 +97,10 @@ impl Transport {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn remote_address(&self) -> io::Result<std::net::SocketAddr> {
+        self.lock().socket.tcp().peer_addr()
+    }
+
     /// Holds a slot until the socket closes.
     pub(crate) fn occupy(&self, slot: OwnedSemaphorePermit) {
         self.lock().slot = Some(slot);

@@ -1,7 +1,5 @@
 //! Decides whether a node may join. The decision is a function of the records, the members and the time.
 
-use std::net::IpAddr;
-
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{Name, NodeId, Timestamp};
 use shoal_host::roles::NodeRoles;
@@ -12,10 +10,8 @@ use shoal_pki::records::{JoinTokenRecord, NodeRecord};
 use shoal_pki::token::Token;
 
 use super::message::Application;
+use crate::trust::renewal;
 use crate::{join_token, limits};
-
-/// The longest DNS name. Source: RFC 1035.
-const HOST_CHARACTERS: usize = 253;
 
 /// Why a node may not join. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -147,7 +143,7 @@ pub fn admit(
 /// The node's id, if all fields are well formed.
 fn check_form(application: &Application) -> Option<NodeId> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
-    let is_word = |it: &String| it.len() <= HOST_CHARACTERS && it.chars().all(is_allowed);
+    let is_word = |it: &String| it.len() <= limits::HOST_BYTES && it.chars().all(is_allowed);
     let is_valid = Name::new(&application.name).is_ok()
         && is_word(&application.name)
         && NodeRoles::from_bits(application.roles).bits() == application.roles
@@ -222,10 +218,7 @@ fn permitted_hosts(
     roles: NodeRoles,
     others: &[(&str, NodeRecord)],
 ) -> Vec<String> {
-    let canonical = |host: &String| match host.parse::<IpAddr>() {
-        Ok(address) => address.to_canonical().to_string(),
-        Err(_) => host.to_ascii_lowercase(),
-    };
+    let canonical = |host: &String| renewal::canonical(host);
     let masters = others.iter().map(|(_, record)| record);
     let masters = masters.filter(|record| NodeRoles::from_bits(record.roles).master);
     let reserved: Vec<String> = masters.flat_map(|it| &it.hosts).map(canonical).collect();

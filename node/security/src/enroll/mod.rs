@@ -6,8 +6,11 @@ pub mod message;
 mod tests;
 mod throttle;
 
+use std::net::IpAddr;
+
 use shoal_api::member::Member;
 use shoal_api::{NodeId, Timestamp};
+use shoal_audit::Event;
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_ledger::records::{Records, Transaction};
@@ -46,6 +49,7 @@ impl From<PkiError> for Failed {
 
 /// Answers one enrollment.
 pub(crate) async fn serve(master: &Master, mut connection: Connection) {
+    let from = connection.remote_ip();
     let challenge = Challenge {
         nonce: random::<32>().to_vec(),
     };
@@ -63,7 +67,7 @@ pub(crate) async fn serve(master: &Master, mut connection: Connection) {
         None if FAILURES.allows(clock::now()) => Err(Failed::Refused(Refusal::Malformed)),
         None => Err(Failed::Throttled),
     };
-    let outcome = Some(report(application.as_ref(), result));
+    let outcome = Some(report(application.as_ref(), from, result));
     // A node that misses the answer asks again.
     let _lost = timeout(
         limits::ENROLL_MESSAGE,
@@ -72,7 +76,7 @@ pub(crate) async fn serve(master: &Master, mut connection: Connection) {
     .await;
 }
 
-async fn enroll(master: &Master, application: &Application) -> Result<Grant, Failed> {
+async fn enroll(master: &Master, application: &Application) -> Result<(Grant, NodeRecord), Failed> {
     let (board, members) = (&master.board, master.board.members());
     // Only a request that the local records refuse is throttled, so bad requests cannot lock out a good token.
     let applied = board.watch_records().borrow().clone();
@@ -93,7 +97,7 @@ async fn enroll(master: &Master, application: &Application) -> Result<Grant, Fai
         let incarnation = board.watch_records().borrow().incarnation;
         grant.bundle = Bundle::of(records, incarnation, &master.cluster_key, peers)?;
         certify(&mut grant, records, &master.cluster_key, node, &record, now)?;
-        Ok(grant)
+        Ok((grant, record))
     });
     let granted = granted.await;
     granted.map_err(|refused| Failed::Unavailable(refused.to_string()))?
@@ -140,22 +144,35 @@ fn certify(
     Ok(())
 }
 
-/// Counts and logs a result, and returns the answer to the node.
-fn report(application: Option<&Application>, result: Result<Grant, Failed>) -> Outcome {
-    // The fields of a malformed request can hold anything, even a secret.
-    let is_malformed = matches!(result, Err(Failed::Refused(Refusal::Malformed)));
-    let application = application.filter(|_| !is_malformed);
-    let name = application.map(|it| it.name.as_str());
+/// Counts, logs and audits a result, and returns the answer to the node.
+fn report(
+    application: Option<&Application>,
+    from: Option<IpAddr>,
+    result: Result<(Grant, NodeRecord), Failed>,
+) -> Outcome {
+    let audit = |outcome| {
+        let event = Event::new("cluster join", outcome);
+        from.into_iter().fold(event, Event::source)
+    };
+    let from = from.map(|address| address.to_string());
     match result {
-        Ok(grant) => {
+        Ok((grant, record)) => {
+            let (name, token) = (record.name.as_str(), record.join_token.as_str());
+            let roles = NodeRoles::from_bits(record.roles).to_string();
             count("granted");
-            let roles = application.map(|it| NodeRoles::from_bits(it.roles).to_string());
-            tracing::info!(name, roles, "a node has joined");
+            tracing::info!(name, roles, from, token, "a node has joined");
+            let event = audit(shoal_audit::Outcome::Ok).object(name).detail(&roles);
+            event.principal(&format!("join-token:{token}")).record();
             Outcome::Granted(Box::new(grant))
         }
         Err(Failed::Refused(refusal)) => {
-            count(refusal.label());
-            tracing::warn!(name, cause = refusal.label(), "refused a join");
+            // The fields of a malformed request can hold anything, even a secret.
+            let application = application.filter(|_| refusal != Refusal::Malformed);
+            let (name, cause) = (application.map_or("", |it| &it.name), refusal.label());
+            count(cause);
+            tracing::warn!(name, from, cause, "refused a join");
+            let event = audit(shoal_audit::Outcome::Refused);
+            event.object(name).detail(cause).record();
             match matches!(refusal, Refusal::NameTaken { .. }) {
                 true => Outcome::NameTaken(refusal.to_string()),
                 false => Outcome::Refused(refusal.to_string()),
@@ -163,6 +180,8 @@ fn report(application: Option<&Application>, result: Result<Grant, Failed>) -> O
         }
         Err(Failed::Throttled) => {
             count("throttled");
+            let event = audit(shoal_audit::Outcome::Refused);
+            event.detail("throttled").record();
             Outcome::Unavailable("too many joins have failed recently".to_owned())
         }
         Err(Failed::Unavailable(why)) => {

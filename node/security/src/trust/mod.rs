@@ -7,7 +7,7 @@
 pub mod keyring;
 mod local;
 pub(crate) mod publisher;
-mod renewal;
+pub(crate) mod renewal;
 pub(crate) mod service;
 pub(crate) mod snapshot;
 pub mod sync;
