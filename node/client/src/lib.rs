@@ -11,6 +11,7 @@ pub mod discovery;
 pub mod drain;
 pub mod exec;
 pub mod jobs;
+pub mod join_tokens;
 pub mod lifecycle;
 pub mod limits;
 pub mod rollouts;

@@ -1,16 +1,135 @@
 //! Serves join tokens.
 
+use std::time::Duration;
+
 use http::StatusCode;
+use serde::Serialize;
+use shoal_client::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
+use shoal_host::clock;
+use shoal_host::roles::NodeRoles;
+use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::Records;
+use shoal_pki::Authority;
+use shoal_pki::records::JoinTokenRecord;
+use shoal_security::join_token::{JoinToken, Terms, is_expired, prune};
+use shoal_security::{enroll, limits};
 use shoal_serve_core::route::security::JoinTokenRoute;
 
-use super::{Call, Outcome, problem};
+use super::{Call, Outcome, pki_problem, problem};
 
 impl Call<'_> {
-    pub(super) async fn join_tokens(&self, _route: JoinTokenRoute) -> Outcome {
-        Err(problem(
-            StatusCode::NOT_FOUND,
-            "this build does not serve join tokens",
-            "",
-        ))
+    pub(super) async fn join_tokens(&self, route: JoinTokenRoute) -> Outcome {
+        match route {
+            JoinTokenRoute::List => self.list_join_tokens().await,
+            JoinTokenRoute::Create => self.create_join_token().await,
+            JoinTokenRoute::Revoke(id) => self.revoke_join_token(&id).await,
+        }
+    }
+
+    /// Needs no trust store: `shoal cluster init` asks a master without one whether its cluster has a CA.
+    async fn list_join_tokens(&self) -> Outcome {
+        let (view, now) = (self.view().await?, clock::calendar());
+        authority(&view.state.records)?;
+        let records = view.state.records.list::<JoinTokenRecord>();
+        let valid = records.filter(|(_, record)| !is_expired(record, now));
+        let mut tokens: Vec<_> = valid.map(|(id, it)| JoinTokenInfo::of(id, &it)).collect();
+        tokens.sort_by_key(|token| (token.created, token.expires));
+        Ok(document(StatusCode::OK, &JoinTokenList { tokens }))
+    }
+
+    async fn create_join_token(&self) -> Outcome {
+        self.trust()?;
+        let terms = terms(self.json()?).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+        let created = self.update_records(|records, transaction| {
+            let now = clock::calendar();
+            if prune(records, transaction, now) >= limits::JOIN_TOKENS {
+                let error = format!("the cluster has {} join tokens", limits::JOIN_TOKENS);
+                return Err(problem(StatusCode::CONFLICT, error, "revoke one"));
+            }
+            let masters = enroll::masters(&self.api.board, records);
+            let masters: Vec<_> = masters.into_iter().map(|master| master.peer).collect();
+            if masters.is_empty() {
+                let hint = "ask again in a moment";
+                return Err(Box::new(reply::unchanged("the master is starting", hint)));
+            }
+            let created = JoinToken::create(&authority(records)?, masters, &terms, now);
+            let (token, record) = created.map_err(pki_problem)?;
+            transaction.put(token.credential.id(), &record);
+            Ok(CreatedJoinToken {
+                info: JoinTokenInfo::of(token.credential.id(), &record),
+                token: token.text(),
+            })
+        });
+        Ok(document(StatusCode::CREATED, &created.await?))
+    }
+
+    async fn revoke_join_token(&self, id: &str) -> Outcome {
+        self.trust()?;
+        let revoked = self.update_records(|records, transaction| {
+            let record = records.get::<JoinTokenRecord>(id).ok_or_else(|| {
+                let hint = "`shoal cluster token list` shows the ids";
+                problem(StatusCode::NOT_FOUND, "no join token has this id", hint)
+            })?;
+            prune(records, transaction, clock::calendar());
+            transaction.delete::<JoinTokenRecord>(id);
+            Ok(JoinTokenInfo::of(id, &record))
+        });
+        Ok(document(StatusCode::OK, &revoked.await?))
+    }
+}
+
+fn authority(records: &Records) -> Result<Authority, Box<Reply>> {
+    Authority::of(records).map_err(|error| problem(StatusCode::CONFLICT, error.to_string(), ""))
+}
+
+fn terms(request: CreateJoinToken) -> Result<Terms, String> {
+    let mut roles = NodeRoles {
+        master: false,
+        agent: request.roles.is_empty(),
+    };
+    for role in &request.roles {
+        match role.as_str() {
+            "master" => roles.master = true,
+            "agent" => roles.agent = true,
+            _ => return Err("a role is `master` or `agent`".to_owned()),
+        }
+    }
+    let standard = Terms::standard(roles);
+    let lifetime = request.ttl_seconds.map(Duration::from_secs);
+    let terms = Terms {
+        roles,
+        site: request.site,
+        lifetime: lifetime.unwrap_or(standard.lifetime),
+        uses: request.uses.or(standard.uses),
+    };
+    terms.check().map(|()| terms)
+}
+
+fn document(status: StatusCode, body: &impl Serialize) -> Reply {
+    let body = serde_json::to_value(body).expect("a document is plain data");
+    reply::json(status, &body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_gets_the_defaults_of_its_roles_and_is_checked() {
+        let read = |json| terms(serde_json::from_str(json).unwrap());
+        let limits = |json| read(json).map(|it| (it.roles.bits(), it.lifetime.as_secs(), it.uses));
+        assert_eq!(limits("{}"), Ok((2, 86_400, None)));
+        assert_eq!(limits(r#"{"roles":["master"]}"#), Ok((1, 3600, Some(2))));
+        assert_eq!(limits(r#"{"ttl_seconds":5,"uses":9}"#), Ok((2, 5, Some(9))));
+        for bad in [
+            r#"{"roles":["admin"]}"#,
+            r#"{"ttl_seconds":0}"#,
+            r#"{"ttl_seconds":18446744073709551615}"#,
+            r#"{"uses":0}"#,
+            r#"{"site":"a/b"}"#,
+            r#"{"site":""}"#,
+        ] {
+            assert!(read(bad).is_err(), "{bad}");
+        }
     }
 }
