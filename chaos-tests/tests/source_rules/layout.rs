@@ -58,7 +58,8 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("config", "serve-native"),
     ("cli", "trash"),
     ("bench", "cli serve-core"),
-    ("node", "bench config serve-marathon serve-mesos"),
+    ("setup", "cli config"),
+    ("node", "bench serve-marathon serve-mesos setup"),
 ];
 
 /// Test crates. They may depend on anything, and no product crate may depend on them.

@@ -7,10 +7,23 @@ use shoal_cli::lifecycle::{self, LifecycleCommand};
 use shoal_cli::output::OutputForm;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_setup::flags::SetupFlags;
+use shoal_setup::join::JoinFlags;
+use shoal_setup::token::TokenCommand;
 
 /// The subcommands of `shoal cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Create a secure cluster with this machine as its first master, and print the commands that add machines.
+    Init(SetupFlags),
+    /// Add this machine to a secure cluster.
+    Join(JoinFlags),
+    /// Create, list and revoke join tokens.
+    Token {
+        /// What to do.
+        #[command(subcommand)]
+        command: TokenCommand,
+    },
     /// Certificates, evictions and key rotations.
     #[command(flatten)]
     Lifecycle(LifecycleCommand),
@@ -26,6 +39,9 @@ pub fn run(
     command: &ClusterCommand,
 ) -> Result<ExitCode, Failure> {
     match command {
+        ClusterCommand::Init(flags) => shoal_setup::init::run(form, flags)?,
+        ClusterCommand::Join(flags) => shoal_setup::join::run(form, flags)?,
+        ClusterCommand::Token { command } => shoal_setup::token::run(&client()?, form, command)?,
         ClusterCommand::Lifecycle(command) => lifecycle::run(&client()?, form, command)?,
     }
     Ok(ExitCode::SUCCESS)

@@ -37,6 +37,33 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal context use prod", "shoal context use --none"],
     ),
     (&["context", "remove"], &["shoal context remove prod"]),
+    (
+        &["cluster", "init"],
+        &[
+            "shoal cluster init --bind 10.0.0.1",
+            "shoal cluster init --bind 127.0.0.1 --dir m1 --foreground",
+            "shoal cluster init --config /etc/shoal/m1.toml",
+        ],
+    ),
+    (
+        &["cluster", "join"],
+        &[
+            "shoal cluster join --bind 10.0.0.2 TOKEN",
+            "shoal cluster join --bind eth0 --roles master --token-file /run/join-token",
+        ],
+    ),
+    (
+        &["cluster", "token", "create"],
+        &[
+            "shoal cluster token create --site oslo --ttl 7d",
+            "shoal cluster token create --roles master,agent --uses 1",
+        ],
+    ),
+    (&["cluster", "token", "list"], &["shoal cluster token list"]),
+    (
+        &["cluster", "token", "revoke"],
+        &["shoal cluster token revoke ID"],
+    ),
     (&["keyring", "generate"], &["shoal keyring generate"]),
     (&["keyring", "list"], &["shoal keyring list"]),
     (&["keyring", "install"], &["shoal keyring install"]),

@@ -44,18 +44,20 @@ pub fn main() -> ExitCode {
     match outcome {
         Ok(code) => code,
         Err(failure) => {
-            say(format_args!("shoal: {failure}"));
+            say(shoal_setup::redact(&format!("shoal: {failure}")));
             ExitCode::from(failure.exit.code())
         }
     }
 }
 
-/// What was typed. An error quotes it, so it is made again of the same words with what steers a terminal escaped.
+/// What was typed. An error quotes it, so it is made again of the same words with control characters escaped
+/// and join tokens redacted.
 fn matches() -> ArgMatches {
     examples::command()
         .try_get_matches()
         .unwrap_or_else(|error| {
             let words = std::env::args_os().map(|word| output::escaped(&word.to_string_lossy()));
+            let words = words.map(|word| shoal_setup::redact(&word));
             let again = examples::command().try_get_matches_from(words);
             again.err().unwrap_or(error).exit()
         })

@@ -1,0 +1,148 @@
+//! The client of the Enroll service: tries the token's masters until one decides.
+
+use std::time::{Duration, Instant};
+
+use shoal_api::{ClusterId, HostPort};
+use shoal_cli::output::say;
+use shoal_host::failure::{Exit, Failure};
+use shoal_peer::{DialError, HandshakeError};
+use shoal_pki::{NodeKey, TrustStore};
+use shoal_security::enroll::message::{
+    Application, Challenge, Grant, Hello, Outcome, Request, Response,
+};
+use shoal_security::join_token::JoinToken;
+
+use crate::files::pki_failure;
+use crate::limits;
+use crate::plan::Plan;
+
+/// Why a node got no certificate.
+#[derive(Debug)]
+pub enum Rejection {
+    /// Another node has its name.
+    NameTaken(Failure),
+    /// Any other reason.
+    Other(Failure),
+}
+
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Failure {
+        match rejection {
+            Rejection::NameTaken(failure) | Rejection::Other(failure) => failure,
+        }
+    }
+}
+
+/// Why one master gave no answer.
+enum Miss {
+    /// It may answer later.
+    Transient(String),
+    /// It is not a master of the token's cluster.
+    Foreign(String),
+}
+
+/// One node's attempts to enroll.
+#[derive(Debug)]
+pub struct Enrollment<'a> {
+    token: &'a JoinToken,
+    key: NodeKey,
+    /// The cluster that the node's data already belongs to.
+    cluster: Option<ClusterId>,
+    timeout: Duration,
+    runtime: tokio::runtime::Runtime,
+}
+
+impl<'a> Enrollment<'a> {
+    pub fn new(token: &'a JoinToken, plan: &Plan, timeout: Duration) -> Result<Self, Failure> {
+        Ok(Enrollment {
+            token,
+            key: TrustStore::node_key(&plan.node.data).map_err(pki_failure)?,
+            cluster: plan.identity.and_then(|identity| identity.cluster),
+            timeout,
+            runtime: shoal_host::io_runtime::runtime()?,
+        })
+    }
+
+    /// Sends the application with the node's public key. Repeating it is safe: a master counts one use per key.
+    pub fn run(&self, application: &Application) -> Result<Grant, Rejection> {
+        let application = Application {
+            public_key: self.key.public_key(),
+            ..application.clone()
+        };
+        let refused = |why: String| Failure::new(Exit::Failed, format!("cannot join: {why}"), "");
+        let (start, mut has_reported) = (Instant::now(), false);
+        loop {
+            let (mut misses, mut can_retry) = (Vec::new(), false);
+            for master in &self.token.masters {
+                match self.runtime.block_on(self.attempt(master, &application)) {
+                    Ok(Outcome::Granted(grant)) => return Ok(*grant),
+                    Ok(Outcome::Refused(why)) => return Err(Rejection::Other(refused(why))),
+                    Ok(Outcome::NameTaken(why)) => return Err(Rejection::NameTaken(refused(why))),
+                    Ok(Outcome::Unavailable(why)) => {
+                        can_retry = true;
+                        misses.push(format!("{master}: {why}"));
+                    }
+                    Err(Miss::Transient(why)) => {
+                        can_retry = true;
+                        misses.push(why);
+                    }
+                    Err(Miss::Foreign(why)) => misses.push(why),
+                }
+            }
+            let misses = misses.join("; ");
+            if !can_retry {
+                return Err(Rejection::Other(refused(misses)));
+            }
+            if start.elapsed() >= self.timeout {
+                let error = format!("cannot join: no master accepted the request ({misses})");
+                let hint = "check that the masters run and that their peer port is reachable, then run the command again";
+                return Err(Rejection::Other(Failure::new(Exit::NoMaster, error, hint)));
+            }
+            if !has_reported && start.elapsed() >= limits::ENROLL_QUIET {
+                say(format_args!("waiting for a master ({misses})"));
+                has_reported = true;
+            }
+            std::thread::sleep(limits::ENROLL_RETRY);
+        }
+    }
+
+    async fn attempt(&self, master: &HostPort, application: &Application) -> Result<Outcome, Miss> {
+        let exchange = self.exchange(master, application);
+        let outcome = tokio::time::timeout(limits::ENROLL_ATTEMPT, exchange).await;
+        outcome.unwrap_or_else(|_| Err(Miss::Transient(format!("{master} did not answer"))))
+    }
+
+    async fn exchange(
+        &self,
+        master: &HostPort,
+        application: &Application,
+    ) -> Result<Outcome, Miss> {
+        let dialed = shoal_peer::dial_enroll(master, &self.token.ca_pin).await;
+        let mut connection = dialed.map_err(|error| match error {
+            DialError::Handshake {
+                error: HandshakeError::OtherPin | HandshakeError::NoMaster(_),
+                ..
+            } => Miss::Foreign(error.to_string()),
+            DialError::Unreachable { .. }
+            | DialError::TooSlow { .. }
+            | DialError::Refused { .. }
+            | DialError::Handshake { .. } => Miss::Transient(error.to_string()),
+        })?;
+        if let Some((own, theirs)) = self.cluster.zip(connection.peer.cluster)
+            && own != theirs
+        {
+            return Ok(Outcome::Refused(format!(
+                "this node belongs to cluster {own}, but the join token is for cluster {theirs}"
+            )));
+        }
+        let broken = |error: &dyn std::fmt::Display| Miss::Transient(format!("{master}: {error}"));
+        connection.send(&Hello {}).await.map_err(|it| broken(&it))?;
+        let challenge: Challenge = connection.receive().await.map_err(|it| broken(&it))?;
+        let request = Request::sign(application, &challenge, &self.key);
+        let request = request.map_err(|it| broken(&it))?;
+        connection.send(&request).await.map_err(|it| broken(&it))?;
+        let response: Response = connection.receive().await.map_err(|it| broken(&it))?;
+        let unknown = || Outcome::Refused("the master's answer needs a newer version".to_owned());
+        Ok(response.outcome.unwrap_or_else(unknown))
+    }
+}

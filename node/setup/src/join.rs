@@ -1,0 +1,195 @@
+//! `shoal cluster join`: exchanges a join token for a certificate, and makes this machine a node of the cluster.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use shoal_api::{HostPort, NodeId};
+use shoal_cli::output::{OutputForm, say};
+use shoal_config::key::node_name;
+use shoal_config::node::resolve;
+use shoal_gossip_shell::keyring;
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::text;
+use shoal_pki::{ClusterKey, TrustStore};
+use shoal_security::enroll::message::{Application, Grant};
+use shoal_security::join_token::JoinToken;
+
+use crate::enroll::{Enrollment, Rejection};
+use crate::files::{self, cannot, pki_failure};
+use crate::flags::SetupFlags;
+use crate::launch::Launch;
+use crate::limits;
+use crate::plan::{Defaults, Plan, Stage};
+use crate::report::Report;
+
+/// `shoal cluster join`.
+#[derive(Clone, Args)]
+#[group(skip)]
+pub struct JoinFlags {
+    /// The join token, or - to read it from standard input
+    #[arg(required_unless_present = "token_file", conflicts_with = "token_file")]
+    token: Option<String>,
+    /// Read the join token from a file, which keeps it out of the process list
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// How long to retry while no master answers
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = shoal_cli::flags::ago)]
+    timeout: Duration,
+    #[command(flatten)]
+    setup: SetupFlags,
+}
+
+impl std::fmt::Debug for JoinFlags {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("JoinFlags").field(&self.setup).finish()
+    }
+}
+
+/// Runs the command. With `--foreground` it returns only on failure.
+///
+/// # Errors
+/// The machine cannot join. Running the command again continues where it stopped.
+pub fn run(form: OutputForm, flags: &JoinFlags) -> Result<(), Failure> {
+    let (plan, trust) = provision(&flags.setup, &read_token(flags)?, flags.timeout)?;
+    let launch = Launch::choose(&flags.setup, &plan, &trust);
+    launch.start(&plan, &trust)?;
+    Report::new(&plan, &trust, &plan.layout.node_context()).print(form, launch)?;
+    launch.exec(&plan)
+}
+
+fn read_token(flags: &JoinFlags) -> Result<JoinToken, Failure> {
+    let limit = limits::TOKEN_FILE_BYTES;
+    let text = match (flags.token.as_deref(), flags.token_file.as_deref()) {
+        (Some(token), _) if token != "-" => token.to_owned(),
+        (_, Some(path)) if path != Path::new("-") => {
+            text::read_file(path, limit).map_err(cannot("read the join token from", path))?
+        }
+        (_, _) => text::read(std::io::stdin(), limit)
+            .map_err(cannot("read the join token from", Path::new("stdin")))?,
+    };
+    JoinToken::parse(&text).map_err(|error| {
+        let hint = "copy the whole token that `shoal cluster init` or `shoal cluster token create` printed";
+        Failure::new(Exit::Usage, error.to_string(), hint)
+    })
+}
+
+/// Enrolls the node unless it has a certificate, and writes its files.
+pub(crate) fn provision(
+    flags: &SetupFlags,
+    token: &JoinToken,
+    timeout: Duration,
+) -> Result<(Plan, TrustStore), Failure> {
+    let defaults = Defaults {
+        roles: token.roles,
+        address: token.masters.iter().find_map(source_address),
+    };
+    let mut plan = Plan::new(flags, defaults)?;
+    if let Stage::Enrolled(trust) = plan.stage.clone() {
+        check_membership(&plan, &trust, token)?;
+        plan.finish()?;
+        return Ok((plan, trust));
+    }
+    check_reachable(&plan, token)?;
+    let node = plan.prepare()?;
+    let is_new = matches!(plan.stage, Stage::New);
+    let enrollment = Enrollment::new(token, &plan, timeout)?;
+    let mut granted = enrollment.run(&application(&plan, node, token));
+    let has_host_name = is_new && flags.name.is_none() && plan.original.name.is_none();
+    // Cloned machines share their host name.
+    let unique = node_name(&format!("{}-{:06x}", plan.node.name, node.0 >> 104));
+    if let (Err(Rejection::NameTaken(_)), true, Ok(name)) = (&granted, has_host_name, unique) {
+        plan.file.set("name", name.as_str(), "");
+        plan.node.name = name;
+        granted = enrollment.run(&application(&plan, node, token));
+    }
+    let trust = install(&mut plan, granted?)?;
+    Ok((plan, trust))
+}
+
+/// This machine's address on the route to a master. Connecting a UDP socket sends nothing.
+fn source_address(master: &HostPort) -> Option<IpAddr> {
+    resolve(master).ok()?.into_iter().find_map(|master| {
+        let any: IpAddr = match master {
+            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect(master).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    })
+}
+
+/// Checks that an enrolled node is a member of the token's cluster.
+fn check_membership(plan: &Plan, trust: &TrustStore, token: &JoinToken) -> Result<(), Failure> {
+    let (state, name) = (trust.current(), &plan.node.name);
+    let problem = if state.info.identity.domain != token.domain {
+        "belongs to another cluster than the join token"
+    } else if state.bundle.is_evicted(state.info.identity.node) {
+        "was evicted"
+    } else {
+        return Ok(());
+    };
+    let data = plan.node.data.display();
+    let hint = format!("to join as a new node, stop it and run `shoal reset {data}` first");
+    let error = format!("node {name} {problem}");
+    Err(Failure::new(Exit::Failed, error, hint))
+}
+
+/// Refuses a loopback address if the masters are on a real network.
+fn check_reachable(plan: &Plan, token: &JoinToken) -> Result<(), Failure> {
+    let own = plan.node.gossip_advertise.ip();
+    let is_remote = |it: &HostPort| it.host.parse().is_ok_and(|ip: IpAddr| !ip.is_loopback());
+    if matches!(plan.stage, Stage::New) && own.is_loopback() && token.masters.iter().all(is_remote)
+    {
+        let master = &token.masters[0].host;
+        let error = format!("the master at {master} cannot reach the loopback address {own}");
+        let hint = "pass an address on the masters' network to --bind, or omit --bind";
+        return Err(Failure::new(Exit::Usage, error, hint));
+    }
+    Ok(())
+}
+
+fn application(plan: &Plan, node: NodeId, token: &JoinToken) -> Application {
+    let config = &plan.node;
+    Application {
+        token_id: token.credential.id().to_owned(),
+        token_secret: token.credential.secret().to_owned(),
+        node: node.to_string(),
+        name: config.name.to_string(),
+        roles: config.roles.bits(),
+        public_key: Vec::new(),
+        hosts: plan.node.certificate_hosts(),
+        has_gossip_key: matches!(plan.stage, Stage::Insecure)
+            || keyring::find(&config.data, &config.keys).is_ok(),
+    }
+}
+
+/// Writes the context, the configuration and the trust store.
+pub(crate) fn install(plan: &mut Plan, grant: Grant) -> Result<TrustStore, Failure> {
+    if matches!(plan.stage, Stage::New) {
+        // Left over on a first master that has lost its data, which would bootstrap a second cluster.
+        plan.file.remove("bootstrap_expect");
+        let mut seeds = grant.gossip.clone();
+        let given = plan.original.join.iter().map(ToString::to_string);
+        seeds.extend(given.filter(|address| !grant.gossip.contains(address)));
+        seeds.truncate(shoal_membership::limits::SEEDS);
+        let comment = "Gossip addresses of the masters. The node also remembers the members that it has seen.";
+        plan.file.set("join", seeds, comment);
+    }
+    let context = plan.layout.node_context();
+    files::write_context(&context, &grant.http, &grant.bundle.authority, None)?;
+    let key = grant.cluster_key.as_deref().map(ClusterKey::parse);
+    let key = key.transpose().map_err(pki_failure)?;
+    let trust = plan.commit(|data| {
+        TrustStore::create(data, grant.certificate, grant.bundle, key.as_ref()).map_err(pki_failure)
+    })?;
+    let host = plan.node.http.advertise.host.to_ascii_lowercase();
+    if !trust.current().info.hosts.contains(&host) {
+        say(format_args!(
+            "warning: the certificate omits {host}, because a master has that address"
+        ));
+    }
+    Ok(trust)
+}

@@ -1,0 +1,26 @@
+//! Sets a machine up as a node of a TLS cluster: `shoal cluster init`, `join` and `token`.
+//!
+//! A [`plan::Plan`] inspects the machine and writes nothing. Each command then writes its files in an order that lets
+//! a second run finish an interrupted one, and [`launch`] starts the node.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod config_file;
+mod enroll;
+pub mod files;
+pub mod flags;
+pub mod init;
+pub mod join;
+pub mod launch;
+pub mod layout;
+pub mod limits;
+pub mod plan;
+pub mod preflight;
+mod report;
+mod systemd;
+#[cfg(test)]
+mod tests;
+pub mod token;
+
+pub use shoal_security::join_token::redact;

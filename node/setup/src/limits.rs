@@ -1,0 +1,18 @@
+//! The bounds of `shoal cluster init` and `shoal cluster join`.
+
+use std::time::Duration;
+
+/// Bytes of a file that holds a join token.
+pub const TOKEN_FILE_BYTES: u64 = 16 * 1024;
+/// How long `join` waits for the answer of one master.
+pub const ENROLL_ATTEMPT: Duration = Duration::from_secs(20);
+/// The pause after `join` has tried every master.
+pub const ENROLL_RETRY: Duration = Duration::from_millis(250);
+/// How long `join` retries before it reports that it is waiting.
+pub const ENROLL_QUIET: Duration = Duration::from_secs(5);
+/// How long a node that systemd started may take to become healthy.
+pub const SERVICE_START: Duration = Duration::from_secs(60);
+/// The pause between two health checks of that node.
+pub const SERVICE_POLL: Duration = Duration::from_millis(200);
+/// How long one request to the local node may take.
+pub const LOCAL_REQUEST: Duration = Duration::from_secs(5);

@@ -1,0 +1,109 @@
+//! Installs, enables and starts `shoal.service`.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use shoal_client::target::Target;
+use shoal_config::node::NodeConfig;
+use shoal_host::failure::{Exit, Failure};
+use shoal_pki::TrustStore;
+
+use crate::{files, limits};
+
+const UNIT: &str = "shoal.service";
+/// The unit of the packages, and the path of the program in it.
+const PACKAGED_UNIT: &str = include_str!("../../packaging/shoal.service");
+const PACKAGED_PROGRAM: &str = "/usr/bin/shoal";
+
+/// Whether systemd manages this machine and this user may control it. Source: sd_booted(3).
+pub fn is_usable() -> bool {
+    Path::new("/run/systemd/system").is_dir() && rustix::process::geteuid().is_root()
+}
+
+/// Starts the service, and waits until the node is healthy.
+pub fn start(node: &NodeConfig, trust: &TrustStore) -> Result<(), Failure> {
+    if property("LoadState")? == "not-found" {
+        let program = std::env::current_exe();
+        let program = program.map_err(files::cannot("resolve", Path::new("/proc/self/exe")))?;
+        let path = Path::new("/etc/systemd/system").join(UNIT);
+        files::write(&path, &unit_for(&program)?, files::PUBLIC)?;
+        systemctl(&["daemon-reload"])?;
+    }
+    systemctl(&["enable", "--now", UNIT])?;
+    let start = Instant::now();
+    loop {
+        let Err(why) = check_health(node, trust) else {
+            return Ok(());
+        };
+        if property("ActiveState")? == "failed" || start.elapsed() > limits::SERVICE_START {
+            return Err(failure(format!("{UNIT} is not healthy: {why}")));
+        }
+        std::thread::sleep(limits::SERVICE_POLL);
+    }
+}
+
+fn check_health(node: &NodeConfig, trust: &TrustStore) -> Result<(), String> {
+    let store = node.data.join(shoal_pki::store::DIRECTORY);
+    let target = Target {
+        ca_file: Some(store.join("ca.crt")),
+        ..Target::default()
+    };
+    let client = target.local_node(node.http.bind);
+    let answer = client.and_then(|client| client.each(limits::LOCAL_REQUEST)[0].get_raw("/health"));
+    answer.map_err(|failure| failure.error)?;
+    match trust.seed() {
+        Ok(None) => Ok(()),
+        Ok(Some(_)) | Err(_) => Err("the master has not stored the cluster's CA".to_owned()),
+    }
+}
+
+/// The packaged unit, for a program at another path.
+fn unit_for(program: &Path) -> Result<String, Failure> {
+    let is_plain = |c: char| c.is_alphanumeric() || "/-_.+@~".contains(c);
+    let path = program.to_str().filter(|it| it.chars().all(is_plain));
+    let path = path.ok_or_else(|| {
+        let error = format!("cannot use the path {program:?} in a systemd unit");
+        let hint = "move the program to /usr/local/bin, and run the command again";
+        Failure::new(Exit::Failed, error, hint)
+    })?;
+    Ok(PACKAGED_UNIT.replace(PACKAGED_PROGRAM, path))
+}
+
+fn property(name: &str) -> Result<String, Failure> {
+    systemctl(&["show", "--value", "--property", name, UNIT])
+}
+
+fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+    let mut command = Command::new("systemctl");
+    let output = command.args(arguments).stdin(Stdio::null()).output();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    let why = match output {
+        Ok(output) if output.status.success() => return Ok(text(&output.stdout)),
+        Ok(output) => text(&output.stderr),
+        Err(error) => error.to_string(),
+    };
+    let command = arguments.join(" ");
+    Err(failure(format!("`systemctl {command}` failed: {why}")))
+}
+
+fn failure(error: String) -> Failure {
+    let hint =
+        "the node is set up; read `journalctl -u shoal`, fix the cause and run the command again";
+    Failure::new(Exit::Failed, error, hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_unit_runs_this_program_unless_its_path_needs_escaping() {
+        let unit = unit_for(Path::new("/opt/shoal-0.2/shoal")).unwrap();
+        assert!(unit.contains("\nExecStart=/opt/shoal-0.2/shoal node --config /etc/shoal/"));
+        assert!(!unit.contains(PACKAGED_PROGRAM));
+        for path in ["/a b/shoal", "/%h/shoal", "/a\nUser=x"] {
+            assert!(unit_for(Path::new(path)).is_err(), "{path}");
+        }
+    }
+}

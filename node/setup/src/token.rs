@@ -1,0 +1,150 @@
+//! `shoal cluster token`: creates, lists and revokes join tokens.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shoal_cli::list::confirm;
+use shoal_cli::output::{Column, OutputForm, calendar, print_list, say, text_at};
+use shoal_client::client::Client;
+use shoal_client::join_tokens::{
+    CREATE_PATH, CreateJoinToken, CreatedJoinToken, JoinTokenInfo, LIST_PATH, revoke_path,
+    role_names,
+};
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::roles::{NodeRole, NodeRoles};
+use shoal_security::join_token::JoinToken;
+
+/// `shoal cluster token`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a join token, and print it once.
+    Create {
+        /// The roles that a node may join with, separated by commas.
+        #[arg(
+            long,
+            alias = "role",
+            value_enum,
+            value_delimiter = ',',
+            default_value = "agent"
+        )]
+        roles: Vec<NodeRole>,
+        /// The site of the nodes. It goes into their certificates and their `site` attribute.
+        #[arg(long)]
+        site: Option<String>,
+        /// How long the token is valid, such as 30m, 12h or 7d [default: 1h for masters, 24h for agents]
+        #[arg(long, value_name = "TIME", value_parser = shoal_cli::flags::ago)]
+        ttl: Option<Duration>,
+        /// How many nodes may join with it [default: 2 for masters, unlimited for agents]
+        #[arg(long, value_name = "COUNT")]
+        uses: Option<u32>,
+    },
+    /// List the join tokens that have not expired, without their secrets.
+    List,
+    /// Revoke a join token. Nodes that joined with it stay in the cluster.
+    Revoke {
+        /// The token's id, or the whole token.
+        id: String,
+    },
+}
+
+const COLUMNS: [Column; 5] = [
+    Column {
+        heading: "ID",
+        cell: |row| text_at(row, "/id"),
+    },
+    Column {
+        heading: "ROLES",
+        cell: |row| {
+            let roles = row["roles"].as_array().into_iter().flatten();
+            let roles: Vec<&str> = roles.filter_map(Value::as_str).collect();
+            roles.join(",")
+        },
+    },
+    Column {
+        heading: "SITE",
+        cell: |row| text_at(row, "/site"),
+    },
+    Column {
+        heading: "USES LEFT",
+        cell: |row| match row["uses_left"].as_u64() {
+            Some(uses) => uses.to_string(),
+            None => "unlimited".to_owned(),
+        },
+    },
+    Column {
+        heading: "EXPIRES",
+        cell: |row| time(row["expires"].as_i64().unwrap_or_default()),
+    },
+];
+
+/// Runs the command.
+///
+/// # Errors
+/// The API refuses.
+pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<(), Failure> {
+    match command {
+        TokenCommand::Create {
+            roles,
+            site,
+            ttl,
+            uses,
+        } => {
+            let request = CreateJoinToken {
+                roles: role_names(NodeRoles::of(roles)),
+                site: site.clone(),
+                ttl_seconds: ttl.map(|ttl| ttl.as_secs()),
+                uses: *uses,
+            };
+            let request = serde_json::to_value(request).expect("a request is plain data");
+            let document = client.post(CREATE_PATH, &request)?;
+            let CreatedJoinToken { info, token } = parse(&document)?;
+            if form == OutputForm::Table {
+                let (id, roles, terms) = (&info.id, info.roles.join(","), describe(&info));
+                say(format_args!(
+                    "created join token {id} for {roles} ({terms}); pass it to `shoal cluster join`"
+                ));
+            }
+            confirm(form, &document, &format!("{token}\n"))
+        }
+        TokenCommand::List => print_list(form, &client.get(LIST_PATH)?, "tokens", &COLUMNS),
+        TokenCommand::Revoke { id } => {
+            let id = id_of(id)?;
+            let document = client.send("POST", &revoke_path(&id), None)?;
+            confirm(form, &document, &format!("revoked join token {id}\n"))
+        }
+    }
+}
+
+/// The id in an id or a whole token. Anything else may be a damaged secret, and is neither sent nor quoted.
+fn id_of(text: &str) -> Result<String, Failure> {
+    match JoinToken::parse(text) {
+        Ok(token) => Ok(token.credential.id().to_owned()),
+        Err(_) if shoal_pki::token::is_hex(text, 6) => Ok(text.to_owned()),
+        Err(_) => Err(Failure::new(
+            Exit::Usage,
+            "the argument is neither a join token nor the id of one",
+            "`shoal cluster token list` shows the ids",
+        )),
+    }
+}
+
+fn parse<T: DeserializeOwned>(document: &Value) -> Result<T, Failure> {
+    T::deserialize(document)
+        .map_err(|_| Failure::new(Exit::Failed, "the master's answer is malformed", ""))
+}
+
+/// A token's limits, such as `2 uses, expires 2026-01-31T13:05:09Z`.
+pub(crate) fn describe(info: &JoinTokenInfo) -> String {
+    let uses = match info.uses_left {
+        Some(1) => "1 use, ".to_owned(),
+        Some(uses) => format!("{uses} uses, "),
+        None => String::new(),
+    };
+    format!("{uses}expires {}", time(info.expires))
+}
+
+fn time(seconds: i64) -> String {
+    calendar(Some(seconds as f64)).replace(".000Z", "Z")
+}
