@@ -4,6 +4,7 @@ mod calls;
 mod dialects;
 mod files;
 mod http;
+mod joins;
 mod ledger;
 mod peers;
 mod planted;
@@ -19,7 +20,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 35] = [
+pub const TARGETS: [Target; 37] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -48,6 +49,8 @@ pub const TARGETS: [Target; 35] = [
     peers::LEDGER_MESSAGE,
     peers::AGENT_MESSAGE,
     peers::MASTER_MESSAGE,
+    joins::JOIN_TOKEN,
+    joins::ENROLL_REQUEST,
     ledger::ENTRY,
     ledger::SNAPSHOT,
     files::LOG_SEGMENT,
