@@ -50,6 +50,7 @@ mod protobuf_client;
 mod quorum_recovered;
 mod refused_calls;
 mod restored;
+mod secure;
 mod services;
 mod trash;
 mod upgrade;
