@@ -25,6 +25,7 @@ use shoal_host::entropy::{self, mint};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stop, Stopper};
 use shoal_host::{clock, descriptors, program};
+use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
 use shoal_master_shell::notify::dispatcher;
@@ -387,6 +388,10 @@ impl Node {
             security,
         };
         let running = drive::start(parts)?;
+        let backups = Backups::new(self.config.backups.clone(), cluster, &self.config.name);
+        let backups = Arc::clone(self.api.backups.get_or_init(|| Arc::new(backups)));
+        let records = self.api.board.watch_records();
+        tokio::spawn(backups.run(running.mailbox.clone(), records, stop.clone()));
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }

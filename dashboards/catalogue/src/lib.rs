@@ -140,6 +140,10 @@ catalogue! {
         "Whether too many agents vanished together to give them up: 1 or 0.";
     RECOVERY_AWAITED = Kind::Gauge, "shoal_recovery_awaited_agents", [],
         "Agents that services wait for after a restore; 0 when services are not on hold.";
+    BACKUPS = Kind::Counter, "shoal_backups_total", ["result"],
+        "Scheduled backups of this master, by result: ok or failed.";
+    BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
+        "When this master took its newest scheduled backup.";
     SESSIONS = Kind::Gauge, "shoal_agent_sessions", [],
         "Agent sessions that this master holds.";
     STREAMS = Kind::Gauge, "shoal_framework_streams", [],

@@ -16,7 +16,25 @@ pub fn alerts() -> Vec<Alert> {
         unavailable(),
         dropped(),
         busy(),
+        backup_failing(),
     ]
+}
+
+fn backup_failing() -> Alert {
+    let failed = select(&catalogue::BACKUPS, &[("result", "failed")]);
+    let series = r#"shoal_backups_total{job="shoal",instance="a",result="failed"}"#;
+    let expression = format!("sum by (job, instance) (increase({failed}[5m])) > 0");
+    Alert::warning("ShoalBackupFailing", "10m", expression)
+        .says(
+            "{{ $labels.instance }} cannot take its scheduled backups",
+            "It retries every minute, and keeps its older backups.",
+        )
+        .steps(
+            &["`shoal cluster backups` on that master shows the error."],
+            &["Free disk space, or set `backup_dir` to a writable directory."],
+        )
+        .fires(&[(series, "0+1x160")], &[("job", "shoal"), ("instance", "a")])
+        .quiet(&[(series, "3x160")])
 }
 
 fn behind() -> Alert {

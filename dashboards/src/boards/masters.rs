@@ -209,6 +209,12 @@ fn clients() -> Row {
                 shown(&catalogue::RECOVERY_AWAITED, &[]),
             ),
             lines(
+                "Age of the newest scheduled backup",
+                Unit::Seconds,
+                "{{instance}}",
+                format!("time() - {}", shown(&catalogue::BACKUP_TAKEN, &[])),
+            ),
+            lines(
                 "HTTP answers by endpoint",
                 Unit::PerSecond,
                 "{{endpoint}}",

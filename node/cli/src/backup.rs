@@ -6,15 +6,17 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use shoal_client::backups::{self, ScheduledBackups};
 use shoal_client::client::Client;
 use shoal_disk::{Backup, create_private};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Progress;
 
+use crate::drain::parse;
 use crate::flags::BackupFlags;
 use crate::list::confirm;
 use crate::offline::failed;
-use crate::output::OutputForm;
+use crate::output::{Column, OutputForm, calendar, print_list, say, text_at};
 
 /// Takes a backup.
 ///
@@ -40,6 +42,42 @@ pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(),
         backup.offset() + 8
     );
     confirm(form, &document, &line)
+}
+
+const SCHEDULED: [Column; 4] = [
+    Column {
+        heading: "TAKEN",
+        cell: |row| calendar(row["taken"].as_f64()),
+    },
+    Column {
+        heading: "INDEX",
+        cell: |row| text_at(row, "/index"),
+    },
+    Column {
+        heading: "BYTES",
+        cell: |row| text_at(row, "/bytes"),
+    },
+    Column {
+        heading: "FILE",
+        cell: |row| text_at(row, "/file"),
+    },
+];
+
+/// `shoal cluster backups`: lists the scheduled backups of the master that answers.
+///
+/// # Errors
+/// The API refuses, or the master's last attempt failed.
+pub fn scheduled(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let document = client.get(backups::PATH)?;
+    print_list(form, &document, "backups", &SCHEDULED)?;
+    let status: ScheduledBackups = parse(document)?;
+    let master = status.master;
+    if status.interval_seconds.is_none() {
+        say(format_args!("scheduled backups are off on {master}; set backup_interval"));
+    }
+    status.error.map_or(Ok(()), |error| {
+        Err(failed(&format!("the last backup on {master} failed: {error}")))
+    })
 }
 
 /// Downloads a backup into a new file, and verifies it.

@@ -13,6 +13,8 @@ use shoal_host::entropy::mint;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
 use shoal_master::life::{self, Replayed};
+use shoal_master::State;
+use shoal_pki::Authority;
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 
 use crate::flags::RestoreFlags;
@@ -25,7 +27,7 @@ use crate::output::{OutputForm, say};
 /// # Errors
 /// The file is no good backup, the folder is not empty, or the cluster lives.
 pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
-    let mut backup = Backup::open(&flags.file).map_err(|error| failed(&error))?;
+    let backup = Backup::open(&flags.file).map_err(|error| failed(&error))?;
     let header = backup.header().clone();
     let asked = refuse_living(header.cluster, header.masters.clone())?;
     for (name, http, life) in asked {
@@ -36,15 +38,37 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
             ));
         }
     }
+    let replayed = write_directory(&flags.file, flags.data.path(), |state| {
+        if Authority::of(&state.records).is_ok_and(|authority| !authority.permissive) {
+            let error = format!("{} is a backup of a TLS cluster", flags.file.display());
+            let hint = "run `shoal cluster restore` with the cluster's recovery key";
+            return Err(Failure::new(Exit::Usage, error, hint));
+        }
+        Ok(())
+    })?;
+    tell(form, flags, &header, &replayed)
+}
+
+/// Creates a master's data directory from a backup, unless `check` rejects the restored ledger.
+///
+/// # Errors
+/// The backup is damaged, the directory is not empty, or `check` fails. Nothing is left then.
+pub fn write_directory(
+    file: &Path,
+    data: &Path,
+    check: impl FnOnce(&State) -> Result<(), Failure>,
+) -> Result<Replayed, Failure> {
+    let mut backup = Backup::open(file).map_err(|error| failed(&error))?;
+    let header = backup.header().clone();
     let minted = mint().map_err(|error| failed(&error))?;
     let mut replayed = None;
-    DataDirectory::found(flags.data.path(), minted, header.cluster, |directory| {
-        replayed = Some(fill(directory, &mut backup, &header, &flags.file)?);
-        Ok::<(), Failure>(())
+    DataDirectory::found(data, minted, header.cluster, |directory| {
+        let filled = replayed.insert(fill(directory, &mut backup, &header, file)?);
+        check(&filled.state)
     })?;
-    let replayed = replayed.expect("a folder that was filled has a ledger");
-    DataDirectory::raise_level(flags.data.path(), replayed.state.level())?;
-    tell(form, flags, &header, &replayed)
+    let replayed = replayed.expect("a directory that was filled has a ledger");
+    DataDirectory::raise_level(data, replayed.state.level())?;
+    Ok(replayed)
 }
 
 /// Writes snapshot and log, and reads both back as a start would.

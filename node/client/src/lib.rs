@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 mod access;
+pub mod backups;
 pub mod client;
 pub mod context;
 pub mod contexts;

@@ -9,6 +9,7 @@
 pub mod api_addresses;
 pub mod attributes;
 pub mod bind;
+pub mod backups;
 pub mod check;
 pub mod docker;
 pub mod event_handlers;

@@ -35,7 +35,7 @@ use shoal_serve_native::dns::zone::Zone;
 use crate::images::Providers;
 use crate::limits::ACLS_BYTES;
 use crate::settings::Settings;
-use crate::{gossip, gpus, key};
+use crate::{backups, gossip, gpus, key};
 
 /// A listener: where it binds, and how others reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +91,8 @@ pub struct NodeConfig {
     pub auto_promote: bool,
     /// How long a master must be dead until a spare takes its place.
     pub replace_dead: Duration,
+    /// A master's scheduled backups.
+    pub backups: shoal_master_shell::backups::Schedule,
     /// After how long an unanswered offer is taken back; never without it.
     pub offer_timeout: Option<Duration>,
     /// Names of resources that do not count for shares.
@@ -212,9 +214,9 @@ impl NodeConfig {
         })?;
         let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
-        let isolation = holding(&settings);
         let https_certificate = CertificateCell::default();
         https_certificate.set(crate::https::read_certificate(&settings)?);
+        let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
         let resources = match settings.resources {
             Some(resources) => resources,
             None if roles.agent => detect(&data)?.share(0, 1),
@@ -249,6 +251,7 @@ impl NodeConfig {
             offer_timeout: settings.offer_timeout.map(|seconds| seconds.duration()),
             unshared: settings.fair_sharing_excluded_resource_names.0,
             removal_rate: settings.agent_removal_rate_limit.map(|limit| limit.rate),
+            backups,
             credentials,
             acls,
             notify: read_channels(settings.notify)?,

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod auto_promote;
+pub mod backups;
 pub mod drive;
 pub mod events;
 pub mod limits;

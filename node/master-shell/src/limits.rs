@@ -101,5 +101,11 @@ pub struct Bound {
     /// More than this never.
     pub most: usize,
 }
+/// The free space that a scheduled backup leaves on its disk, besides twice the size of the previous backup.
+pub const BACKUP_HEADROOM_BYTES: u64 = 256 << 20;
+/// How long a scheduled backup waits after the master's start or a change of keys.
+pub const BACKUP_SETTLE: Duration = Duration::from_secs(10);
+/// The pause after a scheduled backup has failed.
+pub const BACKUP_RETRY: Duration = Duration::from_secs(60);
 /// Attempts to commit a transaction of records while other masters commit theirs.
 pub const RECORD_ATTEMPTS: usize = 32;

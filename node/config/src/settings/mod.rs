@@ -30,6 +30,7 @@ use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
 use crate::bind::Bind;
 use crate::given_tags::GivenTags;
+use crate::backups::BackupCount;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::http_hosts::HttpHosts;
 use crate::images::{PlainRegistries, Providers};
@@ -202,6 +203,12 @@ settings! {
         "how long the agent keeps a sandbox after its last change, once the task is over, on an empty disk; the fuller the disk, the shorter";
     gc_disk_headroom: Fraction, Value("0.1"), Restart,
         "how much of the disk is to stay free of old sandboxes";
+    backup_interval: Option<Span>, Unset("`1hrs` with `tls`, otherwise no backups"), Restart,
+        "how often a master takes a backup; `0secs` turns scheduled backups off";
+    backup_keep: BackupCount, Value("48"), Restart,
+        "how many of its scheduled backups a master keeps";
+    backup_dir: Option<PathBuf>, Unset("`backups` in the data directory"), Restart,
+        "where a master keeps its scheduled backups; masters can share it";
     trash_retention: Span, Value("7days"), Restart,
         "how long the agent keeps the volumes of removed services in its trash; when less than `gc_disk_headroom` of the disk is free, the oldest are purged earlier";
     oversubscribe: Option<Percent>, Unset("nothing is lent"), Restart,

@@ -9,6 +9,7 @@ use shoal_auth::rate_limits::Limiter;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::keyring::Keys;
 use shoal_host::stop::Stopper;
+use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
@@ -29,6 +30,8 @@ pub struct Api {
     pub policy: Policy,
     /// The master of this node, from its start on.
     pub master: OnceLock<Mailbox>,
+    /// The scheduled backups of that master.
+    pub backups: OnceLock<Arc<Backups>>,
     /// The gossip of this node, from its start on.
     pub gossip: OnceLock<Gossip>,
     /// Says that this node shall leave the cluster, and end.
@@ -84,6 +87,7 @@ impl Api {
             board,
             policy,
             master: OnceLock::new(),
+            backups: OnceLock::new(),
             gossip: OnceLock::new(),
             leave: OnceLock::new(),
             agent: OnceLock::new(),

@@ -1,0 +1,57 @@
+//! Encodes the ledger as a backup, and reads one back.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use shoal_api::Plants;
+use shoal_disk::{Backup, BackupBytes, BackupHeader};
+use shoal_host::clock;
+use shoal_master::{State, View};
+
+/// The header of a backup of this view. `None` until the cluster is founded.
+pub fn header(view: &View) -> Option<BackupHeader> {
+    let identity = view.state.charter.identity()?;
+    let masters = view.state.charter.masters();
+    Some(BackupHeader {
+        cluster: identity.cluster,
+        incarnation: identity.incarnation,
+        index: view.index,
+        term: view.term,
+        taken: clock::calendar(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        membership: view.membership.clone(),
+        masters: masters
+            .map(|info| (info.name.to_string(), info.http.to_string()))
+            .collect(),
+    })
+}
+
+/// Passes the bytes of a backup to `sink`, piece by piece.
+pub fn encode(header: &BackupHeader, state: &State, mut sink: impl FnMut(Bytes) + 'static) {
+    let encoder = BackupBytes::new(state.level());
+    sink(encoder.head(header));
+    let shared = Rc::new(RefCell::new((encoder, sink)));
+    let writing = Rc::clone(&shared);
+    state.write_into(move |chunk| {
+        let (encoder, sink) = &mut *writing.borrow_mut();
+        sink(encoder.before(&chunk));
+        sink(chunk);
+    });
+    let (encoder, sink) = &mut *shared.borrow_mut();
+    sink(std::mem::take(encoder).end());
+}
+
+/// Decodes a whole backup, which verifies its checksums and the ledger's hash.
+///
+/// # Errors
+/// The file cannot be read, is damaged, or has a newer format.
+pub fn read(path: &Path) -> Result<(BackupHeader, State), String> {
+    let mut backup = Backup::open(path).map_err(|error| error.to_string())?;
+    let chunks = std::iter::from_fn(|| backup.next_chunk().transpose());
+    let chunks: Result<Vec<Bytes>, _> = chunks.collect();
+    let state = State::read(&chunks.map_err(|error| error.to_string())?, Plants::NONE);
+    let state = state.map_err(|error| format!("{} is unreadable: {error}", path.display()))?;
+    Ok((backup.header().clone(), state))
+}

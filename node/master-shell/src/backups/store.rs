@@ -1,0 +1,177 @@
+//! The directory of one master's scheduled backups.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+use shoal_api::{ClusterId, Name, Timestamp};
+use shoal_disk::{Backup, BackupHeader, create_private};
+use shoal_master::State;
+
+use super::file;
+use crate::limits;
+
+const EXTENSION: &str = ".backup";
+/// The length of a time in a file name, such as `20270131T235959Z`.
+const TIME_CHARACTERS: usize = 16;
+
+/// A verified backup in the directory.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    /// Its file.
+    pub path: PathBuf,
+    /// Its size.
+    pub bytes: u64,
+    /// Its header.
+    pub header: BackupHeader,
+}
+
+/// The backups of one master of one cluster. Other files in the directory are never touched.
+#[derive(Clone, Debug)]
+pub struct Store {
+    directory: PathBuf,
+    prefix: String,
+}
+
+impl Store {
+    /// The store in a directory, which other masters and clusters may share.
+    pub fn new(directory: PathBuf, cluster: ClusterId, master: &Name) -> Store {
+        let prefix = format!("shoal-{:08x}-{master}-", cluster.0 >> 96).replace('/', "_");
+        Store { directory, prefix }
+    }
+
+    /// The backups, oldest first.
+    pub fn list(&self) -> Vec<Stored> {
+        let stored = self.paths().into_iter().filter_map(|path| {
+            Some(Stored {
+                header: Backup::open(&path).ok()?.header().clone(),
+                bytes: fs::metadata(&path).ok()?.len(),
+                path,
+            })
+        });
+        stored.collect()
+    }
+
+    /// Writes and verifies a backup, then deletes the oldest ones beyond `keep`. A failure deletes nothing.
+    ///
+    /// # Errors
+    /// The disk is nearly full or refuses, or the file does not read back.
+    pub fn add(&self, header: &BackupHeader, state: &State, keep: usize) -> io::Result<PathBuf> {
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o700).create(&self.directory)?;
+        self.check_space()?;
+        let partial = self.directory.join(format!("{}partial", self.prefix));
+        let path = self.path_at(header.taken);
+        let written = write(&partial, header, state).and_then(|()| fs::rename(&partial, &path));
+        if written.is_err() {
+            // The next attempt replaces a file that cannot be removed now.
+            let _ = fs::remove_file(&partial);
+        }
+        written?;
+        File::open(&self.directory)?.sync_all()?;
+        // The new backup stays even if the clock went back.
+        let others = self.paths().into_iter().filter(|other| *other != path);
+        let expired = others.rev().skip(keep.saturating_sub(1));
+        expired.into_iter().try_for_each(fs::remove_file)?;
+        Ok(path)
+    }
+
+    fn path_at(&self, time: Timestamp) -> PathBuf {
+        let time = time.to_string().replace(['-', ':'], "");
+        let seconds = time.split('.').next().unwrap_or_default();
+        let name = format!("{}{seconds}Z{EXTENSION}", self.prefix);
+        self.directory.join(name)
+    }
+
+    fn paths(&self) -> Vec<PathBuf> {
+        let is_own = |name: &str| {
+            let time = name.strip_prefix(&self.prefix);
+            let time = time.and_then(|rest| rest.strip_suffix(EXTENSION));
+            time.is_some_and(|time| time.len() == TIME_CHARACTERS)
+        };
+        let entries = fs::read_dir(&self.directory).into_iter().flatten();
+        let entries = entries.filter_map(Result::ok);
+        let own = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_own));
+        let mut paths: Vec<PathBuf> = own.map(|entry| entry.path()).collect();
+        paths.sort();
+        paths
+    }
+
+    /// Refuses to take the space that the Raft log may need.
+    fn check_space(&self) -> io::Result<()> {
+        let previous = self.paths().pop().and_then(|path| fs::metadata(path).ok());
+        let needed = limits::BACKUP_HEADROOM_BYTES + 2 * previous.map_or(0, |file| file.len());
+        let disk = rustix::fs::statvfs(&self.directory)?;
+        match disk.f_bavail.saturating_mul(disk.f_frsize) >= needed {
+            true => Ok(()),
+            false => Err(io::Error::other(format!(
+                "less than {} MiB of the disk is free",
+                needed >> 20
+            ))),
+        }
+    }
+}
+
+fn write(path: &std::path::Path, header: &BackupHeader, state: &State) -> io::Result<()> {
+    let _ = fs::remove_file(path);
+    let out = create_private(path)?;
+    let (mut writer, (failed, errors)) = (out.try_clone()?, mpsc::sync_channel(1));
+    file::encode(header, state, move |piece| {
+        if let Err(error) = writer.write_all(&piece) {
+            // Only the first error is kept.
+            drop(failed.try_send(error));
+        }
+    });
+    errors.try_recv().map_or_else(|_| out.sync_all(), Err)?;
+    let (_, read) = file::read(path).map_err(io::Error::other)?;
+    match read.hash() == state.hash() {
+        true => Ok(()),
+        false => Err(io::Error::other("the file differs from the ledger")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{Incarnation, Index, Term};
+    use shoal_quorum::Membership;
+
+    use super::*;
+
+    fn header(hour: i64) -> BackupHeader {
+        BackupHeader {
+            cluster: ClusterId(1),
+            incarnation: Incarnation::default(),
+            index: Index(hour.cast_unsigned()),
+            term: Term(1),
+            taken: Timestamp::from_nanos(hour * 3_600_000_000_000),
+            version: "0.2.0".to_owned(),
+            membership: Membership::default(),
+            masters: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn retention_keeps_the_newest_and_spares_other_masters() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = |name| {
+            let name = Name::new(name).unwrap();
+            Store::new(directory.path().to_owned(), ClusterId(1), &name)
+        };
+        let hours = |store: Store| -> Vec<u64> {
+            store.list().iter().map(|it| it.header.index.0).collect()
+        };
+        let state = State::default();
+        store("m-1").add(&header(1), &state, 2).unwrap();
+        for hour in [2, 3, 4] {
+            store("m").add(&header(hour), &state, 2).unwrap();
+        }
+        assert_eq!(hours(store("m")), [3, 4]);
+        assert_eq!(hours(store("m-1")), [1]);
+
+        let earlier = store("m").add(&header(0), &state, 2).unwrap();
+        assert_eq!(hours(store("m")), [0, 4]);
+        assert!(earlier.ends_with("shoal-00000000-m-19700101T000000Z.backup"));
+    }
+}
