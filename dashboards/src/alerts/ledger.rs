@@ -22,7 +22,7 @@ pub fn alerts() -> Vec<Alert> {
 
 fn backup_failing() -> Alert {
     let failed = select(&catalogue::BACKUPS, &[("result", "failed")]);
-    let series = r#"shoal_backups_total{job="shoal",instance="a",result="failed"}"#;
+    const SERIES: &str = r#"shoal_backups_total{job="shoal",instance="a",result="failed"}"#;
     let expression = format!("sum by (job, instance) (increase({failed}[5m])) > 0");
     Alert::warning("ShoalBackupFailing", "10m", expression)
         .says(
@@ -33,8 +33,11 @@ fn backup_failing() -> Alert {
             &["`shoal cluster backups` on that master shows the error."],
             &["Free disk space, or set `backup_dir` to a writable directory."],
         )
-        .fires(&[(series, "0+1x160")], &[("job", "shoal"), ("instance", "a")])
-        .quiet(&[(series, "3x160")])
+        .fires(
+            &[(SERIES, "0+1x160")],
+            &[("job", "shoal"), ("instance", "a")],
+        )
+        .quiet(&[(SERIES, "3x160")])
 }
 
 fn behind() -> Alert {

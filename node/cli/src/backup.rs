@@ -73,10 +73,14 @@ pub fn scheduled(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let status: ScheduledBackups = parse(document)?;
     let master = status.master;
     if status.interval_seconds.is_none() {
-        say(format_args!("scheduled backups are off on {master}; set backup_interval"));
+        say(format_args!(
+            "scheduled backups are off on {master}; set backup_interval"
+        ));
     }
     status.error.map_or(Ok(()), |error| {
-        Err(failed(&format!("the last backup on {master} failed: {error}")))
+        Err(failed(&format!(
+            "the last backup on {master} failed: {error}"
+        )))
     })
 }
 

@@ -12,8 +12,8 @@ use shoal_host::clock;
 use shoal_host::entropy::mint;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
-use shoal_master::life::{self, Replayed};
 use shoal_master::State;
+use shoal_master::life::{self, Replayed};
 use shoal_pki::Authority;
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 

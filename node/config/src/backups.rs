@@ -42,6 +42,8 @@ pub fn schedule(settings: &Settings, data: &Path) -> Schedule {
             .filter(|time| !time.is_zero())
             .map(|time| time.max(Duration::from_secs(1))),
         keep: settings.backup_keep.0,
-        directory: directory.and_then(Result::ok).unwrap_or_else(|| data.join("backups")),
+        directory: directory
+            .and_then(Result::ok)
+            .unwrap_or_else(|| data.join("backups")),
     }
 }

@@ -8,8 +8,8 @@
 
 pub mod api_addresses;
 pub mod attributes;
-pub mod bind;
 pub mod backups;
+pub mod bind;
 pub mod check;
 pub mod docker;
 pub mod event_handlers;

@@ -18,6 +18,7 @@ pub mod limits;
 pub mod plan;
 pub mod preflight;
 mod report;
+pub mod restore;
 mod systemd;
 #[cfg(test)]
 mod tests;

@@ -24,7 +24,7 @@ pub struct Report {
     changed: bool,
     config: PathBuf,
     data: PathBuf,
-    context: PathBuf,
+    pub context: PathBuf,
     /// For `init`, while the file exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_key: Option<PathBuf>,
@@ -99,7 +99,7 @@ impl Report {
         lines.join("\n") + "\n"
     }
 
-    fn status(&self, launch: Launch) -> String {
+    pub fn status(&self, launch: Launch) -> String {
         match launch {
             Launch::Running => "The node is running.".to_owned(),
             Launch::RestartRequired => {

@@ -9,6 +9,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_setup::flags::SetupFlags;
 use shoal_setup::join::JoinFlags;
+use shoal_setup::restore::RestoreFlags;
 use shoal_setup::token::TokenCommand;
 
 /// The subcommands of `shoal cluster`.
@@ -24,6 +25,10 @@ pub enum ClusterCommand {
         #[command(subcommand)]
         command: TokenCommand,
     },
+    /// List the scheduled backups of a master.
+    Backups,
+    /// Restore a secure cluster from a backup and the recovery key, with this machine as its first master.
+    Restore(RestoreFlags),
     /// Certificates, evictions and key rotations.
     #[command(flatten)]
     Lifecycle(LifecycleCommand),
@@ -42,6 +47,8 @@ pub fn run(
         ClusterCommand::Init(flags) => shoal_setup::init::run(form, flags)?,
         ClusterCommand::Join(flags) => shoal_setup::join::run(form, flags)?,
         ClusterCommand::Token { command } => shoal_setup::token::run(&client()?, form, command)?,
+        ClusterCommand::Backups => shoal_cli::backup::scheduled(&client()?, form)?,
+        ClusterCommand::Restore(flags) => shoal_setup::restore::run(form, flags)?,
         ClusterCommand::Lifecycle(command) => lifecycle::run(&client()?, form, command)?,
     }
     Ok(ExitCode::SUCCESS)

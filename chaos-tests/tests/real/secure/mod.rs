@@ -1,7 +1,9 @@
 //! TLS clusters, built with `shoal cluster init` and `shoal cluster join` as an operator would. The tests that use
 //! them are the modules of this directory.
 
+mod hosts;
 mod join;
+mod restore;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -28,9 +28,9 @@ use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
+use crate::backups::BackupCount;
 use crate::bind::Bind;
 use crate::given_tags::GivenTags;
-use crate::backups::BackupCount;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::http_hosts::HttpHosts;
 use crate::images::{PlainRegistries, Providers};

@@ -60,7 +60,10 @@ impl Store {
     /// The disk is nearly full or refuses, or the file does not read back.
     pub fn add(&self, header: &BackupHeader, state: &State, keep: usize) -> io::Result<PathBuf> {
         let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(&self.directory)?;
+        builder
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.directory)?;
         self.check_space()?;
         let partial = self.directory.join(format!("{}partial", self.prefix));
         let path = self.path_at(header.taken);

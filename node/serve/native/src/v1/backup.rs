@@ -37,7 +37,9 @@ impl Call<'_> {
         tokio::task::spawn_blocking(move || {
             let _place = place;
             // A failed send means that the client has disconnected.
-            file::encode(&header, &view.state, move |piece| drop(pieces.blocking_send(piece)));
+            file::encode(&header, &view.state, move |piece| {
+                drop(pieces.blocking_send(piece))
+            });
         });
         let mut reply = Response::new(ReplyBody::Stream(body));
         let headers = reply.headers_mut();
@@ -49,4 +51,3 @@ impl Call<'_> {
         Ok(reply)
     }
 }
-
