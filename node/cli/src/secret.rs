@@ -28,6 +28,7 @@ pub enum SecretCommand {
         file: Option<PathBuf>,
     },
     /// Print the value of a secret exactly as it was stored.
+    #[command(disable_version_flag = true)]
     Get {
         /// A path such as /shop/db.
         name: SecretName,
