@@ -80,6 +80,8 @@ pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 pub const API_TOKENS: usize = 1000;
 /// Bytes in the name of an API token. More: 400.
 pub const TOKEN_NAME_BYTES: usize = 64;
+/// How long the connection of `shoal exec` may take to close after its token lapses. Longer: it is dropped.
+pub const TOKEN_CLOSE: Duration = Duration::from_secs(1);
 /// How long an API token is valid by default.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// The longest lifetime of an API token that expires. Longer: 400.

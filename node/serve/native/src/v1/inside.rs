@@ -378,6 +378,12 @@ pub async fn run(
         let ended = tokio::io::copy_bidirectional(&mut caller, &mut agent);
         let ended = lease.during(ended).await;
         tracing::debug!(?ended, "a command in a task is over");
+        if ended.is_none() {
+            // Without a TLS close_notify, the client would report a truncated connection.
+            drop(agent);
+            let closing = tokio::io::AsyncWriteExt::shutdown(&mut caller);
+            drop(tokio::time::timeout(limits::TOKEN_CLOSE, closing).await);
+        }
     });
     switching()
 }
