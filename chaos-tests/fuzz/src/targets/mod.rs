@@ -10,6 +10,7 @@ mod peers;
 mod planted;
 mod samples;
 mod texts;
+mod tokens;
 
 use crate::target::{Memory, Target};
 
@@ -20,7 +21,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 37] = [
+pub const TARGETS: [Target; 38] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -29,6 +30,7 @@ pub const TARGETS: [Target; 37] = [
     calls::AGENT_PROTOBUF,
     calls::RECORD_IO,
     http::REQUEST,
+    tokens::AUTHORIZATION,
     dialects::APP,
     dialects::JOB,
     http::RUN,
