@@ -67,6 +67,13 @@ impl Presented {
     }
 }
 
+/// The id of a whole token, or else the text itself. Keeps a secret that was typed in place of a name out of URLs.
+pub fn public_part(text: &str) -> &str {
+    let rest = text.strip_prefix(TOKEN_PREFIX);
+    rest.and_then(|rest| rest.split_once('_'))
+        .map_or(text, |(id, _)| id)
+}
+
 /// Why a request is not authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {

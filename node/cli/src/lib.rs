@@ -45,6 +45,7 @@ pub mod secret;
 pub mod services;
 pub mod tasks;
 pub mod teardown;
+pub mod tokens;
 pub mod top;
 pub mod trash;
 pub mod upgrade;

@@ -31,3 +31,6 @@ pub const DIAGNOSTICS: usize = 100;
 pub const ROTATION_WAIT: Duration = Duration::from_secs(15);
 /// How often a command checks whether a gossip key rotation has finished.
 pub const ROTATION_POLL: Duration = Duration::from_millis(250);
+
+/// `shoal token list` warns if every admin token expires within this time.
+pub const ADMIN_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);

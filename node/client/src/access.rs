@@ -108,6 +108,13 @@ impl Active {
 }
 
 impl Access {
+    /// The certificates of `--ca-file`, or else those of the context, in PEM.
+    pub fn ca(&self) -> Option<String> {
+        let given = self.ca_file.as_ref().map(|it| it.certificates().iter());
+        let given = given.map(|all| all.map(|it| shoal_pki::certificate::pem(it)).collect());
+        given.or_else(|| self.context.as_ref()?.context.ca.clone())
+    }
+
     /// Sends a request. For a status of 401 or 403, also returns advice about the token.
     pub fn send(
         &self,

@@ -18,6 +18,7 @@ use shoal_http::client::Response;
 pub use shoal_http::client::Upgraded;
 
 use crate::access::{Access, Secret};
+use crate::context::Context;
 use crate::limits;
 use crate::stream::Stream;
 use crate::transport::{self, Body, Endpoint, Request, Scheme, Unanswered};
@@ -160,6 +161,23 @@ impl Client {
             patience,
             access: Arc::clone(&self.access),
         }
+    }
+
+    /// A context with this client's addresses and CA, and another token.
+    ///
+    /// # Errors
+    /// An address does not use TLS.
+    pub fn context_for(&self, token: &str) -> Result<Context, Failure> {
+        if self.addresses.iter().any(|it| it.scheme != Scheme::Https) {
+            let error = "a context with a token needs https:// addresses";
+            return Err(Failure::new(Exit::Usage, error, ""));
+        }
+        Ok(Context {
+            addresses: self.addresses.iter().map(Endpoint::to_string).collect(),
+            ca: self.access.ca(),
+            token: Some(token.to_owned()),
+            ..Context::default()
+        })
     }
 
     /// Its first address, as `--addr` takes it.

@@ -42,6 +42,30 @@ impl fmt::Debug for Target {
     }
 }
 
+/// The client for one master with this CA and this token, whatever the flags and the contexts say. `source` names
+/// the token in errors.
+///
+/// # Errors
+/// The address or the CA is invalid.
+pub fn master_client(
+    address: &str,
+    ca: &str,
+    token: &str,
+    source: &str,
+) -> Result<Client, Failure> {
+    let anchors = Anchors::parse(ca);
+    let anchors = anchors.map_err(|why| Failure::new(Exit::Failed, format!("the CA {why}"), ""))?;
+    let access = Access {
+        ca_file: Some(anchors),
+        login: Some(Secret::token(token, source.to_owned())),
+        ..Access::default()
+    };
+    Ok(Client::with(
+        client::endpoints(&format!("https://{address}"))?,
+        access,
+    ))
+}
+
 impl Target {
     /// The client for `--addr`, or else for the context, or else for [`DEFAULT_ADDRESS`].
     ///

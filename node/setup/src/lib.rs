@@ -6,6 +6,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod admin_token;
 pub mod config_file;
 mod enroll;
 pub mod files;

@@ -165,7 +165,7 @@ impl Plan {
 }
 
 /// The data directory that the node has, or will have.
-fn data_directory(
+pub(crate) fn data_directory(
     layout: &Layout,
     file: &ConfigFile,
     settings: &Settings,

@@ -29,6 +29,8 @@ pub enum ClusterCommand {
     Backups,
     /// Restore a secure cluster from a backup and the recovery key, with this machine as its first master.
     Restore(RestoreFlags),
+    /// Create an admin token with the cluster key, and write it to admin.toml. Run it as root on a master.
+    AdminToken(shoal_setup::admin_token::AdminTokenFlags),
     /// Certificates, evictions and key rotations.
     #[command(flatten)]
     Lifecycle(LifecycleCommand),
@@ -49,6 +51,7 @@ pub fn run(
         ClusterCommand::Token { command } => shoal_setup::token::run(&client()?, form, command)?,
         ClusterCommand::Backups => shoal_cli::backup::scheduled(&client()?, form)?,
         ClusterCommand::Restore(flags) => shoal_setup::restore::run(form, flags)?,
+        ClusterCommand::AdminToken(flags) => shoal_setup::admin_token::run(form, flags)?,
         ClusterCommand::Lifecycle(command) => lifecycle::run(&client()?, form, command)?,
     }
     Ok(ExitCode::SUCCESS)

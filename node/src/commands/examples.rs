@@ -67,6 +67,17 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["keyring", "generate"], &["shoal keyring generate"]),
     (&["keyring", "list"], &["shoal keyring list"]),
     (&["keyring", "install"], &["shoal keyring install"]),
+    (
+        &["token", "create"],
+        &[
+            "shoal token create ci --role deployer --prefix /shop --context-file ci.toml",
+            "shoal token create prometheus --role metrics --no-expiry",
+        ],
+    ),
+    (&["token", "list"], &["shoal token list"]),
+    (&["token", "revoke"], &["shoal token revoke ci"]),
+    (&["token", "whoami"], &["shoal token whoami"]),
+    (&["cluster", "admin-token"], &["shoal cluster admin-token"]),
     (&["keyring", "use"], &["shoal keyring use ID"]),
     (&["keyring", "remove"], &["shoal keyring remove ID"]),
     (&["cluster", "status"], &["shoal cluster status"]),

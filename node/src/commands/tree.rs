@@ -109,6 +109,12 @@ pub enum Command {
         #[command(subcommand)]
         command: ContextCommand,
     },
+    /// Create, list and revoke the API tokens of a secure cluster.
+    Token {
+        /// What to do.
+        #[command(subcommand)]
+        command: shoal_cli::tokens::TokenCommand,
+    },
     /// Run a whole cluster on this machine, for development.
     Dev(DevFlags),
     /// Serve the web service of `shoal dev --demo`.

@@ -4,6 +4,7 @@
 mod hosts;
 mod join;
 mod restore;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,0 +1,230 @@
+//! `shoal token`: creates, lists and revokes API tokens.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shoal_auth::grant::TokenRole;
+use shoal_auth::tokens::public_part;
+use shoal_client::client::Client;
+use shoal_client::tokens::{
+    CREATE_PATH, CreatedToken, LIST_PATH, NewToken, RevokedToken, SELF_PATH, TokenInfo, TokenList,
+    revoke_path,
+};
+use shoal_host::clock;
+use shoal_host::failure::{Exit, Failure};
+
+use crate::flags::ago;
+use crate::limits::ADMIN_EXPIRY_WARNING;
+use crate::list::confirm;
+use crate::output::{Column, OutputForm, calendar, print_list, say, table, text_at};
+
+const ADMIN_HINT: &str = "root on a master can create one with `shoal cluster admin-token`";
+
+/// `shoal token`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a token, and print it or write it to a context file. It cannot be shown again.
+    Create(CreateFlags),
+    /// List the tokens, without their secrets.
+    List,
+    /// Revoke a token, and close its open streams.
+    Revoke {
+        /// The token's name or id.
+        token: String,
+    },
+    /// Show the token that this command calls with.
+    #[command(visible_alias = "self")]
+    Whoami,
+}
+
+/// `shoal token create`.
+#[derive(Args, Clone, Debug)]
+pub struct CreateFlags {
+    /// The person or the program that uses the token. The audit log shows it as token:NAME.
+    pub name: String,
+    /// What the token may do.
+    #[arg(long, value_parser = TokenRole::ALL.map(TokenRole::as_str))]
+    pub role: String,
+    /// Limit the token to the services and secrets below a path such as /shop, and to jobs and runs named shop_*.
+    #[arg(long, value_name = "PATH")]
+    pub prefix: Option<String>,
+    /// Let a deployer run tasks as root or with access to the host. This gives it control of the machines.
+    #[arg(long)]
+    pub allow_root: bool,
+    /// How long the token is valid, such as 30m, 12h or 30d [default: 90d]
+    #[arg(long, value_name = "TIME", value_parser = ago)]
+    pub ttl: Option<Duration>,
+    /// Create a token that never expires.
+    #[arg(long, conflicts_with = "ttl")]
+    pub no_expiry: bool,
+    /// Write the token, the masters' addresses and the CA to a new context file.
+    #[arg(long, value_name = "FILE")]
+    pub context_file: Option<PathBuf>,
+}
+
+const COLUMNS: [Column; 6] = [
+    Column {
+        heading: "NAME",
+        cell: |row| text_at(row, "/name"),
+    },
+    Column {
+        heading: "ID",
+        cell: |row| text_at(row, "/id"),
+    },
+    Column {
+        heading: "ROLE",
+        cell: |row| text_at(row, "/role"),
+    },
+    Column {
+        heading: "PREFIX",
+        cell: |row| text_at(row, "/prefix"),
+    },
+    Column {
+        heading: "ROOT",
+        cell: |row| {
+            if row["allow_root"] == true {
+                "yes"
+            } else {
+                "no"
+            }
+            .to_owned()
+        },
+    },
+    Column {
+        heading: "EXPIRES",
+        cell: |row| match row["expired"] == true {
+            true => "expired".to_owned(),
+            false => expiry(row["expires"].as_i64()),
+        },
+    },
+];
+
+/// Runs `shoal token`.
+///
+/// # Errors
+/// The API refuses, or the context file cannot be written.
+pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<(), Failure> {
+    match command {
+        TokenCommand::Create(flags) => create(client, form, flags),
+        TokenCommand::List => list(client, form),
+        TokenCommand::Revoke { token } => {
+            let document = client.send("POST", &revoke_path(public_part(token)), None)?;
+            let RevokedToken { info, admins_left } = parse(&document)?;
+            confirm(
+                form,
+                &document,
+                &format!("revoked token {} ({})\n", info.name, info.id),
+            )?;
+            if admins_left == 0 {
+                say(format_args!(
+                    "warning: no valid admin token remains; {ADMIN_HINT}"
+                ));
+            }
+            Ok(())
+        }
+        TokenCommand::Whoami => {
+            let own = client.get(SELF_PATH)?;
+            confirm(form, &own, &table(std::slice::from_ref(&own), &COLUMNS))
+        }
+    }
+}
+
+fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let document = client.get(LIST_PATH)?;
+    print_list(form, &document, "tokens", &COLUMNS)?;
+    let TokenList { tokens } = parse(&document)?;
+    let soon = clock::calendar().as_seconds() + ADMIN_EXPIRY_WARNING.as_secs_f64();
+    let lasts = |token: &TokenInfo| token.expires.is_none_or(|at| at as f64 > soon);
+    if !tokens.iter().any(|it| it.is_cluster_admin() && lasts(it)) {
+        let days = ADMIN_EXPIRY_WARNING.as_secs() / 86_400;
+        say(format_args!(
+            "warning: no admin token is valid for another {days} days; {ADMIN_HINT}"
+        ));
+    }
+    Ok(())
+}
+
+fn create(client: &Client, form: OutputForm, flags: &CreateFlags) -> Result<(), Failure> {
+    let file = flags.context_file.as_deref();
+    if let Some(file) = file.filter(|file| file.symlink_metadata().is_ok()) {
+        let error = format!("{} already exists", file.display());
+        return Err(Failure::new(
+            Exit::Usage,
+            error,
+            "remove it, or choose another file",
+        ));
+    }
+    let request = NewToken {
+        name: flags.name.clone(),
+        role: flags.role.clone(),
+        prefix: flags.prefix.clone(),
+        allow_root: flags.allow_root,
+        ttl_seconds: flags.ttl.map(|ttl| ttl.as_secs_f64().ceil() as u64),
+        no_expiry: flags.no_expiry,
+    };
+    let created = request_token(client, &request)?;
+    let summary = summary(&created.info);
+    let Some(file) = file else {
+        say(format_args!("created {summary}"));
+        return confirm(form, &to_json(&created), &format!("{}\n", created.token));
+    };
+    save(client, &created, file)?;
+    let line = format!(
+        "created {summary}\nwrote its context to {}\n",
+        file.display()
+    );
+    confirm(form, &to_json(&created.info), &line)
+}
+
+/// Creates a token.
+///
+/// # Errors
+/// The API refuses.
+pub fn request_token(client: &Client, request: &NewToken) -> Result<CreatedToken, Failure> {
+    parse(&client.post(CREATE_PATH, &to_json(request))?)
+}
+
+/// Writes a context file. If that fails, the secret is lost, so the token is revoked.
+fn save(client: &Client, created: &CreatedToken, file: &Path) -> Result<(), Failure> {
+    let saved = client
+        .context_for(&created.token)
+        .and_then(|context| context.save(file));
+    saved.map_err(|failure| {
+        let id = &created.info.id;
+        let hint = match client.send("POST", &revoke_path(id), None) {
+            Ok(_) => "the new token was revoked".to_owned(),
+            Err(_) => format!("revoke the new token with `shoal token revoke {id}`"),
+        };
+        Failure { hint, ..failure }
+    })
+}
+
+/// A token's name, role, prefix and expiry in one phrase.
+pub fn summary(info: &TokenInfo) -> String {
+    let prefix = info.prefix.as_ref().map(|it| format!(", prefix {it}"));
+    let (prefix, expires) = (prefix.unwrap_or_default(), expiry(info.expires));
+    format!(
+        "token {} (role {}{prefix}, expires {expires})",
+        info.name, info.role
+    )
+}
+
+fn expiry(seconds: Option<i64>) -> String {
+    let time = |at: i64| calendar(Some(at as f64)).replace(".000Z", "Z");
+    seconds.map_or_else(|| "never".to_owned(), time)
+}
+
+fn parse<T: DeserializeOwned>(document: &Value) -> Result<T, Failure> {
+    T::deserialize(document).map_err(|error| {
+        let error = format!("cannot parse the master's response: {error}");
+        Failure::new(Exit::Failed, error, "")
+    })
+}
+
+fn to_json(document: &impl Serialize) -> Value {
+    serde_json::to_value(document).expect("the document is plain data")
+}
