@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use metrics::Counter;
 use prost::Message;
-use shoal_auth::authorize::{Action, Caller, Object, Policy, Reach};
+use shoal_auth::authorize::{Action, Caller, Object, Policy};
 use shoal_auth::purpose::Purpose;
 use shoal_auth::tls::HANDSHAKE_RECORD;
 use shoal_host::clock;
@@ -133,17 +133,15 @@ impl Acceptor {
         if roles.master && peer.raft.is_none() {
             return Err(HandshakeError::Malformed);
         }
-        let mut policy = self.policy.clone();
-        if presented.is_some() {
-            // TLS replaces the restriction to loopback.
-            policy.reach = Reach::Insecure;
-        }
         let caller = Caller {
             grant: None,
             principal: None,
             from,
         };
-        match policy.authorize(&caller, Action::Connect(purpose), Object::Everything) {
+        match self
+            .policy
+            .authorize(&caller, Action::Connect(purpose), Object::Everything)
+        {
             Ok(()) => Ok((peer, purpose)),
             Err(_) => Err(not_allowed),
         }
