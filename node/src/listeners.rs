@@ -8,8 +8,9 @@ use http::Request;
 use shoal_config::node::NodeConfig;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stopper};
-use shoal_http::server::{self, Ends, Https, Listener};
+use shoal_http::server::{self, Encrypted, Ends, Https, Listener};
 use shoal_pki::TrustStore;
+use shoal_serve_core::authentication::TokenOptional;
 use shoal_serve_core::identity;
 use shoal_serve_core::route::{self, Door, Endpoint, Own};
 use shoal_serve_core::state::Api;
@@ -68,8 +69,14 @@ impl Listeners {
         let (stopper, stopped) = stop::pair();
         for (door, listeners) in self.http {
             let api = Arc::clone(api);
-            let handler =
-                move |from, request| dispatch::handle(Arc::clone(&api), door, from, request);
+            let trusts_executors = door == Door::Agent && !config.require_executor_tokens;
+            let handler = move |from, mut request: Request<_>| {
+                // Once TLS is enforced, plain requests reach the agent's port only from this machine.
+                if trusts_executors && request.extensions().get::<Encrypted>().is_none() {
+                    request.extensions_mut().insert(TokenOptional);
+                }
+                dispatch::handle(Arc::clone(&api), door, from, request)
+            };
             tokio::spawn(server::serve_all(listeners, handler, stopped.clone()));
         }
         if let Some(sockets) = self.dns {

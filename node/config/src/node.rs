@@ -77,6 +77,8 @@ pub struct NodeConfig {
     pub audit_log_bytes: u64,
     /// An address of the API without TLS.
     pub plain_http: Option<SocketAddr>,
+    /// Whether executors on this machine must send their token, with `tls`.
+    pub require_executor_tokens: bool,
     /// The operator's certificate for the HTTP ports. A reload replaces it.
     pub https_certificate: CertificateCell,
     /// The agent's API; bound on agents only.
@@ -214,9 +216,8 @@ impl NodeConfig {
         })?;
         let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
-        let https_certificate = CertificateCell::default();
-        https_certificate.set(crate::https::read_certificate(&settings)?);
         let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
+        let https_certificate = crate::https::read_certificate(&settings)?.into();
         let resources = match settings.resources {
             Some(resources) => resources,
             None if roles.agent => detect(&data)?.share(0, 1),
@@ -242,6 +243,7 @@ impl NodeConfig {
             other_http: settings.http.others,
             plain_http: settings.plain_http,
             https_certificate,
+            require_executor_tokens: settings.require_executor_tokens,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             dns: settings.dns,
             dns_domain: settings.dns_domain,

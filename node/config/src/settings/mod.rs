@@ -257,6 +257,8 @@ settings! {
         "the PEM private key of `https_certificate`";
     plain_http: Option<SocketAddr>, Unset("none"), Restart,
         "an additional address of the API without TLS, for clients that cannot use it; needs `tls`, and still requires tokens, which travel unencrypted";
+    require_executor_tokens: bool, Value("true"), Restart,
+        "whether, with `tls`, Mesos executors on this machine must send their token; some libraries, such as pymesos, cannot";
     tags: GivenTags, Unset("none"), Live,
         "tags that other members find the node by; `shoal tags` changes them while it runs";
     event_handlers: Vec<HandlerSpec>, Unset("none"), Live,

@@ -75,6 +75,12 @@ impl CustomCertificate {
 #[derive(Clone, Debug, Default)]
 pub struct CertificateCell(Arc<RwLock<Option<CustomCertificate>>>);
 
+impl From<Option<CustomCertificate>> for CertificateCell {
+    fn from(certificate: Option<CustomCertificate>) -> CertificateCell {
+        CertificateCell(Arc::new(RwLock::new(certificate)))
+    }
+}
+
 impl CertificateCell {
     /// Applies to all later connections.
     pub fn set(&self, certificate: Option<CustomCertificate>) {

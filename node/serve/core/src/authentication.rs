@@ -76,6 +76,10 @@ impl Authenticator {
     }
 }
 
+/// The extension of a request that may use the executor API without a token.
+#[derive(Clone, Copy, Debug)]
+pub struct TokenOptional;
+
 impl Api {
     /// Whether this node is in a TLS cluster that refuses anonymous callers.
     pub fn requires_tokens(&self) -> bool {
@@ -118,6 +122,9 @@ pub async fn caller<Body: Sync>(
     match permissions::need(endpoint, request.method()) {
         Need::Public => return Ok(named(None, None)),
         Need::Executor if is_executor || !api.requires_tokens() => return Ok(named(None, None)),
+        Need::Executor if request.extensions().get::<TokenOptional>().is_some() => {
+            return Ok(named(None, None));
+        }
         Need::Executor => {
             api.authenticator
                 .count(header.map_or(Rejected::Missing, |_| Rejected::Invalid));
