@@ -19,6 +19,7 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::flags::ClusterFlags;
+use crate::tls::Tls;
 
 /// How long a cluster may take to be usable.
 const START: Duration = Duration::from_secs(60);
@@ -34,6 +35,16 @@ pub struct Cluster {
     folder: PathBuf,
     /// A folder that goes with it.
     temporary: Option<PathBuf>,
+    tls: Option<Tls>,
+}
+
+/// Whether a cluster uses TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Security {
+    /// No TLS and no tokens.
+    Plain,
+    /// Both are enforced.
+    Tls,
 }
 
 /// Nodes that were started again, oldest first.
@@ -69,7 +80,20 @@ impl Plan {
         flags: &ClusterFlags,
         measure: impl AsyncFnOnce(&Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let cluster = unless_ended(Cluster::start(self, flags)).await?;
+        self.run_with(Security::Plain, flags, measure).await
+    }
+
+    /// Like [`Plan::run`], with or without TLS.
+    ///
+    /// # Errors
+    /// As [`Plan::run`].
+    pub async fn run_with<T>(
+        self,
+        security: Security,
+        flags: &ClusterFlags,
+        measure: impl AsyncFnOnce(&Cluster) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let cluster = unless_ended(Cluster::start(self, security, flags)).await?;
         let measured = unless_ended(measure(&cluster)).await;
         cluster.end().await?;
         measured
@@ -130,7 +154,11 @@ impl Cluster {
     ///
     /// # Errors
     /// It is not usable within a minute.
-    async fn start(plan: Plan, flags: &ClusterFlags) -> Result<Cluster, Failure> {
+    async fn start(
+        plan: Plan,
+        security: Security,
+        flags: &ClusterFlags,
+    ) -> Result<Cluster, Failure> {
         let (folder, temporary) = match &flags.data {
             Some(folder) => (folder.clone(), None),
             None => {
@@ -143,6 +171,7 @@ impl Cluster {
         let resources = plan.resources.map(|text| ["--resources", text]);
         let isolation = flags.isolation.iter();
         let isolation = isolation.flat_map(|word| ["--isolation", word.as_str()]);
+        let uses_tls = security == Security::Tls;
         let mut process = Command::new(program)
             .args(["dev", "--clean", "--masters"])
             .arg(plan.masters.to_string())
@@ -150,6 +179,7 @@ impl Cluster {
             .arg(plan.agents.to_string())
             .args(resources.into_iter().flatten())
             .args(isolation)
+            .args(uses_tls.then_some("--tls"))
             .arg("--http")
             .arg(flags.http.to_string())
             .arg("--data")
@@ -167,9 +197,15 @@ impl Cluster {
             process,
             nodes,
             lives,
+            tls: uses_tls.then(|| Tls::open(&folder)).transpose()?,
             folder,
             temporary,
         })
+    }
+
+    /// Its credentials, if it uses TLS.
+    pub fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
     }
 
     /// Its nodes, as they were started first.
@@ -231,7 +267,7 @@ impl Cluster {
         let ask = async {
             loop {
                 for master in self.masters() {
-                    let told = ask_leader(&master.http).await;
+                    let told = ask_leader(self.tls(), &master.http).await;
                     if let Some(leader) = told.filter(|leader| leader.peer == master.peer) {
                         return leader;
                     }
@@ -247,7 +283,7 @@ impl Cluster {
     /// Whether the first master, asked once, knows a leader.
     pub async fn is_led(&self) -> bool {
         match self.masters().next() {
-            Some(master) => ask_leader(&master.http).await.is_some(),
+            Some(master) => ask_leader(self.tls(), &master.http).await.is_some(),
             None => false,
         }
     }
@@ -259,7 +295,7 @@ impl Cluster {
     pub async fn whole(&self) -> Result<(), Failure> {
         let wait = async {
             for master in self.masters() {
-                while ask_leader(&master.http).await.is_none() {
+                while ask_leader(self.tls(), &master.http).await.is_none() {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }
@@ -354,17 +390,31 @@ fn node_of(line: &str) -> Option<Node> {
 /// # Errors
 /// It does not respond.
 pub async fn get(master: &HostPort, path: &str) -> Result<Response, client::Error> {
-    let client = Client::new(Options {
-        proxies: Proxies::never(),
-        ..Options::default()
-    })?;
-    let url = client::url(&format!("http://{master}{path}"))?;
-    client.send(client.request(http::Method::GET, url)).await
+    get_with(None, master, path).await
 }
 
-async fn ask_leader(master: &HostPort) -> Option<Leader> {
+async fn get_with(
+    tls: Option<&Tls>,
+    master: &HostPort,
+    path: &str,
+) -> Result<Response, client::Error> {
+    let client = Client::new(Options {
+        proxies: Proxies::never(),
+        trust: tls.map(Tls::trust).unwrap_or_default(),
+        ..Options::default()
+    })?;
+    let scheme = tls.map_or("http", |_| "https");
+    let url = client::url(&format!("{scheme}://{master}{path}"))?;
+    let mut request = client.request(http::Method::GET, url);
+    if let Some(tls) = tls {
+        request = request.header(http::header::AUTHORIZATION, tls.authorization());
+    }
+    client.send(request).await
+}
+
+async fn ask_leader(tls: Option<&Tls>, master: &HostPort) -> Option<Leader> {
     let ask = async {
-        let response = get(master, "/shoal/v1/leader").await.ok()?;
+        let response = get_with(tls, master, "/shoal/v1/leader").await.ok()?;
         let body = client::body(response.error_for_status().ok()?, 64 * 1024);
         let document: serde_json::Value = serde_json::from_slice(&body.await.ok()?).ok()?;
         Some(Leader {

@@ -95,6 +95,9 @@ pub struct LedgerFlags {
     /// For how long, after two seconds to warm up; one at a time half as long again.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub duration: Duration,
+    /// Repeat the measurement with TLS and tokens, and print the ratio to the plain cluster.
+    #[arg(long)]
+    pub tls: bool,
     /// Its cluster.
     #[command(flatten)]
     pub cluster: ClusterFlags,
@@ -109,6 +112,9 @@ pub struct LaunchFlags {
     /// How many tasks, one after the other.
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub tasks: u32,
+    /// Repeat the measurement with TLS and tokens, and print the ratio to the plain cluster.
+    #[arg(long)]
+    pub tls: bool,
     /// Its cluster.
     #[command(flatten)]
     pub cluster: ClusterFlags,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use http::header::{AUTHORIZATION, HOST};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -15,10 +16,12 @@ use serde_json::{Value, json};
 use shoal_api::agent::HostPort;
 use shoal_host::failure::Failure;
 use shoal_mesos::record_io::Decoder;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
 use crate::guest::failed;
+use crate::tls::Tls;
 
 /// How long an event or an answer may take.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -40,7 +43,8 @@ pub struct Framework {
 pub struct Caller {
     id: Arc<str>,
     stream: Arc<str>,
-    host: Arc<str>,
+    /// Sent with every call.
+    headers: Arc<HeaderMap>,
     connections: Arc<Vec<Mutex<Sender>>>,
 }
 
@@ -50,14 +54,28 @@ impl Framework {
     /// # Errors
     /// The master refuses, or does not answer.
     pub async fn subscribe(master: &HostPort, calls: usize) -> Result<Framework, Failure> {
+        Framework::subscribe_with(None, master, calls).await
+    }
+
+    /// Like [`Framework::subscribe`], over HTTPS if the cluster uses TLS.
+    ///
+    /// # Errors
+    /// The master refuses, or does not answer.
+    pub async fn subscribe_with(
+        tls: Option<&Tls>,
+        master: &HostPort,
+        calls: usize,
+    ) -> Result<Framework, Failure> {
         let info = json!({
             "user": "root", "name": "bench", "failover_timeout": 0.0, "roles": ["*"],
             "capabilities": [{"type": "MULTI_ROLE"}, {"type": "PARTITION_AWARE"}],
         });
         let call = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
-        let mut connection = connect(master).await?;
-        let host = master.to_string();
-        let response = post(&mut connection, &host, None, call.to_string()).await?;
+        let mut connection = connect_with(tls, master).await?;
+        let mut headers = HeaderMap::new();
+        headers.insert(HOST, master.to_string().parse().map_err(failed)?);
+        headers.extend(tls.map(|tls| (AUTHORIZATION, tls.authorization())));
+        let response = post(&mut connection, &headers, None, call.to_string()).await?;
         if response.status() != StatusCode::OK {
             let status = response.status();
             return Err(failed(format!("a subscription is answered with {status}")));
@@ -70,13 +88,13 @@ impl Framework {
         let stream = Arc::from(stream);
         let mut connections = Vec::new();
         for _ in 0..calls {
-            connections.push(Mutex::new(connect(master).await?));
+            connections.push(Mutex::new(connect_with(tls, master).await?));
         }
         let mut framework = Framework {
             caller: Caller {
                 id: Arc::from(""),
                 stream,
-                host: Arc::from(host),
+                headers: Arc::new(headers),
                 connections: Arc::new(connections),
             },
             body: response.into_body(),
@@ -154,7 +172,7 @@ impl Caller {
     pub async fn send(&self, connection: usize, call: String) -> Result<(), Failure> {
         let at = connection % self.connections.len();
         let mut connection = self.connections[at].lock().await;
-        let calling = post(&mut connection, &self.host, Some(&self.stream), call);
+        let calling = post(&mut connection, &self.headers, Some(&self.stream), call);
         let response = tokio::time::timeout(PATIENCE, calling)
             .await
             .map_err(|_| failed("a call is not answered for 30 s"))??;
@@ -282,10 +300,23 @@ pub fn offers(event: &Value) -> Vec<Value> {
 /// # Errors
 /// It cannot be reached.
 pub async fn connect(master: &HostPort) -> Result<Sender, Failure> {
+    connect_with(None, master).await
+}
+
+async fn connect_with(tls: Option<&Tls>, master: &HostPort) -> Result<Sender, Failure> {
     let stream = TcpStream::connect((&*master.host, master.port))
         .await
         .map_err(failed)?;
     stream.set_nodelay(true).map_err(failed)?;
+    match tls {
+        Some(tls) => speak_http(tls.connect(stream).await?).await,
+        None => speak_http(stream).await,
+    }
+}
+
+async fn speak_http(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> Result<Sender, Failure> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(failed)?;
     // What ends it is told to whoever sends on it.
     tokio::spawn(async move { drop(connection.await) });
@@ -294,16 +325,18 @@ pub async fn connect(master: &HostPort) -> Result<Sender, Failure> {
 
 async fn post(
     connection: &mut Sender,
-    host: &str,
+    headers: &HeaderMap,
     stream: Option<&str>,
     call: String,
 ) -> Result<Response<Incoming>, Failure> {
     let mut request = Request::builder()
         .method(Method::POST)
         .uri("/api/v1/scheduler")
-        .header("Host", host)
         .header("Content-Type", "application/json")
         .header("Accept", "application/json");
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
     if let Some(stream) = stream {
         request = request.header("Mesos-Stream-Id", stream);
     }

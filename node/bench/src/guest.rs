@@ -16,6 +16,7 @@ use shoal_peer::{Connection, Identity, dial};
 use tokio::task::JoinSet;
 
 use crate::cluster::no_cluster;
+use crate::tls::Tls;
 
 pub(super) fn failed(what: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::Failed, what.to_string(), "")
@@ -52,6 +53,15 @@ impl Guest {
             identity,
             counter: 0,
         })
+    }
+
+    /// Gives it a certificate, if the cluster uses TLS.
+    ///
+    /// # Errors
+    /// The certificate cannot be stored.
+    pub fn certified(mut self, tls: Option<&Tls>) -> Result<Guest, Failure> {
+        tls.map_or(Ok(()), |tls| tls.certify(&mut self.identity))?;
+        Ok(self)
     }
 
     /// The guest's node, as holder of its framework's stream.
@@ -216,6 +226,18 @@ pub async fn play_agents(
     count: u32,
     masters: &[HostPort],
 ) -> Result<BTreeMap<u32, AgentId>, Failure> {
+    play_agents_with(None, count, masters).await
+}
+
+/// Like [`play_agents`], with certificates if the cluster uses TLS.
+///
+/// # Errors
+/// A session is refused.
+pub async fn play_agents_with(
+    tls: Option<&Tls>,
+    count: u32,
+    masters: &[HostPort],
+) -> Result<BTreeMap<u32, AgentId>, Failure> {
     let mut agents = BTreeMap::new();
     let mut opening = JoinSet::new();
     for number in 0..count {
@@ -224,8 +246,17 @@ pub async fn play_agents(
             agents.extend([opened.map_err(failed)??]);
         }
         let to = masters[number as usize % masters.len()].clone();
+        let tls = tls.cloned();
         opening.spawn(async move {
-            let (connection, agent) = Played::new(number)?.open(&to).await?;
+            let mut played = Played::new(number)?;
+            if let Some(tls) = tls {
+                // It waits for the disk, which must not hold up the handshakes of the others.
+                let certify = move || tls.certify(&mut played.identity).map(|()| played);
+                played = tokio::task::spawn_blocking(certify)
+                    .await
+                    .map_err(failed)??;
+            }
+            let (connection, agent) = played.open(&to).await?;
             tokio::spawn(answer_pings(connection));
             Ok::<_, Failure>((number, agent))
         });

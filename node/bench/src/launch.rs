@@ -6,13 +6,13 @@ use std::time::Instant;
 use serde_json::Value;
 use shoal_host::failure::Failure;
 
-use crate::cluster::{Cluster, Plan};
+use crate::cluster::{Cluster, Plan, Security};
 use crate::conditions::milliseconds;
 use crate::figure::{Figure, median, part};
 use crate::flags::LaunchFlags;
 use crate::framework::{Framework, accept, offers};
 use crate::guest::failed;
-use crate::{Measured, floor};
+use crate::{Measured, floor, tls};
 
 /// Tasks that are launched before any counts.
 const WARM_UP: u32 = 5;
@@ -27,12 +27,12 @@ pub(super) async fn run(flags: &LaunchFlags) -> Result<Measured, Failure> {
         agents: 1,
         resources: None,
     };
-    let measure = async |cluster: &Cluster| {
+    let plain = async |cluster: &Cluster| {
         let spawn = floor::spawn()?;
         Ok::<_, Failure>((measure(flags, cluster).await?, spawn))
     };
-    let (times, spawn) = plan.run(&flags.cluster, measure).await?;
-    Ok(Measured {
+    let (times, spawn) = plan.run(&flags.cluster, plain).await?;
+    let mut measured = Measured {
         figures: vec![
             Figure::new("launch.median", median(&times), "ms").beside("spawning /bin/true", spawn),
             Figure::new("launch.p99", part(&times, 99), "ms"),
@@ -42,12 +42,26 @@ pub(super) async fn run(flags: &LaunchFlags) -> Result<Measured, Failure> {
              other, from the ACCEPT's first byte to TASK_RUNNING, JSON over HTTP",
             flags.masters, flags.tasks
         )],
-    })
+    };
+    if flags.tls {
+        let secured = async |cluster: &Cluster| measure(flags, cluster).await;
+        let secured = plan
+            .run_with(Security::Tls, &flags.cluster, secured)
+            .await?;
+        measured.figures.extend([
+            Figure::new("launch.tls_median", median(&secured), "ms")
+                .beside("without TLS", median(&times)),
+            Figure::new("launch.tls_p99", part(&secured, 99), "ms")
+                .beside("without TLS", part(&times, 99)),
+        ]);
+        measured.setup.push(tls::SETUP.to_owned());
+    }
+    Ok(measured)
 }
 
 async fn measure(flags: &LaunchFlags, cluster: &Cluster) -> Result<Vec<f64>, Failure> {
     let first = cluster.nodes().first().expect("a cluster has a node");
-    let mut framework = Framework::subscribe(&first.http, 1).await?;
+    let mut framework = Framework::subscribe_with(cluster.tls(), &first.http, 1).await?;
     let caller = framework.caller();
     let (mut times, mut held) = (Vec::new(), VecDeque::new());
     for number in 0..flags.tasks + WARM_UP {

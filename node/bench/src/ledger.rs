@@ -12,12 +12,12 @@ use shoal_offers::sample;
 use shoal_peer::Connection;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{Cluster, Plan};
+use crate::cluster::{Cluster, Plan, Security};
 use crate::conditions::milliseconds;
 use crate::figure::{Figure, median, part};
 use crate::flags::LedgerFlags;
 use crate::guest::{self, Guest, failed};
-use crate::{Measured, floor};
+use crate::{Measured, floor, tls};
 
 /// An accept as small as one can be.
 const RECORD_BYTES: usize = 128;
@@ -147,7 +147,7 @@ pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
     let plan = Plan::masters(flags.masters);
     let (single, group, many, one) = plan.run(&flags.cluster, measure).await?;
     let bound = f64::from(flags.in_flight) * 1e3 / group;
-    Ok(Measured {
+    let mut measured = Measured {
         figures: vec![
             Figure::new("ledger.throughput", many.rate, "accepts/s").beside(
                 "that many small records in one durable write after the other",
@@ -168,7 +168,20 @@ pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
             flags.in_flight,
             flags.duration.as_secs_f64()
         )],
-    })
+    };
+    if flags.tls {
+        let measure = async |cluster: &Cluster| measure_both(flags, cluster).await;
+        let secured = plan.run_with(Security::Tls, &flags.cluster, measure);
+        let (many_tls, one_tls) = secured.await?;
+        measured.figures.extend([
+            Figure::new("ledger.tls_throughput", many_tls.rate, "accepts/s")
+                .beside("without TLS", many.rate),
+            Figure::new("ledger.tls_one_median", median(&one_tls.latencies), "ms")
+                .beside("without TLS", median(&one.latencies)),
+        ]);
+        measured.setup.push(tls::SETUP.to_owned());
+    }
+    Ok(measured)
 }
 
 /// Accepts in a time.
@@ -184,8 +197,8 @@ async fn measure_both(
     cluster: &Cluster,
 ) -> Result<(Counted, Counted), Failure> {
     let leader = cluster.leader().await?;
-    let agents = guest::play_agents(flags.agents, &cluster.peers()).await?;
-    let guest = Guest::new()?;
+    let agents = guest::play_agents_with(cluster.tls(), flags.agents, &cluster.peers()).await?;
+    let guest = Guest::new()?.certified(cluster.tls())?;
     let mut connection = guest.dial(&leader.peer).await?;
     let mut player = Player::subscribe(guest, &mut connection, agents).await?;
     let many = measure(

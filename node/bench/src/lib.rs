@@ -36,6 +36,7 @@ mod starts;
 mod streams;
 mod takeovers;
 mod tasks;
+mod tls;
 mod wire;
 
 use std::process::ExitCode;

@@ -10,6 +10,7 @@ pub mod join_token;
 mod leader;
 pub mod limits;
 pub mod master;
+pub mod offline;
 pub mod rotation;
 mod secrets;
 mod seed;

@@ -45,6 +45,9 @@ pub struct DevFlags {
     /// Whether tasks run as the user that they name, as for `shoal node`.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     pub switch_user: bool,
+    /// Enforce TLS and tokens, for benchmarks and tests; `admin.toml` in the data directory is the context.
+    #[arg(long, hide = true, conflicts_with = "demo")]
+    pub tls: bool,
 }
 
 fn resources(text: &str) -> Result<Resources, String> {

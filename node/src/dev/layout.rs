@@ -138,6 +138,10 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             switch_user: flags.switch_user,
             notify: flags.notify.clone().map(NotifyFile),
             prometheus: flags.prometheus.clone(),
+            tls: flags.tls,
+            // For frameworks without TLS. A node that is no agent does not use that port.
+            plain_http: (flags.tls && agent.is_none())
+                .then(|| SocketAddr::new(*ip, ports.agent_http)),
             ..Settings::default()
         });
     }

@@ -9,6 +9,7 @@ pub mod flags;
 mod folder;
 mod layout;
 mod orphans;
+mod tls;
 mod upgrade;
 
 use std::fs;
@@ -161,6 +162,7 @@ async fn run_here(
     data: &Path,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
+    tls::provision(&settings)?;
     announce(&settings, std::process::id())?;
     let api = settings.http.primary.to_string();
     let lifeline = Lifeline::new().map_err(|error| system("make a socket pair", &error))?;
@@ -171,7 +173,7 @@ async fn run_here(
     let (stop_node, stopped) = stop::pair();
     let life = node::run(config, Some(keeper), stopped, |_, _, _| ());
     tokio::pin!(life);
-    let usable = announce_usable(api, flags, Finalizer::new(data));
+    let usable = announce_usable(api, flags, data);
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -214,7 +216,7 @@ async fn run_children(
         start(&mut node)?;
         lives.spawn(keep_alive(node, ended.clone()));
     }
-    let usable = announce_usable(api.join(","), flags, Finalizer::new(data));
+    let usable = announce_usable(api.join(","), flags, data);
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -238,6 +240,7 @@ async fn run_children(
 }
 
 fn start(node: &mut Node) -> Result<(), Failure> {
+    tls::provision(node.settings())?;
     let pid = node
         .start()
         .map_err(|error| system("start a node", &error))?;
@@ -297,14 +300,14 @@ async fn rest(data: &Path) {
 }
 
 /// Waits until there is a leader and all agents can be offered, finalizes an upgrade, then prints where the API is.
-async fn announce_usable(
-    api: String,
-    flags: &DevFlags,
-    mut finalizer: Finalizer,
-) -> Result<(), Failure> {
+async fn announce_usable(api: String, flags: &DevFlags, data: &Path) -> Result<(), Failure> {
     let first = api.split(',').next().unwrap_or_default().to_owned();
     let (masters, agents) = (usize::from(flags.masters), usize::from(flags.agents));
-    let client = Client::new(&api)?;
+    let (client, scheme) = match flags.tls {
+        true => (tls::client(data, &api)?, "https"),
+        false => (Client::new(&api)?, "http"),
+    };
+    let mut finalizer = Finalizer::new(data);
     let started = Instant::now();
     let mut next_word = limits::DEV_WORD;
     loop {
@@ -326,7 +329,7 @@ async fn announce_usable(
                          this, `shoal quorum reset` its data, start again, and `shoal quorum promote` it"
                     ));
                 }
-                print_text(&format!("api http://{first}\n"))?;
+                print_text(&format!("api {scheme}://{first}\n"))?;
                 if let Some(context) = demo::context_in_use() {
                     say(format_args!(
                         "shoal: commands use context {context}; for this cluster, run `export SHOAL_ADDR={first}`"
