@@ -13,6 +13,7 @@ import argparse
 import getpass
 import http.client
 import json
+import os
 import signal
 import statistics
 import sys
@@ -377,7 +378,7 @@ def main():
     careful = Careful(options, book)
     driver = MesosSchedulerDriver(
         careful, framework, careful.target, implicit_acknowledgements=False,
-        timeout=options.deadline)
+        principal="careful", secret=os.environ.get("SHOAL_TOKEN"), timeout=options.deadline)
     stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
 

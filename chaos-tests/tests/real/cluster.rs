@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::http;
 use crate::machine;
 use crate::process::{self, ProcessId};
+use crate::tls_switch;
 use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 
@@ -138,6 +139,7 @@ impl Cluster {
                 &agents.to_string(),
             ])
             .args(flags)
+            .args(tls_switch::is_on().then_some("--tls"))
             .args(["--http", &api, "--resources", &resources, "--data"])
             .arg(folder.path().join("data"))
             .env_remove("SHOAL_ADDR")
@@ -176,6 +178,9 @@ impl Cluster {
         }
         let said = self.told.lock().expect("the reader does not panic").usable;
         check(said, || self.log("dev.log"))?;
+        if tls_switch::is_on() {
+            tls_switch::register(&self.data(), &self.api);
+        }
         let lines = self.nodes().len();
         check(lines == nodes, || {
             format!("{lines} of {nodes} nodes were announced")
@@ -299,7 +304,7 @@ impl Cluster {
     pub fn shoal(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(machine::shoal());
         command.args(arguments).stdin(Stdio::null());
-        command.env("SHOAL_ADDR", self.addresses_from(""));
+        tls_switch::connect(&mut command, &self.data(), &self.addresses_from(""));
         command
     }
 

@@ -12,8 +12,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::machine;
 use crate::wait::{check, until};
+use crate::{machine, tls_switch};
 
 /// What the framework is to do.
 #[derive(Clone, Debug)]
@@ -41,9 +41,18 @@ impl Framework {
     /// Starts it.
     pub fn start(python: &Path, cluster: &Cluster, job: &Job) -> Framework {
         let log = File::create(cluster.scratch("framework.log")).expect("a log can be made");
+        let mut masters = cluster.addresses_from(&job.first);
+        let token = tls_switch::token(cluster.api());
+        if token.is_some() {
+            // pymesos has no TLS, so it uses `plain_http`, which `shoal dev --tls` puts on the next port.
+            let (_, port) = cluster.api().rsplit_once(':').expect("it has a port");
+            let plain = port.parse::<u16>().expect("a port is a number") + 1;
+            masters = masters.replace(&format!(":{port}"), &format!(":{plain}"));
+        }
         let mut child = Command::new(python)
             .arg(machine::beside("framework.py"))
-            .args(["--masters", &cluster.addresses_from(&job.first)])
+            .args(["--masters", &masters])
+            .envs(token.map(|token| ("SHOAL_TOKEN", token)))
             .args(["--tasks", &job.tasks.to_string(), "--command", &job.command])
             .args(["--failover-timeout", &job.failover_timeout.to_string()])
             .args(["--wanted", job.wanted])

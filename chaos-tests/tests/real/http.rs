@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::tls_switch;
+
 /// How long a node may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -63,6 +65,10 @@ pub fn request(address: &str, bytes: &[u8]) -> Result<Answer, String> {
     stream
         .set_read_timeout(Some(PATIENCE))
         .map_err(|why| why.to_string())?;
+    if let Some(token) = tls_switch::token(address) {
+        let response = tls_switch::exchange(stream, &token, bytes);
+        return parse(&response.map_err(|why| why.to_string())?);
+    }
     stream.write_all(bytes).map_err(|why| why.to_string())?;
     let mut all = Vec::new();
     stream

@@ -52,6 +52,7 @@ mod refused_calls;
 mod restored;
 mod secure;
 mod services;
+mod tls_switch;
 mod trash;
 mod upgrade;
 mod usage;

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, said};
+use crate::tls_switch;
 use crate::wait::{check, seconds, until};
 
 #[test]
@@ -56,7 +57,7 @@ fn run(cluster: &Cluster) -> Output {
     let arguments = ["run", "--detach", "--", "true"];
     let mut command: Command = cluster.shoal(&arguments);
     // The silent master would take the call and never answer.
-    command.env("SHOAL_ADDR", cluster.leader().http);
+    tls_switch::connect(&mut command, &cluster.data(), &cluster.leader().http);
     command.output().expect("shoal can be run")
 }
 

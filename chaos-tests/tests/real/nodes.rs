@@ -12,6 +12,7 @@ use crate::cluster::{END, said};
 use crate::http;
 use crate::machine;
 use crate::process::{self, ProcessId};
+use crate::tls_switch;
 use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 
@@ -188,6 +189,11 @@ impl Nodes {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log.expect("a log can be made"));
+        if tls_switch::is_on() {
+            let (data, api) = (self.data(name), self.http(name));
+            tls_switch::provision(self.folder.path(), &data, &place.arguments, &api);
+            command.arg("--tls=true");
+        }
         for other in self.places.iter().filter(|other| other.name != name) {
             command.arg(format!("--join={}:{gossip}", other.address));
         }
@@ -239,7 +245,7 @@ impl Nodes {
     pub fn shoal(&self, node: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new(machine::shoal());
         command.args(arguments).stdin(Stdio::null());
-        command.env("SHOAL_ADDR", self.http(node));
+        tls_switch::connect(&mut command, self.folder.path(), &self.http(node));
         command
     }
 
