@@ -4,6 +4,7 @@ use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use shoal_agent_shell::runtime::user;
 use shoal_api::NodeId;
 use shoal_config::bind::{self, Bind};
 use shoal_config::node::{NodeConfig, host_name};
@@ -19,9 +20,6 @@ use crate::files::{self, cannot, pki_failure};
 use crate::flags::SetupFlags;
 use crate::layout::{Layout, absolute};
 use crate::preflight;
-
-/// The user of tasks that name none. Every Linux distribution has it.
-const TASK_USER: &str = "nobody";
 
 /// How far a node is set up.
 #[derive(Clone, Debug)]
@@ -78,6 +76,12 @@ impl Plan {
         let stage = stage(&data, identity)?;
         match stage {
             Stage::New => complete(&mut file, flags, defaults, &data)?,
+            // With the roles in a flag, the certificate would grant too few.
+            Stage::Insecure if file.exists() && !file.has("roles") => {
+                let error = format!("{} does not set `roles`", layout.config.display());
+                let hint = "write the node's flags into the file; a plain member has `roles = []`";
+                return Err(Failure::new(Exit::Usage, error, hint));
+            }
             Stage::Insecure | Stage::Enrolled(_) if file.exists() => {}
             Stage::Insecure | Stage::Enrolled(_) => {
                 let (data, config) = (data.display(), layout.config.display());
@@ -244,9 +248,9 @@ fn complete(
         let comment = "Masters that join become voters, keeping an odd number.";
         file.add("auto_promote", true, comment);
     }
-    if roles.agent && given.switch_user && rustix::process::geteuid().is_root() {
+    if let Some(user) = user::suggest_default().filter(|_| roles.agent && given.switch_user) {
         let comment = "The user of tasks that name none.";
-        file.add("default_user", TASK_USER, comment);
+        file.add("default_user", user, comment);
     }
     Ok(())
 }

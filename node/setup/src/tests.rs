@@ -197,6 +197,8 @@ fn a_migration_changes_only_tls_and_needs_level_2() {
     let (old, text) = Machine::insecure(FormatLevel::FIRST);
     assert!(old.init().unwrap_err().contains("shoal upgrade finalize"));
     assert_eq!(old.config(), text);
+    fs::write(old.path("shoal.toml"), text.replace("roles =", "#")).unwrap();
+    assert!(old.init().unwrap_err().contains("does not set `roles`"));
 
     let (first, text) = Machine::insecure(FormatLevel(2));
     let identity = DataDirectory::look(&first.path("old")).unwrap();
