@@ -37,7 +37,7 @@ impl From<Rejection> for Failure {
 enum Miss {
     /// It may answer later.
     Transient(String),
-    /// It is not a master of the token's cluster.
+    /// It is not a master of the token's cluster, or of the node's.
     Foreign(String),
 }
 
@@ -106,17 +106,39 @@ impl<'a> Enrollment<'a> {
         }
     }
 
+    /// Whether a master reports in time that the node was evicted. An evicted node cannot tell from its own files.
+    pub fn is_evicted(&self, application: &Application) -> bool {
+        let application = Application {
+            public_key: self.key.public_key(),
+            is_check: true,
+            ..application.clone()
+        };
+        self.runtime.block_on(async {
+            for master in &self.token.masters {
+                let exchange = self.exchange(master, &application);
+                let answer = tokio::time::timeout(limits::EVICTION_CHECK, exchange).await;
+                if let Ok(Ok(outcome)) = answer {
+                    return matches!(outcome, Some(Outcome::Refused(_)));
+                }
+            }
+            false
+        })
+    }
+
     async fn attempt(&self, master: &HostPort, application: &Application) -> Result<Outcome, Miss> {
         let exchange = self.exchange(master, application);
         let outcome = tokio::time::timeout(limits::ENROLL_ATTEMPT, exchange).await;
-        outcome.unwrap_or_else(|_| Err(Miss::Transient(format!("{master} did not answer"))))
+        let outcome =
+            outcome.map_err(|_| Miss::Transient(format!("{master} did not answer")))??;
+        let unknown = || Outcome::Refused("the master's answer needs a newer version".to_owned());
+        Ok(outcome.unwrap_or_else(unknown))
     }
 
     async fn exchange(
         &self,
         master: &HostPort,
         application: &Application,
-    ) -> Result<Outcome, Miss> {
+    ) -> Result<Option<Outcome>, Miss> {
         let dialed = shoal_peer::dial_enroll(master, &self.token.ca_pin).await;
         let mut connection = dialed.map_err(|error| match error {
             DialError::Handshake {
@@ -131,8 +153,8 @@ impl<'a> Enrollment<'a> {
         if let Some((own, theirs)) = self.cluster.zip(connection.peer.cluster)
             && own != theirs
         {
-            return Ok(Outcome::Refused(format!(
-                "this node belongs to cluster {own}, but the join token is for cluster {theirs}"
+            return Err(Miss::Foreign(format!(
+                "this node belongs to cluster {own}, but {master} is a master of cluster {theirs}"
             )));
         }
         let broken = |error: &dyn std::fmt::Display| Miss::Transient(format!("{master}: {error}"));
@@ -142,7 +164,6 @@ impl<'a> Enrollment<'a> {
         let request = request.map_err(|it| broken(&it))?;
         connection.send(&request).await.map_err(|it| broken(&it))?;
         let response: Response = connection.receive().await.map_err(|it| broken(&it))?;
-        let unknown = || Outcome::Refused("the master's answer needs a newer version".to_owned());
-        Ok(response.outcome.unwrap_or_else(unknown))
+        Ok(response.outcome)
     }
 }

@@ -124,9 +124,10 @@ fn source_address(master: &HostPort) -> Option<IpAddr> {
 /// Checks that an enrolled node is a member of the token's cluster.
 fn check_membership(plan: &Plan, trust: &TrustStore, token: &JoinToken) -> Result<(), Failure> {
     let (state, name) = (trust.current(), &plan.node.name);
+    let enrollment = Enrollment::new(token, plan, Duration::ZERO)?;
     let problem = if state.info.identity.domain != token.domain {
         "belongs to another cluster than the join token"
-    } else if state.bundle.is_evicted(state.info.identity.node) {
+    } else if enrollment.is_evicted(&application(plan, state.info.identity.node, token)) {
         "was evicted"
     } else {
         return Ok(());
@@ -163,6 +164,7 @@ fn application(plan: &Plan, node: NodeId, token: &JoinToken) -> Application {
         hosts: plan.node.certificate_hosts(),
         has_gossip_key: matches!(plan.stage, Stage::Insecure)
             || keyring::find(&config.data, &config.keys).is_ok(),
+        is_check: false,
     }
 }
 

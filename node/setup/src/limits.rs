@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const TOKEN_FILE_BYTES: u64 = 16 * 1024;
 /// How long `join` waits for the answer of one master.
 pub const ENROLL_ATTEMPT: Duration = Duration::from_secs(20);
+/// How long a second `join` waits for a master to say whether the node was evicted. Longer: it assumes not.
+pub const EVICTION_CHECK: Duration = Duration::from_secs(2);
 /// The pause after `join` has tried every master.
 pub const ENROLL_RETRY: Duration = Duration::from_millis(250);
 /// How long `join` retries before it reports that it is waiting.

@@ -45,7 +45,7 @@ pub(super) const ENROLL_REQUEST: Target = Target {
             roles: AGENT,
             public_key: vec![4; 91],
             hosts: vec!["10.0.0.7".to_owned(), "A1.example".to_owned()],
-            has_gossip_key: false,
+            ..Application::default()
         };
         let request = Request {
             application: application.encode_to_vec(),

@@ -23,9 +23,8 @@ fn a_token_admits_only_what_it_grants_and_a_second_run_is_harmless() {
     let once = cluster.run(&create);
     let once = once.trim();
     assert_eq!(cluster.set_up("a1", &["join", once])["site"], "oslo");
+    // A master refuses an agent whose attribute `site` differs from its certificate.
     cluster.until_connected(2);
-    let listed = cluster.json(&["agents"]).unwrap().to_string();
-    assert!(listed.contains("oslo"), "{listed}");
     assert!(!cluster.path("a1/data/tls/cluster.key").exists());
 
     assert_refused(&mut cluster, &["join", once], "no uses left");
@@ -47,6 +46,9 @@ fn a_token_admits_only_what_it_grants_and_a_second_run_is_harmless() {
         cluster.set_up_again("a1", &["join", once])["changed"],
         false
     );
+    cluster.run(&["cluster", "evict", "a1"]);
+    let evicted = cluster.setup_command("a1", &["join", once]).output();
+    assert!(said(&evicted.unwrap()).contains("node a1 was evicted"));
     assert!(!cluster.log(FIRST).contains("shoal_join"));
     cluster.end();
 }

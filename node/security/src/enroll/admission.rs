@@ -140,6 +140,14 @@ pub fn admit(
     Ok((node, record))
 }
 
+/// The refusal for a node that has proved its key and was evicted.
+pub fn eviction(application: &Application, records: &Records) -> Option<Refusal> {
+    let node = check_form(application)?;
+    let record = records.get::<NodeRecord>(&node.to_string())?;
+    let is_evicted = record.public_key == application.public_key && record.evicted.is_some();
+    is_evicted.then_some(Refusal::Evicted(node))
+}
+
 /// The node's id, if all fields are well formed.
 fn check_form(application: &Application) -> Option<NodeId> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);

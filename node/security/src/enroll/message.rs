@@ -56,6 +56,9 @@ pub struct Application {
     /// Whether it can gossip without the keys of the bundle, which a cluster does not use during a migration.
     #[prost(bool, tag = "8")]
     pub has_gossip_key: bool,
+    /// Whether the node has a certificate, and only asks whether it was evicted. If not, the answer has no outcome.
+    #[prost(bool, tag = "9")]
+    pub is_check: bool,
 }
 
 /// A signed [`Application`].
@@ -114,7 +117,7 @@ fn signed_bytes(challenge: &Challenge, application: &[u8]) -> Vec<u8> {
 /// The master's answer.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Response {
-    /// Absent if a newer master sent an unknown outcome.
+    /// Absent after a check, or if a newer master sent an unknown outcome.
     #[prost(oneof = "Outcome", tags = "1, 2, 3, 4")]
     pub outcome: Option<Outcome>,
 }

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use crate::limits;
 use crate::master::Master;
-use admission::{Refusal, admit};
+use admission::{Refusal, admit, eviction};
 use message::{Application, Challenge, Grant, Hello, Outcome, Request, Response};
 use throttle::Throttle;
 
@@ -61,13 +61,20 @@ pub(crate) async fn serve(master: &Master, mut connection: Connection) {
     let Ok(Some(request)) = request.await else {
         return count("abandoned");
     };
-    let application = request.verify(&challenge);
-    let result = match &application {
-        Some(application) => enroll(master, application).await,
-        None if FAILURES.allows(clock::now()) => Err(Failed::Refused(Refusal::Malformed)),
-        None => Err(Failed::Throttled),
+    let outcome = match request.verify(&challenge) {
+        Some(application) if application.is_check => {
+            let refusal = eviction(&application, &master.board.watch_records().borrow().records);
+            refusal.map(|refusal| Outcome::Refused(refusal.to_string()))
+        }
+        Some(application) => {
+            let result = enroll(master, &application).await;
+            Some(report(Some(&application), from, result))
+        }
+        None if FAILURES.allows(clock::now()) => {
+            Some(report(None, from, Err(Failed::Refused(Refusal::Malformed))))
+        }
+        None => Some(report(None, from, Err(Failed::Throttled))),
     };
-    let outcome = Some(report(application.as_ref(), from, result));
     // A node that misses the answer asks again.
     let _lost = timeout(
         limits::ENROLL_MESSAGE,

@@ -69,7 +69,7 @@ fn application(token: &JoinToken, node: u128, roles: u32) -> Application {
         roles,
         public_key: NodeKey::generate().unwrap().public_key(),
         hosts: vec![format!("10.0.0.{node}")],
-        has_gossip_key: false,
+        ..Application::default()
     }
 }
 
@@ -108,11 +108,14 @@ fn a_wrong_secret_role_or_key_and_an_evicted_node_are_refused() {
     assert_eq!(cluster.join(&master), Err("wrong_role"));
     let impostor = application(&token, 1, AGENT);
     assert_eq!(cluster.join(&impostor), Err("other_key"));
+    assert_eq!(eviction(&good, &cluster.records), None);
     let mut record: NodeRecord = cluster.records.get(&good.node).unwrap();
     record.evicted = Some(cluster.seconds);
     cluster.put(&good.node, &record);
     assert_eq!(cluster.join(&good), Err("evicted"));
     assert_eq!(cluster.join(&impostor), Err("evicted"));
+    assert!(eviction(&good, &cluster.records).is_some());
+    assert_eq!(eviction(&impostor, &cluster.records), None);
 }
 
 #[test]
