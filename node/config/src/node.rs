@@ -218,15 +218,7 @@ impl NodeConfig {
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
         let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
         let https_certificate = crate::https::read_certificate(&settings)?.into();
-        let resources = match settings.resources {
-            Some(resources) => resources,
-            None if roles.agent => detect(&data)?.share(0, 1),
-            None => Resources::new(),
-        };
-        let resources = match roles.agent {
-            true => gpus::offered(resources, &isolation.gpus)?,
-            false => resources,
-        };
+        let resources = offered(&settings, &data, &isolation)?;
         let rate_limits = settings.rate_limits.map(read_limits).transpose()?;
         let acls = settings.acls.map(|source| read_acls(&source)).transpose()?;
         Ok(NodeConfig {
@@ -285,6 +277,19 @@ impl NodeConfig {
             tls: settings.tls,
         })
     }
+}
+
+/// The configured resources, or else an agent's share of the machine.
+fn offered(settings: &Settings, data: &Path, isolation: &Holding) -> Result<Resources, Failure> {
+    let configured = settings.resources.clone();
+    if !NodeRoles::of(&settings.roles).agent {
+        return Ok(configured.unwrap_or_default());
+    }
+    let resources = match configured {
+        Some(resources) => resources,
+        None => detect(data)?.share(0, 1),
+    };
+    gpus::offered(resources, &isolation.gpus)
 }
 
 fn holding(settings: &Settings) -> Holding {
