@@ -7,7 +7,7 @@ use shoal_auth::authorize::{Action, List, Object};
 use shoal_mesos::operator::form::Form;
 
 use crate::route::orders::{Members, TrashRoute};
-use crate::route::security::{SecurityRoute, TokenRoute};
+use crate::route::security::{SecretRoute, SecurityRoute, TokenRoute};
 use crate::route::{AgentVerb, Deployments, Endpoint, Files, KeyringRoute, MachineVerb, Ours, Own};
 
 /// The deed, and what it is done to.
@@ -138,9 +138,10 @@ fn of_master(ours: &Ours) -> Wanted {
         }),
         Ours::Backup => part("backup"),
         // `permissions` decides: these need a token, to which the ACLs do not apply.
-        Ours::Security(SecurityRoute::Secrets(_) | SecurityRoute::Tokens(TokenRoute::Own)) => {
-            read()
-        }
+        Ours::Security(
+            SecurityRoute::Secrets(SecretRoute::List) | SecurityRoute::Tokens(TokenRoute::Own),
+        ) => read(),
+        Ours::Security(SecurityRoute::Secrets(_)) => some(List::RunTasks),
         Ours::Security(_) => part("security"),
         Ours::UpgradeFinalize => part("quorum"),
         Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => part("quorum"),
