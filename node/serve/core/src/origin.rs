@@ -226,7 +226,7 @@ mod tests {
         for (door, path) in paths() {
             let path = path.replace(['{', '}'], "");
             for hosts in [Hosts::Loopback(&[]), Hosts::Network(&[]), Hosts::Any] {
-                let passes = |more| {
+                let passes = |more: &[&str]| {
                     passes_at(
                         door,
                         hosts,

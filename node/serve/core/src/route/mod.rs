@@ -521,10 +521,10 @@ mod tests {
     #[test]
     fn the_reference_describes_every_route_and_no_other() {
         let page = include_str!("../../../../../docs/api.md");
-        let mut routes: Vec<String> = OURS
-            .iter()
-            .map(|(pattern, endpoint)| {
-                let method = endpoint("x".to_owned()).methods()[0];
+        let secure = security::ROUTES.iter().map(|(pattern, _)| pattern);
+        let mut routes: Vec<String> = (OURS.iter().map(|(pattern, _)| pattern).chain(secure))
+            .map(|pattern| {
+                let method = shoal(pattern).unwrap().methods()[0];
                 format!("{method} /shoal/v1/{pattern}")
             })
             .collect();
