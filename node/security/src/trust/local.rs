@@ -133,9 +133,13 @@ impl Local {
         }
     }
 
-    async fn store(&self, bundle: Option<Bundle>, certificate: Option<Vec<u8>>) {
+    async fn store(&self, mut bundle: Option<Bundle>, certificate: Option<Vec<u8>>) {
         let trust = self.trust().clone();
         let old = trust.current();
+        if let Some(new) = bundle.as_mut().filter(|new| new.masters.is_empty()) {
+            // A replica that is still replaying its log may not know the masters.
+            new.masters.clone_from(&old.bundle.masters);
+        }
         let bundle = bundle.filter(|new| {
             new.authority.domain == old.bundle.authority.domain && !is_same(new, &old.bundle)
         });

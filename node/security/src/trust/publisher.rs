@@ -24,7 +24,7 @@ pub struct Published {
     pub verdict: Verdict,
 }
 
-/// Follows what a master serves; `None` until its ledger has a CA.
+/// Follows what a master serves; `None` until its ledger has a CA. It notifies only of changes that nodes need.
 pub type Feed = watch::Receiver<Option<Published>>;
 
 /// Runs until it is dropped. It needs no quorum, so that masters with expired certificates can form one.
@@ -95,24 +95,25 @@ async fn publish(
         let masters = master.board.masters();
         let masters: Vec<HostPort> = masters.iter().map(|info| info.peer.clone()).collect();
         let source = (records.incarnation, records.records.revision(), masters);
-        let mut is_new = false;
         if built_from.as_ref() != Some(&source) {
             let key = &master.cluster_key;
             match Snapshot::new(&records, &source.2, key, snapshot.as_deref()) {
-                Ok(new) => (snapshot, is_new) = (Some(Arc::new(new)), true),
+                Ok(new) => snapshot = Some(Arc::new(new)),
                 Err(PkiError::NoAuthority) => {}
                 Err(error) => tracing::error!(%error, "cannot build the trust bundle"),
             }
             built_from = Some(source);
         }
         if let Some(snapshot) = snapshot.clone() {
-            let mut update =
-                snapshot.update(&mut own, verdict, &master.cluster_key, clock::calendar());
-            // A replica that is still replaying its log may not know the masters.
-            update.bundle.take_if(|bundle| bundle.masters.is_empty());
+            let update = snapshot.update(&mut own, verdict, &master.cluster_key, clock::calendar());
+            // Most revisions concern no connected node, and must not wake thousands of connections.
             feed.send_if_modified(|published| {
-                let old = published.replace(Published { snapshot, verdict });
-                is_new || old.is_none_or(|old| old.verdict != verdict)
+                let is_same = |old: &Published| {
+                    old.verdict == verdict && old.snapshot.is_equivalent(&snapshot)
+                };
+                let is_new = !published.as_ref().is_some_and(is_same);
+                *published = Some(Published { snapshot, verdict });
+                is_new
             });
             local.install(update).await;
         }

@@ -10,7 +10,7 @@ use shoal_peer::Connection;
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::records::NodeRecord;
 use shoal_pki::{Authority, CertificateInfo};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::publisher::{Feed, Published};
 use super::renewal;
@@ -81,7 +81,9 @@ async fn admit(
             let mut published = it.iter();
             published.any(|it| it.snapshot.record(&certificate).is_some())
         };
-        feed.wait_for(is_recorded).await.ok()?;
+        while !is_recorded(&feed.borrow()) {
+            sleep(limits::TRUST_RETRY_FIRST).await;
+        }
     }
     let mut hosts = hosts;
     hosts.retain(|host| host.len() <= limits::HOST_BYTES);

@@ -74,6 +74,11 @@ impl Snapshot {
         })
     }
 
+    /// Whether an earlier snapshot has the same bundle and the same pending evictions.
+    pub fn is_equivalent(&self, other: &Snapshot) -> bool {
+        self.edition == other.edition && self.evicting == other.evicting
+    }
+
     /// The record of the node with this certificate.
     pub fn record(&self, certificate: &CertificateInfo) -> Option<NodeRecord> {
         self.records.get(&certificate.identity.node.to_string())
