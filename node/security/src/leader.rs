@@ -124,7 +124,12 @@ async fn evict(master: &Master, mut feed: Feed) {
         };
         for id in evicting.iter().chain(evicted) {
             let Ok(node) = id.parse() else { continue };
-            if !expel(master, &view, node).await || !evicting.contains(id) {
+            let is_outside = remove_from_quorum(master, &view, node).await;
+            if !evicting.contains(id) {
+                mark_gone(master, &view, node).await;
+                continue;
+            }
+            if !is_outside {
                 continue;
             }
             let revoke = |records: &Records, transaction: &mut Transaction| {
@@ -141,14 +146,18 @@ async fn evict(master: &Master, mut feed: Feed) {
     }
 }
 
-/// Marks a node's agent gone and removes its master from the quorum. Returns whether it is outside the quorum.
-async fn expel(master: &Master, view: &View, node: NodeId) -> bool {
+/// Marks the agent of a revoked node gone, so that its tasks are replaced.
+async fn mark_gone(master: &Master, view: &View, node: NodeId) {
     let offers = &view.state.offers;
     let down = || offers.down_agents().find(|(_, row)| row.node == node);
     if let Some(agent) = offers.agent_of(node).or_else(|| Some(down()?.0)) {
         let gone = Request::OrderAgent(AgentOrder::Gone { agent });
         ask(master, node, gone).await;
     }
+}
+
+/// Returns whether the node is outside the quorum.
+async fn remove_from_quorum(master: &Master, view: &View, node: NodeId) -> bool {
     let mut is_outside = true;
     for raft in view.membership.members() {
         if node_of(master, view, raft) == Some(node) {
