@@ -370,7 +370,7 @@ impl Drive {
                     ?seeds, times, %key,
                     "none of those to join answers, and others seal with a gossip key that this node lacks: if the \
                      cluster changed it while this node was away, give it to this node by \
-                     `shoal keyring install < FILE`"
+                     `shoal keyring install < FILE`. A node with `tls` receives it from a master instead"
                 );
                 return;
             }
@@ -379,7 +379,7 @@ impl Drive {
                 times,
                 "none of those to join answers: do they run, can their gossip port be reached by UDP or TCP, \
                  and are `cluster` and the gossip key the same there? A key that was changed while this node was \
-                 away is given to it by `shoal keyring install < FILE`"
+                 away is given to it by `shoal keyring install < FILE`. A node with `tls` receives it from a master instead"
             );
         }
     }
