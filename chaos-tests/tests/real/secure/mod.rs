@@ -3,6 +3,7 @@
 
 mod hosts;
 mod join;
+mod lifecycle;
 mod restore;
 mod tokens;
 
