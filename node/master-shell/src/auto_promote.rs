@@ -31,7 +31,8 @@ pub async fn run(board: Arc<Board>, master: Mailbox, mut stop: Stop) {
                 .leadership()
                 .is_some_and(|now| now.leading && !now.membership.learners.is_empty());
             match has_spares {
-                true => step(&board, &master, &mut spares).await,
+                // The second of two promotions follows at once: an even number of voters is fragile.
+                true => while step(&board, &master, &mut spares).await {},
                 false => spares.0.clear(),
             }
         }
@@ -42,9 +43,10 @@ pub async fn run(board: Arc<Board>, master: Mailbox, mut stop: Stop) {
     }
 }
 
-async fn step(board: &Board, master: &Mailbox, spares: &mut Spares) {
+/// Checks the spares, and returns whether one was promoted.
+async fn step(board: &Board, master: &Mailbox, spares: &mut Spares) -> bool {
     let Answer::State(view) = master.ask(Request::ReadStale).await else {
-        return;
+        return false;
     };
     let membership = &view.membership;
     let is_current = |peer: &&PeerProgress| {
@@ -54,14 +56,17 @@ async fn step(board: &Board, master: &Mailbox, spares: &mut Spares) {
     let healthy = current.filter(|id| is_eligible(board, membership, *id));
     let healthy: Vec<RaftId> = healthy.chain(view.leader).collect();
     let Some(spare) = spares.next(membership, &healthy) else {
-        return;
+        return false;
     };
     let voters = membership.voters.len() + 1;
     drop(view);
-    match master.ask(Request::PromoteMaster(spare)).await {
-        Answer::Done => tracing::info!(raft_id = %spare, voters, "promoted a master to voter"),
-        answer => tracing::debug!(raft_id = %spare, ?answer, "promotion postponed"),
+    let answer = master.ask(Request::PromoteMaster(spare)).await;
+    let is_done = matches!(answer, Answer::Done);
+    match is_done {
+        true => tracing::info!(raft_id = %spare, voters, "promoted a master to voter"),
+        false => tracing::debug!(raft_id = %spare, ?answer, "promotion postponed"),
     }
+    is_done
 }
 
 /// Whether a master is alive and has disk space. A spare with the name of a voter is that voter after a loss of its
