@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use shoal_client::client::Client;
-use shoal_client::limits::CLIENT_READ;
+use shoal_client::limits::CLIENT_LOOK;
 use shoal_client::target::Target;
 use shoal_disk::DataDirectory;
 use shoal_host::address::parse_host_port;
@@ -101,11 +101,12 @@ fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Fai
 /// asked does if the leader does not answer.
 fn quorum(client: &Client) -> Result<Value, Failure> {
     let document = client.get("/shoal/v1/quorum")?;
-    let Some(Ok(leader)) = leader_to_ask(&document).as_deref().map(parse_host_port) else {
+    // Behind a proxy, the leader's own address has no TLS, and would get the credentials in the clear.
+    let leader = leader_to_ask(&document).filter(|_| !client.is_behind_proxy());
+    let Some(Ok(leader)) = leader.as_deref().map(parse_host_port) else {
         return Ok(document);
     };
-    // Behind a TLS proxy this fails, and the credentials are not sent in the clear.
-    let asked = client.sibling(leader, CLIENT_READ).get("/shoal/v1/quorum");
+    let asked = client.sibling(leader, CLIENT_LOOK).get("/shoal/v1/quorum");
     Ok(asked.unwrap_or(document))
 }
 

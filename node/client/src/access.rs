@@ -165,6 +165,13 @@ impl Access {
         Err(untrusted(failed, verdict, listed))
     }
 
+    /// Whether the context or `--ca-file` has the CA of a cluster.
+    pub fn has_cluster_ca(&self) -> bool {
+        let of_context = self.context.iter().flat_map(|context| &context.anchors);
+        let mut all = of_context.chain(&self.ca_file);
+        all.any(|anchors| anchors.domains().next().is_some())
+    }
+
     /// The context, if the endpoint is one of its addresses.
     fn listing(&self, endpoint: &Endpoint) -> Option<&Active> {
         let context = self.context.as_ref();

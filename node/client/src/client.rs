@@ -139,9 +139,9 @@ impl Client {
         }
     }
 
-    /// A client for another node of the same cluster, with this timeout. It uses TLS if this client does.
+    /// A client for another node of the same cluster, with this timeout. It uses TLS if the nodes do.
     pub fn sibling(&self, address: HostPort, patience: Duration) -> Client {
-        let scheme = match self.uses_tls() {
+        let scheme = match self.uses_tls() && !self.is_behind_proxy() {
             true => Scheme::Https,
             false => Scheme::Implicit,
         };
@@ -188,6 +188,11 @@ impl Client {
     /// Whether one of its addresses is reached over TLS.
     pub fn uses_tls(&self) -> bool {
         self.addresses.iter().any(|it| it.scheme == Scheme::Https)
+    }
+
+    /// Whether its TLS is that of a proxy, because it has no CA of a cluster to verify a node with.
+    pub fn is_behind_proxy(&self) -> bool {
+        self.uses_tls() && !self.access.has_cluster_ca()
     }
 
     /// Whom it asks, in turn, with their places in the list.

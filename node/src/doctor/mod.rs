@@ -15,7 +15,7 @@ mod ports;
 mod process;
 mod upgrade;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use shoal_client::target::Target;
 use shoal_config::node::NodeConfig;
@@ -107,21 +107,24 @@ pub fn examine(flags: &NodeFlags, target: &Target) -> Result<Vec<Finding>, Failu
         findings.extend(certificate::look(config));
         keys::look(config, &mut findings);
         networks::look(config, &mut findings);
-        let own = file
-            .as_ref()
-            .filter(|_| config.tls)
-            .map(|file| target.beside(file));
-        cluster::look(
-            config,
-            running,
-            own.as_ref().unwrap_or(target),
-            &mut findings,
-        )?;
+        let target = own_cluster(target, config, file.as_deref());
+        cluster::look(config, running, &target, &mut findings)?;
     }
     process::look(running, &mut findings);
     cgroups::look(running, &mut findings);
     kernel::look(&mut findings);
     Ok(findings)
+}
+
+/// For a TLS node, completes the global flags with its own context and CA.
+fn own_cluster(target: &Target, config: &NodeConfig, file: Option<&Path>) -> Target {
+    if !config.tls {
+        return target.clone();
+    }
+    let mut target = file.map_or_else(|| target.clone(), |file| target.beside(file));
+    let ca = config.data.join(shoal_pki::store::DIRECTORY).join("ca.crt");
+    target.ca_file = target.ca_file.or(ca.exists().then_some(ca));
+    target
 }
 
 /// A key and where it makes the node listen.
