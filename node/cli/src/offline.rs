@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use shoal_api::{ClusterId, Incarnation, Timestamp};
 use shoal_client::client::Client;
+use shoal_client::target::Target;
 use shoal_disk::{DataDirectory, recover};
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
@@ -95,19 +96,31 @@ pub enum Life {
 }
 
 /// Asks a master whether the cluster lives.
-fn life_of(cluster: ClusterId, http: &str) -> Life {
-    let answer = Client::new(http).and_then(|client| client.get("/shoal/v1/quorum?stale=ok"));
-    let Ok(document) = answer else {
-        return Life::Silent;
+///
+/// # Errors
+/// A TLS node runs there and cannot be asked. It may have a leader.
+fn life_of(cluster: ClusterId, http: &str) -> Result<Life, Failure> {
+    let ask = |client: Client| client.get("/shoal/v1/quorum?stale=ok");
+    let document = match Client::new(http).and_then(ask) {
+        Ok(document) => document,
+        Err(failure) if failure.error.contains("requires TLS") => {
+            let answer = Target::at(format!("https://{http}")).client().and_then(ask);
+            answer.map_err(|failure| {
+                let why = format!("a node runs at {http} and may have a leader: {}", failure.error);
+                let hint = "nothing was changed; pass that cluster's admin.toml with --context, or stop the node";
+                Failure::new(Exit::Failed, why, hint)
+            })?
+        }
+        Err(_) => return Ok(Life::Silent),
     };
     let theirs = document.get("cluster").and_then(Value::as_str);
     if theirs != Some(&cluster.to_string()) {
-        return Life::Silent;
+        return Ok(Life::Silent);
     }
-    match document.get("leader") {
+    Ok(match document.get("leader") {
         Some(Value::String(_)) => Life::Led,
         Some(_) | None => Life::Leaderless,
-    }
+    })
 }
 
 /// A master by name, where its API is, and how it answered.
@@ -123,7 +136,7 @@ pub fn refuse_living(
 ) -> Result<Vec<Asked>, Failure> {
     let mut asked = Vec::new();
     for (name, http) in masters {
-        match life_of(cluster, &http) {
+        match life_of(cluster, &http)? {
             Life::Led => {
                 return Err(Failure::new(
                     Exit::Failed,

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
@@ -20,6 +21,8 @@ use crate::verifier::Anchors;
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:5050";
 /// The environment variable with an API token.
 pub const TOKEN_VARIABLE: &str = "SHOAL_TOKEN";
+
+static OF_PROCESS: OnceLock<Target> = OnceLock::new();
 
 /// The global flags. No file is read before a client is built.
 #[derive(Clone, Default)]
@@ -67,6 +70,19 @@ pub fn master_client(
 }
 
 impl Target {
+    /// Makes it the target of this process, unless there is one, and returns that target.
+    pub fn install(self) -> &'static Target {
+        OF_PROCESS.get_or_init(|| self)
+    }
+
+    /// The target of this process with other addresses, for a command that finds them in a file.
+    pub fn at(addresses: String) -> Target {
+        Target {
+            addresses: Some(addresses),
+            ..OF_PROCESS.get().cloned().unwrap_or_default()
+        }
+    }
+
     /// The client for `--addr`, or else for the context, or else for [`DEFAULT_ADDRESS`].
     ///
     /// # Errors

@@ -88,7 +88,7 @@ fn speak(flags: &Flags) -> Result<(), Failure> {
 fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let form = flags.output;
     speak(&flags)?;
-    let (target, typed) = (target::given(matches), target::typed(matches));
+    let (target, typed) = (target::given(matches).install(), target::typed(matches));
     let client = || target.client();
     match &flags.command {
         Command::Node(flags) => {
@@ -106,14 +106,12 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Fs { command } => fs::run(&client()?, form, command),
         Command::Stats(flags) => top::stats(&client()?, form, flags),
         Command::Top(flags) => top::top(&client()?, form, flags),
-        Command::Doctor(flags) => return doctor::run(&target, form, flags),
+        Command::Doctor(flags) => return doctor::run(target, form, flags),
         Command::Cluster { command } => return cluster::run(&client, form, command),
         Command::Config { command } => return config::run(form, command),
-        Command::Context { command } => context::run(&target, &typed, form, command),
+        Command::Context { command } => context::run(target, &typed, form, command),
         Command::Dashboards(flags) => dashboards::write(flags),
-        Command::Members(command) => {
-            members::run(&target::member(&target, command)?, form, command)
-        }
+        Command::Members(command) => members::run(&target::member(target, command)?, form, command),
         Command::Leader => list::leader(&client()?, form),
         Command::Tasks(flags) => list::tasks(&client()?, form, flags),
         Command::Offers(flags) => list::offers(&client()?, form, flags),
@@ -140,8 +138,8 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Restore(flags) => restore::run(form, flags),
         Command::Reset(data) => shoal_cli::reset::run(form, data.path()),
         Command::Inspect(flags) => inspect::run(form, flags),
-        Command::Quorum { command } => quorum::run(&target, form, command),
-        Command::Keyring { command } => return keyring::run(&target, form, command),
+        Command::Quorum { command } => quorum::run(target, form, command),
+        Command::Keyring { command } => return keyring::run(target, form, command),
         Command::Explain(flags) => explain::explain(&client()?, form, flags),
         Command::Roles => roles::roles(&client()?, form),
         Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
