@@ -390,7 +390,9 @@ async fn run(
     let child = hold.spawn(&mut process);
     let mut child = child.map_err(|error| Miss::of(&error, cannot_run(&error)))?;
     let group = Group::of(&child);
-    if let Some(id) = child.id() {
+    // Changing a limit of another user's process needs a capability that containers often lack.
+    let may_limit = subject.identity.is_none() || super::isolators::has_right("SYS_RESOURCE");
+    if let Some(id) = child.id().filter(|_| may_limit) {
         shoal_host::descriptors::restore(id);
     }
     hold.begin(&mut child).await.map_err(not_run)?;
