@@ -14,6 +14,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use shoal_auth::authorize::Reach;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
+use shoal_http::server::Encrypted;
 
 use crate::route::{Endpoint, Ours};
 use crate::state::Api;
@@ -30,7 +31,7 @@ enum Hosts<'a> {
     Loopback(&'a [String]),
     /// The node listens on a network. Clients that are not browsers may use any name.
     Network(&'a [String]),
-    /// Every caller needs a token, and a browser has none for a name that a foreign page controls.
+    /// For a name that a foreign page controls, the node has no certificate and a browser has no token.
     Any,
 }
 
@@ -43,9 +44,9 @@ pub fn check<Body>(
     endpoint: Option<&Endpoint>,
     request: &Request<Body>,
 ) -> Result<(), Box<Reply>> {
-    let trust = api.trust.get();
+    let is_encrypted = request.extensions().get::<Encrypted>().is_some();
     let hosts = match api.policy.reach {
-        _ if trust.is_some_and(|trust| !trust.current().bundle.authority.permissive) => Hosts::Any,
+        _ if is_encrypted || api.requires_tokens() => Hosts::Any,
         Reach::Loopback => Hosts::Loopback(&api.facts.hosts),
         Reach::Insecure => Hosts::Network(&api.facts.hosts),
     };
