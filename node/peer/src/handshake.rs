@@ -7,10 +7,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use metrics::Counter;
 use prost::Message;
+use shoal_audit::{Event, Outcome};
 use shoal_auth::authorize::{Action, Caller, Object, Policy};
 use shoal_auth::purpose::Purpose;
 use shoal_auth::tls::HANDSHAKE_RECORD;
 use shoal_host::clock;
+use shoal_pki::CertificateInfo;
 use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -72,6 +74,7 @@ impl Acceptor {
                 Err(error) => {
                     tracing::debug!(%from, %error, "a peer's TLS handshake failed");
                     self.count("tls");
+                    audit_refusal(from, "the TLS handshake failed", None);
                     return None;
                 }
             },
@@ -97,6 +100,7 @@ impl Acceptor {
             Err(error) => {
                 tracing::debug!(%from, %error, "a peer connection is refused");
                 self.count(error.label());
+                audit_refusal(from, &error.to_string(), presented.as_deref());
                 let body = Some(AnswerBody::Refused(error.to_string()));
                 let sent = send_first_frame(&mut transport, &Answer { body }).await;
                 if sent.is_ok() && error == HandshakeError::NoTls {
@@ -196,4 +200,12 @@ async fn first_frame(transport: &mut Transport) -> Result<Bytes, ReadError> {
         return Err(ReadError::Malformed);
     }
     frame.ok_or_else(|| ReadError::Broken(io::ErrorKind::UnexpectedEof.into()))
+}
+
+/// Records a refused connection. The node in the certificate is the object, because it may not be authentic.
+fn audit_refusal(from: SocketAddr, why: &str, presented: Presented<'_>) {
+    let certificate = presented.and_then(|chain| CertificateInfo::parse(chain.first()?).ok());
+    let node = certificate.map(|info| info.identity.node.to_string());
+    let event = Event::new("peer connect", Outcome::Refused).source(from.ip());
+    event.object(&node.unwrap_or_default()).detail(why).record();
 }

@@ -1,6 +1,9 @@
 //! Answers an agent's request for the secrets of one of its tasks.
 
+use std::net::IpAddr;
+
 use shoal_api::NodeId;
+use shoal_audit::Event;
 use shoal_master_shell::records;
 use shoal_peer::Connection;
 use shoal_secrets::delivery;
@@ -18,9 +21,10 @@ pub async fn answer(master: &Master, mut connection: Connection) {
         return;
     };
     let node = certificate.identity.node;
+    let from = connection.remote_ip();
     let exchange = async {
         let request = connection.receive().await.ok()?;
-        let outcome = Some(decide(master, node, &request).await);
+        let outcome = Some(decide(master, node, from, &request).await);
         connection.send(&Response { outcome }).await.ok()
     };
     if !matches!(timeout(REQUEST, exchange).await, Ok(Some(()))) {
@@ -28,7 +32,7 @@ pub async fn answer(master: &Master, mut connection: Connection) {
     }
 }
 
-async fn decide(master: &Master, node: NodeId, request: &Request) -> Outcome {
+async fn decide(master: &Master, node: NodeId, from: Option<IpAddr>, request: &Request) -> Outcome {
     let outcome = match records::read(&master.mailbox).await {
         Ok(state) => delivery::answer(&state, &master.cluster_key, node, request),
         Err(refused) => Outcome::Unavailable(refused.to_string()),
@@ -41,6 +45,17 @@ async fn decide(master: &Master, node: NodeId, request: &Request) -> Outcome {
         }
         Outcome::Refused(why) => {
             tracing::warn!(%node, task, why, "refused a request for secrets");
+            let event = Event::new("peer secrets", shoal_audit::Outcome::Refused);
+            let event = from.into_iter().fold(event, Event::source);
+            let task = request
+                .task()
+                .map(|task| task.to_string())
+                .unwrap_or_default();
+            event
+                .principal(&format!("node:{node}"))
+                .object(&task)
+                .detail(why)
+                .record();
             "refused"
         }
         Outcome::Unavailable(_) => "unavailable",

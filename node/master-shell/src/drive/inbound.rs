@@ -170,6 +170,11 @@ async fn session(open: Connection, mailbox: Mailbox) {
     if let Some(why) = refusal {
         tracing::warn!(node = %open.peer.node, why, "an agent's hello contradicts its certificate");
         counter(&catalogue::PEER_REVOKED, &["hello"]).increment(1);
+        let event = shoal_audit::Event::new("peer connect", shoal_audit::Outcome::Refused);
+        event
+            .object(&open.peer.node.to_string())
+            .detail(&why)
+            .record();
         let mut bytes = Vec::new();
         let message = MasterMessage::Refused(SessionRefusal::Invalid(why.into()));
         append_postcard(&message, &mut bytes);
