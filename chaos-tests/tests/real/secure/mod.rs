@@ -1,6 +1,7 @@
 //! TLS clusters, built with `shoal cluster init` and `shoal cluster join` as an operator would. The tests that use
 //! them are the modules of this directory.
 
+mod audit;
 mod context;
 mod hosts;
 mod join;

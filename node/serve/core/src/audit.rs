@@ -1,9 +1,9 @@
 //! Decides which HTTP requests enter the audit log, finds the objects that they name, and reads this node's entries.
 
-use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use http::{Method, Request, StatusCode};
-use serde::Deserialize;
+use serde_json::value::RawValue;
 use shoal_audit::query::{Query, Report};
 use shoal_audit::request;
 use shoal_auth::authorize::Caller;
@@ -134,41 +134,32 @@ fn of_chronos(which: Chronos) -> Option<String> {
     }
 }
 
-/// The top-level fields of a JSON body that hold ids. No other field is read.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Ids<'a> {
-    #[serde(borrow)]
-    id: Option<Cow<'a, str>>,
-    name: Option<Cow<'a, str>>,
-    master: Option<Cow<'a, str>>,
-    member: Option<Cow<'a, str>>,
-    service: Option<Cow<'a, str>>,
-    ids: Vec<Cow<'a, str>>,
-    addresses: Vec<Cow<'a, str>>,
+/// Names the objects in a JSON body: an object, or a list of objects. Only the top-level `fields` are read.
+pub fn name_from_body(body: &[u8], fields: &[&str]) {
+    visit_ids(body, fields, &mut name_object);
 }
 
-/// Names the objects in a JSON body: an object, or a list of objects.
-pub fn name_from_body(body: &[u8]) {
-    ids_in(body).iter().for_each(|id| name_object(id));
-}
-
-fn ids_in(body: &[u8]) -> Vec<Cow<'_, str>> {
-    let objects = match body.trim_ascii_start().first() {
-        Some(b'{') => serde_json::from_slice(body).map(|object| vec![object]),
-        Some(b'[') => serde_json::from_slice(body),
-        Some(_) | None => return Vec::new(),
-    };
-    let objects: Vec<Ids<'_>> = objects.unwrap_or_default();
-    let ids = objects.into_iter().flat_map(|one| {
-        let single = [one.id, one.name, one.master, one.member, one.service];
-        single
-            .into_iter()
-            .flatten()
-            .chain(one.ids)
-            .chain(one.addresses)
-    });
-    ids.collect()
+fn visit_ids(json: &[u8], fields: &[&str], visit: &mut dyn FnMut(&str)) {
+    match json.trim_ascii_start().first() {
+        Some(b'"') if fields.is_empty() => serde_json::from_slice::<String>(json)
+            .iter()
+            .for_each(|id| visit(id)),
+        Some(b'{') if !fields.is_empty() => {
+            let object: BTreeMap<String, &RawValue> =
+                serde_json::from_slice(json).unwrap_or_default();
+            for value in fields.iter().filter_map(|field| object.get(*field)) {
+                visit_ids(value.get().as_bytes(), &[], visit);
+            }
+        }
+        Some(b'[') => {
+            let list: Vec<&RawValue> = serde_json::from_slice(json).unwrap_or_default();
+            // Nested lists are skipped, which bounds the recursion.
+            for value in list.iter().filter(|value| !value.get().starts_with('[')) {
+                visit_ids(value.get().as_bytes(), fields, visit);
+            }
+        }
+        Some(_) | None => {}
+    }
 }
 
 /// Parses the query of a request for entries.
@@ -235,10 +226,24 @@ mod tests {
 
     #[test]
     fn only_ids_are_taken_from_a_body() {
-        let app = br#" {"cmd": "hush", "env": {"name": "hush"}, "id": "/w\u0065b"}"#;
-        assert_eq!(ids_in(app), ["/web"]);
-        assert_eq!(ids_in(br#"[{"id": "/a"}, {"id": "/b"}]"#), ["/a", "/b"]);
-        assert_eq!(ids_in(br#"{"ids": ["t1", "t2"]}"#), ["t1", "t2"]);
-        assert!(ids_in(b"{hush").is_empty());
+        for (body, expected) in [
+            (
+                r#" {"cmd": "hush", "env": {"id": "hush"}, "id": "/w\u0065b"}"#,
+                "/web ",
+            ),
+            (r#"[{"id": "/a"}, {"id": "/b"}, [{"id": "/c"}]]"#, "/a /b "),
+            (
+                r#"{"ids": ["t1", 2, "t3"], "id": {"id": "hush"}}"#,
+                "t1 t3 ",
+            ),
+            (r#"{"id": "/decoy", "ids": 1, "id": "/web"}"#, "/web "),
+            ("{hush", ""),
+        ] {
+            let mut found = String::new();
+            visit_ids(body.as_bytes(), &["id", "ids"], &mut |id| {
+                found.extend([id, " "])
+            });
+            assert_eq!(found, expected, "{body}");
+        }
     }
 }

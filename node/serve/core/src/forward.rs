@@ -15,7 +15,7 @@ use crate::state::Api;
 /// The header of a request that another master passed on.
 pub const PASSED_ON: &str = "shoal-passed-on";
 
-/// Posts a body to another master's API as the caller with these headers; gives status and body of the answer.
+/// Sends a request to another master's API as the caller with these headers; gives status and body of the answer.
 ///
 /// # Errors
 /// There is no answer.
@@ -23,13 +23,13 @@ pub async fn forward(
     api: &Api,
     headers: &HeaderMap,
     to: &HostPort,
-    path: &'static str,
+    (method, path): (Method, &str),
     body: &[u8],
 ) -> Result<(u16, Vec<u8>), Failure> {
     let exchange = async |client: Result<Client, client::Error>, server: String| {
         let client = client?;
         let mut request = client
-            .request(Method::POST, client::url(&format!("{server}{path}"))?)
+            .request(method.clone(), client::url(&format!("{server}{path}"))?)
             .header(HOST, to.to_string())
             .header(CONTENT_TYPE, "application/json")
             .header(PASSED_ON, "1")

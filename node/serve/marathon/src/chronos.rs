@@ -71,7 +71,7 @@ pub async fn answer(
         Ok(bytes) => bytes,
         Err(error) => return reply::text(error.status(), error.to_string()),
     };
-    audit::name_from_body(&bytes);
+    audit::name_from_body(&bytes, &["name"]);
     let call = Call {
         api,
         caller,

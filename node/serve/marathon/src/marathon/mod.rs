@@ -124,7 +124,12 @@ async fn serve(
         Ok(bytes) => bytes,
         Err(error) => return told(error.status(), &error.to_string()),
     };
-    audit::name_from_body(&bytes);
+    let field = if which == Marathon::TasksDelete {
+        "ids"
+    } else {
+        "id"
+    };
+    audit::name_from_body(&bytes, &[field]);
     let accepts = parts.headers.get(http::header::ACCEPT);
     let accepts = accepts.and_then(|accepts| accepts.to_str().ok());
     let call = Call {

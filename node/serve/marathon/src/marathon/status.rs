@@ -270,7 +270,14 @@ impl Call<'_> {
     async fn have_abdicated(&self) -> Outcome {
         let leader = listing::leader(self.api).ok_or_else(|| no_leader(self.api))?;
         let path = "/shoal/v1/quorum/transfer";
-        let asked = forward::forward(self.api, self.headers, &leader.http, path, b"{}").await;
+        let asked = forward::forward(
+            self.api,
+            self.headers,
+            &leader.http,
+            (http::Method::POST, path),
+            b"{}",
+        )
+        .await;
         let unavailable = |why: &str| Box::new(told(StatusCode::SERVICE_UNAVAILABLE, why));
         let (status, body) = asked.map_err(|failure| unavailable(&failure.error))?;
         if status == 200 {

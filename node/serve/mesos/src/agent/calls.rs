@@ -74,7 +74,10 @@ pub async fn answer(
         Ok(read) => read,
         Err(refusal) => return refused(&refusal),
     };
-    crate::audit::agent_call(&call);
+    // An executor that must authenticate reaches only its own containers, and starts one for every command check.
+    if !by.is_stranger() {
+        crate::audit::agent_call(&call);
+    }
     if let Some(path) = container_of(&call) {
         return super::containers::answer(&by, form, &path, call).await;
     }

@@ -53,7 +53,7 @@ pub async fn answer(
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };
-    shoal_serve_core::audit::name_from_body(&bytes);
+    shoal_serve_core::audit::name_from_body(&bytes, &["name", "member", "addresses"]);
     if which.changes()
         && !bytes.is_empty()
         && let Err(refused) = page::refuse_form(&parts.headers)

@@ -83,7 +83,7 @@ pub async fn answer(
     {
         return *refused;
     }
-    audit::name_from_body(&bytes);
+    audit::name_from_body(&bytes, &["name", "master", "service"]);
     let call = Call {
         api,
         caller,

@@ -246,7 +246,15 @@ impl Call<'_> {
     }
 
     async fn pass_on(&self, to: &shoal_api::HostPort, path: &'static str) -> Outcome {
-        match forward(self.api, self.headers, to, path, self.body).await {
+        match forward(
+            self.api,
+            self.headers,
+            to,
+            (http::Method::POST, path),
+            self.body,
+        )
+        .await
+        {
             Ok((status, body)) => {
                 let status = StatusCode::from_u16(status);
                 let status = status.unwrap_or(StatusCode::BAD_GATEWAY);
