@@ -6,7 +6,9 @@ mod context;
 mod hosts;
 mod join;
 mod lifecycle;
+mod migrate;
 mod restore;
+mod secrets;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -51,10 +53,9 @@ pub struct SecureCluster {
 }
 
 impl SecureCluster {
-    /// Starts up to three masters `m1`, `m2` and `m3`, which are agents too, and the agents `a1`, `a2` and so on.
-    /// Returns once all agents are connected.
-    pub fn start(masters: u8, agents: u8) -> SecureCluster {
-        let mut cluster = SecureCluster {
+    /// A directory and a network without nodes.
+    fn empty() -> SecureCluster {
+        SecureCluster {
             master_token: String::new(),
             agent_token: String::new(),
             turn: Turn::take(),
@@ -62,7 +63,13 @@ impl SecureCluster {
             first_address: shoal_testkit::loopback_network(),
             nodes: BTreeMap::new(),
             has_ended: false,
-        };
+        }
+    }
+
+    /// Starts up to three masters `m1`, `m2` and `m3`, which are agents too, and the agents `a1`, `a2` and so on.
+    /// Returns once all agents are connected.
+    pub fn start(masters: u8, agents: u8) -> SecureCluster {
+        let mut cluster = SecureCluster::empty();
         let report = cluster.set_up(FIRST, &["init"]);
         let token = |index: usize| report["join_tokens"][index]["token"].as_str().unwrap();
         (cluster.master_token, cluster.agent_token) = (token(0).to_owned(), token(1).to_owned());

@@ -3,6 +3,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod adoption;
 pub mod agent;
 mod audit;
 mod file_replies;

@@ -20,9 +20,7 @@ use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::{Inbound, Mail, Mailbox, Opened, connection};
 use shoal_master_shell::events::conduct::Deed;
-use shoal_mesos::call::{
-    Admitted, Received, Request as Asked, Standing, check_update, preserve, receive,
-};
+use shoal_mesos::call::{Admitted, Received, Request as Asked, Standing, check_update, preserve};
 use shoal_mesos::codec::Codec;
 use shoal_mesos::event::{Audience, Surroundings, record, refusal};
 use shoal_mesos::master::Master;
@@ -32,8 +30,8 @@ use shoal_serve_core::streams::Ending;
 use shoal_serve_core::{audit, authorization};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::limits;
-use crate::v1::{Heading, STREAM_ID, read_call, refused};
+use crate::v1::{STREAM_ID, read_call, refused};
+use crate::{adoption, limits};
 
 /// Answers one call.
 pub async fn call(
@@ -43,12 +41,13 @@ pub async fn call(
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let heading = Heading::of(&parts).by(caller);
     let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(refusal) => return *refusal,
     };
-    match receive(&heading.head(), &bytes).inspect(crate::audit::scheduler_call) {
+    let (caller, asked) = adoption::receive_as(caller, master, &parts, &bytes).await;
+    let caller = &caller;
+    match asked.inspect(crate::audit::scheduler_call) {
         Err(refusal) => refused(&refusal),
         Ok(Asked::Subscribe {
             codec,
