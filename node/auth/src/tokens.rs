@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use shoal_pki::ClusterKey;
 use shoal_pki::records::ApiTokenRecord;
-use shoal_pki::token::Token;
+use shoal_pki::token::{Token, hex, sha256};
+use shoal_pki::{ClusterKey, NodeKey};
 use tokio::time::Instant;
 
 use crate::credentials::Guesses;
@@ -111,6 +111,8 @@ pub fn verify(
 }
 
 /// The current time, sealed with the cluster key. It lets root on a master request an admin token.
+///
+/// It is bound to the private key of the master that receives it, because an evicted master keeps the cluster key.
 #[derive(Clone)]
 pub struct KeyProof(Vec<u8>);
 
@@ -122,16 +124,20 @@ impl std::fmt::Debug for KeyProof {
 
 impl KeyProof {
     /// A new proof, as a Bearer token. `now` is in seconds since 1970.
-    pub fn create(key: &ClusterKey, now: i64) -> String {
-        let sealed = key.seal(PROOF_CONTEXT, &now.to_be_bytes());
+    pub fn create(key: &ClusterKey, master: &NodeKey, now: i64) -> String {
+        let sealed = key.seal(&KeyProof::context(master), &now.to_be_bytes());
         format!("{PROOF_PREFIX}{}", URL_SAFE_NO_PAD.encode(sealed))
     }
 
-    /// Whether it was created with this key, and recently.
-    pub fn is_valid(&self, key: &ClusterKey, now: i64) -> bool {
-        let opened = key.open(PROOF_CONTEXT, &self.0).ok();
+    /// Whether it was created with these keys, and recently.
+    pub fn is_valid(&self, key: &ClusterKey, master: &NodeKey, now: i64) -> bool {
+        let opened = key.open(&KeyProof::context(master), &self.0).ok();
         let created = opened.and_then(|bytes| Some(i64::from_be_bytes(bytes[..].try_into().ok()?)));
         created.is_some_and(|created| created.abs_diff(now) <= KEY_PROOF_LIFETIME.as_secs())
+    }
+
+    fn context(master: &NodeKey) -> String {
+        format!("{PROOF_CONTEXT} {}", hex(&sha256(master.private_der())))
     }
 }
 
@@ -205,14 +211,15 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_needs_the_key_and_expires() {
-        let key = ClusterKey::generate();
-        let header = format!("Bearer {}", KeyProof::create(&key, 1000));
+    fn a_proof_needs_both_keys_and_expires() {
+        let (key, master) = (ClusterKey::generate(), NodeKey::generate().unwrap());
+        let header = format!("Bearer {}", KeyProof::create(&key, &master, 1000));
         let Presented::Proof(proof) = Presented::parse(&header) else {
             panic!("not a proof");
         };
-        assert!(proof.is_valid(&key, 1010));
-        assert!(!proof.is_valid(&key, 2000) && !proof.is_valid(&key, 0));
-        assert!(!proof.is_valid(&ClusterKey::generate(), 1010));
+        assert!(proof.is_valid(&key, &master, 1010));
+        assert!(!proof.is_valid(&key, &master, 2000) && !proof.is_valid(&key, &master, 0));
+        assert!(!proof.is_valid(&ClusterKey::generate(), &master, 1010));
+        assert!(!proof.is_valid(&key, &NodeKey::generate().unwrap(), 1010));
     }
 }

@@ -60,7 +60,7 @@ pub fn run(form: OutputForm, flags: &AdminTokenFlags) -> Result<(), Failure> {
         node.http.advertise.to_string(),
         trust.current().bundle.authority.trusted_pem(),
     );
-    let proof = KeyProof::create(key, to_seconds(clock::calendar()));
+    let proof = KeyProof::create(key, trust.key(), to_seconds(clock::calendar()));
     let client = master_client(&address, &ca, &proof, "the cluster key")?;
     let request = NewToken {
         name: format!("admin-{}", hex(&random::<3>())),

@@ -176,7 +176,7 @@ pub async fn caller<Body: Sync>(
 /// The grant of a valid proof of the cluster key, which serves only to create a token.
 fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Option<Arc<Grant>> {
     let create = Endpoint::Ours(Ours::Security(SecurityRoute::Tokens(TokenRoute::Create)));
-    let is_valid = *endpoint == create && proof.is_valid(trust.cluster_key()?, now());
+    let is_valid = *endpoint == create && proof.is_valid(trust.cluster_key()?, trust.key(), now());
     is_valid.then(|| {
         Arc::new(Grant {
             id: String::new(),

@@ -150,10 +150,9 @@ async fn only_public_routes_answer_without_a_valid_token() {
         besides(&executor, &[]),
         ["POST /api/v1", "POST /api/v1/executor"]
     );
-    let key = node.api.trust.get().unwrap().cluster_key().unwrap();
-    let proof = node
-        .admitted(Some(&format!("Bearer {}", KeyProof::create(key, now()))))
-        .await;
+    let trust = node.api.trust.get().unwrap();
+    let proof = KeyProof::create(trust.cluster_key().unwrap(), trust.key(), now());
+    let proof = node.admitted(Some(&format!("Bearer {proof}"))).await;
     assert_eq!(besides(&proof, &[]), ["POST /shoal/v1/tokens/create"]);
 }
 
