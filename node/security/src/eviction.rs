@@ -88,7 +88,7 @@ pub fn request(
         return Ok(id);
     }
     if !NodeRoles::from_bits(record.roles).master {
-        revoke(&id, records, transaction, key, now)?;
+        revoke_record(&id, record, (records, transaction), key, now)?;
         return Ok(id);
     }
     let is_leaving = |node: NodeId| {
@@ -114,9 +114,19 @@ pub(crate) fn revoke(
     now: Timestamp,
 ) -> Result<(), PkiError> {
     let record = records.get::<NodeRecord>(id);
-    let Some(mut record) = record.filter(|record| record.evicted.is_none()) else {
-        return Ok(());
-    };
+    match record.filter(|record| record.evicted.is_none()) {
+        Some(record) => revoke_record(id, record, (records, transaction), key, now),
+        None => Ok(()),
+    }
+}
+
+fn revoke_record(
+    id: &str,
+    mut record: NodeRecord,
+    (records, transaction): (&Records, &mut Transaction),
+    key: &ClusterKey,
+    now: Timestamp,
+) -> Result<(), PkiError> {
     (record.evicted, record.evicting) = (Some(to_seconds(now)), false);
     transaction.put(id, &record);
     rotation::rotate_gossip_key(records, transaction, key);
@@ -127,6 +137,8 @@ pub(crate) fn revoke(
 }
 
 /// The node with this id or name. An evicted node counts only if no other one has its name.
+///
+/// An id needs no record: a node that joined after a restored backup has a valid certificate without one.
 fn find(records: &Records, name: &str) -> Result<(String, NodeRecord), EvictionError> {
     if let Some(record) = records.get(name) {
         return Ok((name.to_owned(), record));
@@ -140,6 +152,14 @@ fn find(records: &Records, name: &str) -> Result<(String, NodeRecord), EvictionE
         return Err(EvictionError::Ambiguous(ids.collect()));
     }
     let latest = evicted.into_iter().max_by_key(|(_, it)| it.evicted);
-    let found = live.pop().or(latest);
+    let found = live.pop().or(latest).or_else(|| {
+        let id = name.parse::<NodeId>().ok()?.to_string();
+        let unrecorded = || NodeRecord {
+            name: id.clone(),
+            ..NodeRecord::default()
+        };
+        let record = records.get(&id).unwrap_or_else(unrecorded);
+        Some((id, record))
+    });
     found.ok_or_else(|| EvictionError::NotFound(name.chars().take(200).collect()))
 }

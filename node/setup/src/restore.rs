@@ -240,6 +240,7 @@ impl Restored {
              These API tokens are valid again. Run `shoal token revoke` for any that you revoked after the backup:\n{}\n\
              These nodes are trusted again. Run `shoal cluster evict` for the lost masters, and for any node that you \
              evicted after the backup:\n{}\n\
+             Nodes that joined after the backup are trusted too, unless the CA was rotated. `shoal cluster nodes` lists them.\n\
              All join tokens are void. To add masters, run `shoal cluster token create --roles master,agent`.\n\n{}\n",
             calendar(Some(self.taken)),
             contents(state),

@@ -179,6 +179,14 @@ async fn a_node_catches_up_on_many_rotations_and_a_lagging_master_cannot_undo_th
     assert_eq!(node.gossip_keys(), key);
 }
 
+#[test]
+fn a_node_without_a_record_can_be_evicted_by_its_id() {
+    let mut ledger = Ledger::new(false);
+    let id = ledger.evict(&NodeId(9).to_string(), &[]).unwrap();
+    let record = ledger.applied.records.get::<NodeRecord>(&id);
+    assert!(record.unwrap().evicted.is_some());
+}
+
 #[tokio::test]
 async fn a_restore_replaces_a_newer_bundle_and_records_a_later_node_again() {
     let mut ledger = Ledger::new(false);
