@@ -89,6 +89,11 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal cluster rotate-gossip-key"],
     ),
     (&["cluster", "enforce"], &["shoal cluster enforce"]),
+    (&["cluster", "backups"], &["shoal cluster backups"]),
+    (
+        &["cluster", "restore"],
+        &["shoal cluster restore shoal.backup --recovery-key recovery.key"],
+    ),
     (
         &["dev"],
         &[
