@@ -52,6 +52,19 @@ pub fn advertised_loopback(loaded: &Loaded) -> Vec<Problem> {
     problems.collect()
 }
 
+/// An agent of a TLS cluster that runs tasks as root for tokens that may not choose root.
+pub fn root_by_default(loaded: &Loaded, is_root: bool) -> Option<Problem> {
+    let settings = &loaded.settings;
+    let is_exposed = is_root && settings.tls && NodeRoles::of(&settings.roles).agent;
+    (is_exposed && settings.default_user.is_none()).then(|| Problem {
+        origin: loaded.layers.origin("tls"),
+        key: Some("default_user"),
+        error: "default_user is not set, so any deployer token can run tasks as root on this agent"
+            .to_owned(),
+        hint: "set default_user to an unprivileged user such as shoal-task or nobody".to_owned(),
+    })
+}
+
 /// What is wrong with the join file now. It can change while the node runs, and the node logs the same.
 pub fn join_file(loaded: &Loaded) -> Vec<Problem> {
     let Some(file) = &loaded.settings.join_file else {
@@ -112,6 +125,20 @@ mod tests {
             let found = advertised_loopback(&load(line));
             let keys: Vec<&str> = found.iter().filter_map(|it| it.key).collect();
             assert_eq!(keys.join(" "), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_root_agent_with_tls_needs_a_default_user() {
+        for (line, is_root, warns) in [
+            ("--roles=agent --tls", true, true),
+            ("--roles=agent --tls", false, false),
+            ("--roles=agent --tls --default-user=nobody", true, false),
+            ("--roles=master --tls", true, false),
+            ("--roles=agent", true, false),
+        ] {
+            let found = root_by_default(&load(line), is_root);
+            assert_eq!(found.is_some(), warns, "{line}");
         }
     }
 

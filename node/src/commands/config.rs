@@ -47,6 +47,8 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
         Ok(loaded) => {
             warnings.extend(warnings::advertised_loopback(&loaded));
             warnings.extend(warnings::join_file(&loaded));
+            let is_root = rustix::process::getuid().is_root();
+            warnings.extend(warnings::root_by_default(&loaded, is_root));
             shoal_config::files(&loaded)
         }
         Err(Problems(problems)) => problems,

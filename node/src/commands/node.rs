@@ -8,6 +8,7 @@ use shoal_config::Loaded;
 use shoal_config::node::NodeConfig;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers;
+use shoal_config::warnings;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::{io_runtime, stop};
 use shoal_telemetry::log::{self, Log, LogFormat};
@@ -28,7 +29,11 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     for (name, near) in layers::misspelt(variables) {
         tracing::warn!(name, near, "this variable means nothing, a near one does");
     }
-    for warning in shoal_config::warnings::advertised_loopback(&loaded) {
+    let root = warnings::root_by_default(&loaded, rustix::process::getuid().is_root());
+    for warning in warnings::advertised_loopback(&loaded)
+        .into_iter()
+        .chain(root)
+    {
         tracing::warn!(hint = warning.hint, "{}", warning.error);
     }
     match (live(flags, loaded, log), format) {

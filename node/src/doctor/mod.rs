@@ -149,6 +149,8 @@ fn configuration(
             for warning in loopback.chain(warnings::join_file(&loaded)) {
                 findings.push(note("addresses", warning.error, warning.hint));
             }
+            let root = warnings::root_by_default(&loaded, rustix::process::getuid().is_root());
+            findings.extend(root.map(|it| note("task user", it.error, it.hint)));
             let file = match &loaded.layers.file {
                 Some(file) => file.display().to_string(),
                 None => "no file".to_owned(),
