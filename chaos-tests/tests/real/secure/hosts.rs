@@ -131,7 +131,7 @@ impl Drop for Hosts {
 fn deploy_and_fetch(hosts: &Hosts) {
     let service = json!({
         "id": "/web", "instances": 3, "cpus": 0.1, "mem": 64,
-        "cmd": format!("echo {PUBLIC} $(id -u) > index.html && exec /usr/bin/python3 -m http.server $PORT0"),
+        "cmd": format!("echo {PUBLIC} $(id -u) > index.html && exec /usr/bin/python3 -m http.server -d . $PORT0"),
         "env": { "NOTE": PRIVATE },
         "portDefinitions": [{ "port": 31080 }], "requirePorts": true,
     });
