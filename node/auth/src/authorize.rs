@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use shoal_api::task::Assignment;
@@ -20,6 +20,7 @@ use crate::prefix::Prefix;
 use crate::purpose::Purpose;
 
 pub use crate::acls::{List, Object};
+pub use crate::denied::Denied;
 
 /// Who asks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,45 +46,6 @@ pub enum Action {
     Connect(Purpose),
     /// Something that a list rules.
     Ruled(List),
-}
-
-/// A refusal. Nothing changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Denied {
-    /// It is too far away.
-    #[error("callers from {0} may do nothing here: only this machine may")]
-    Stranger(IpAddr),
-    /// A list refuses it.
-    #[error("{who} may not {deed}")]
-    Ruled {
-        /// Who asked, for people.
-        who: String,
-        /// What for.
-        deed: String,
-        /// By which list.
-        list: &'static str,
-    },
-    /// The caller's token does not permit it.
-    #[error("{error}")]
-    Token {
-        /// What was refused.
-        error: String,
-        /// What to do about it.
-        hint: String,
-    },
-}
-
-impl Denied {
-    /// What to do about it.
-    pub fn hint(&self) -> String {
-        match self {
-            Denied::Stranger(_) => "`--insecure` lets other machines call".to_owned(),
-            Denied::Ruled { list, .. } => {
-                format!("the list '{list}' in the acls of this node rules that")
-            }
-            Denied::Token { hint, .. } => hint.clone(),
-        }
-    }
 }
 
 /// From where callers are let in.

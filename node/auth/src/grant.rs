@@ -1,7 +1,6 @@
 //! What an API token permits: its role, its prefix, and whether it may run tasks as root.
 //!
-//! The checks here are about the object of a request. `shoal_serve_core::permissions` decides which role may call
-//! which endpoint. A caller without a token passes them all, and is subject to the ACLs instead.
+//! `shoal_serve_core::permissions` decides which role may call which endpoint.
 
 use std::fmt;
 
@@ -9,9 +8,8 @@ use shoal_api::Principal;
 use shoal_pki::records::ApiTokenRecord;
 
 use crate::acls::{List, Object};
-use crate::authorize::{Caller, Denied};
+use crate::denied::Denied;
 use crate::prefix::Prefix;
-use crate::workload::Workload;
 
 /// The built-in roles. Each one includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -189,93 +187,16 @@ impl Grant {
         self.require(TokenRole::needed_for(list), action)
     }
 
-    fn limited(&self, prefix: &Prefix, action: impl fmt::Display, hint: String) -> Denied {
+    pub(crate) fn limited(
+        &self,
+        prefix: &Prefix,
+        action: impl fmt::Display,
+        hint: String,
+    ) -> Denied {
         let action: String = action.to_string().chars().take(300).collect();
         let name = &self.name;
         let error = format!("token '{name}' is limited to {prefix}, and may not {action}");
         Denied::Token { error, hint }
-    }
-}
-
-impl Caller {
-    /// The prefix of its token.
-    pub fn prefix(&self) -> Option<&Prefix> {
-        self.grant.as_ref()?.prefix.as_ref()
-    }
-
-    /// Whether its token has a prefix or may not run tasks as root.
-    pub fn is_confined(&self) -> bool {
-        let grant = self.grant.as_ref();
-        grant.is_some_and(|grant| grant.prefix.is_some() || !grant.allow_root)
-    }
-
-    /// Checks that `is_covered` holds for the prefix of its token, if it has one.
-    ///
-    /// # Errors
-    /// [`Denied`], which names `action`.
-    pub fn check_prefix(
-        &self,
-        action: impl fmt::Display,
-        is_covered: impl FnOnce(&Prefix) -> bool,
-    ) -> Result<(), Denied> {
-        match self.grant.as_ref().zip(self.prefix()) {
-            Some((grant, prefix)) if !is_covered(prefix) => {
-                let stem = prefix.stem();
-                let hint = format!(
-                    "its services and secrets are below {prefix}, and its jobs are named {stem}_NAME"
-                );
-                Err(grant.limited(prefix, action, hint))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Checks that it may change the service or the group at a path.
-    ///
-    /// # Errors
-    /// [`Denied`].
-    pub fn may_change(&self, path: &str) -> Result<(), Denied> {
-        let shown = if path.is_empty() { "/" } else { path };
-        self.check_prefix(format_args!("change {shown}"), |prefix| prefix.covers(path))
-    }
-
-    /// Checks that it may use the secret at a path, whose leading slash is optional.
-    ///
-    /// # Errors
-    /// [`Denied`].
-    pub fn may_use_secret(&self, how: SecretUse, path: &str) -> Result<(), Denied> {
-        let Some(grant) = &self.grant else {
-            return Ok(());
-        };
-        // A deployer can print any secret that it can mount, so it may also read it.
-        let (role, verb) = match how {
-            SecretUse::List => (TokenRole::Viewer, "list"),
-            SecretUse::Read => (TokenRole::Deployer, "read"),
-            SecretUse::Write => (TokenRole::Deployer, "change"),
-            SecretUse::Mount => (TokenRole::Deployer, "mount"),
-        };
-        grant.require(role, format_args!("{verb} secrets"))?;
-        let is_covered = |prefix: &Prefix| prefix.covers(path);
-        self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
-    }
-
-    /// Checks that it may start, change, stop or enter a task with these privileges and secrets.
-    ///
-    /// # Errors
-    /// [`Denied`].
-    pub fn may_run(&self, workload: &Workload<'_>) -> Result<(), Denied> {
-        let Some(grant) = self.grant.as_ref().filter(|_| self.is_confined()) else {
-            return Ok(());
-        };
-        if let Some(privilege) = workload.privilege().filter(|_| !grant.allow_root) {
-            let name = &grant.name;
-            return Err(Denied::Token {
-                error: format!("token '{name}' may not run or manage a task with {privilege}"),
-                hint: "this needs an admin token, or one that was created with --allow-root".into(),
-            });
-        }
-        let mut secrets = workload.secret_names();
-        secrets.try_for_each(|name| self.may_use_secret(SecretUse::Mount, name))
     }
 }
 
@@ -287,6 +208,8 @@ mod tests {
     use shoal_api::task::Demand;
 
     use super::*;
+    use crate::authorize::Caller;
+    use crate::workload::Workload;
 
     fn record(role: &str, prefix: Option<&str>) -> ApiTokenRecord {
         ApiTokenRecord {

@@ -6,6 +6,7 @@
 pub mod acls;
 pub mod authorize;
 pub mod credentials;
+mod denied;
 pub mod document;
 pub mod grant;
 pub mod key_text;
@@ -13,6 +14,7 @@ pub mod limits;
 pub mod prefix;
 pub mod purpose;
 pub mod rate_limits;
+mod scope;
 pub mod tls;
 pub mod tokens;
 pub mod workload;

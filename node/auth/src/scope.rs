@@ -1,0 +1,92 @@
+//! Checks the object of a request against the caller's token.
+//!
+//! A caller without a token passes every check, and is subject to the ACLs instead.
+
+use std::fmt;
+
+use crate::authorize::{Caller, Denied};
+use crate::grant::{SecretUse, TokenRole};
+use crate::prefix::Prefix;
+use crate::workload::Workload;
+
+impl Caller {
+    /// The prefix of its token.
+    pub fn prefix(&self) -> Option<&Prefix> {
+        self.grant.as_ref()?.prefix.as_ref()
+    }
+
+    /// Whether its token has a prefix or may not run tasks as root.
+    pub fn is_confined(&self) -> bool {
+        let grant = self.grant.as_ref();
+        grant.is_some_and(|grant| grant.prefix.is_some() || !grant.allow_root)
+    }
+
+    /// Checks that `is_covered` holds for the prefix of its token, if it has one.
+    ///
+    /// # Errors
+    /// [`Denied`], which names `action`.
+    pub fn check_prefix(
+        &self,
+        action: impl fmt::Display,
+        is_covered: impl FnOnce(&Prefix) -> bool,
+    ) -> Result<(), Denied> {
+        match self.grant.as_ref().zip(self.prefix()) {
+            Some((grant, prefix)) if !is_covered(prefix) => {
+                let stem = prefix.stem();
+                let hint = format!(
+                    "its services and secrets are below {prefix}, and its jobs are named {stem}_NAME"
+                );
+                Err(grant.limited(prefix, action, hint))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks that it may change the service or the group at a path.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_change(&self, path: &str) -> Result<(), Denied> {
+        let shown = if path.is_empty() { "/" } else { path };
+        self.check_prefix(format_args!("change {shown}"), |prefix| prefix.covers(path))
+    }
+
+    /// Checks that it may use the secret at a path, whose leading slash is optional.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_use_secret(&self, how: SecretUse, path: &str) -> Result<(), Denied> {
+        let Some(grant) = &self.grant else {
+            return Ok(());
+        };
+        // A deployer can print any secret that it can mount, so it may also read it.
+        let (role, verb) = match how {
+            SecretUse::List => (TokenRole::Viewer, "list"),
+            SecretUse::Read => (TokenRole::Deployer, "read"),
+            SecretUse::Write => (TokenRole::Deployer, "change"),
+            SecretUse::Mount => (TokenRole::Deployer, "mount"),
+        };
+        grant.require(role, format_args!("{verb} secrets"))?;
+        let is_covered = |prefix: &Prefix| prefix.covers(path);
+        self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
+    }
+
+    /// Checks that it may start, change, stop or enter a task with these privileges and secrets.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_run(&self, workload: &Workload<'_>) -> Result<(), Denied> {
+        let Some(grant) = self.grant.as_ref().filter(|_| self.is_confined()) else {
+            return Ok(());
+        };
+        if let Some(privilege) = workload.privilege().filter(|_| !grant.allow_root) {
+            let name = &grant.name;
+            return Err(Denied::Token {
+                error: format!("token '{name}' may not run or manage a task with {privilege}"),
+                hint: "this needs an admin token, or one that was created with --allow-root".into(),
+            });
+        }
+        let mut secrets = workload.secret_names();
+        secrets.try_for_each(|name| self.may_use_secret(SecretUse::Mount, name))
+    }
+}
