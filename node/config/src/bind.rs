@@ -1,12 +1,12 @@
 //! The `bind` key: one address or interface for all listeners, and the detection of a machine's address.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, UdpSocket};
 
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::NodeRoles;
 
-use crate::key::{Interfaces, Setting as _};
+pub use crate::key::Bind;
 use crate::problem::{Origin, Problem};
 use crate::settings::Settings;
 use crate::settings::layers::Layers;
@@ -16,15 +16,6 @@ const GUEST_INTERFACES: &[&str] = &[
     "cali", "cilium", "cni", "docker", "flannel", "incusbr", "kube-", "lxcbr", "lxdbr", "podman",
     "shoal", "vboxnet", "virbr", "weave",
 ];
-
-/// The value of `bind`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Bind {
-    /// This address. `0.0.0.0` and `::` listen on every address and advertise the detected one.
-    Address(IpAddr),
-    /// The first IPv4 address of this interface, or else its only IPv6 address.
-    Interface(String),
-}
 
 /// The addresses that a [`Bind`] stands for on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,52 +35,10 @@ struct Assigned {
 }
 
 impl Bind {
-    /// Parses an IPv4 address, an IPv6 address with or without brackets, or the name of an interface.
-    ///
-    /// # Errors
-    /// The text is none of these, or other nodes cannot connect to the address.
-    pub fn parse(text: &str) -> Result<Bind, String> {
-        let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-        let (bare, _zone) = text.split_once('%').unwrap_or((bare.unwrap_or(text), ""));
-        if let Ok(address) = bare.parse::<IpAddr>() {
-            return match address.to_canonical() {
-                IpAddr::V6(address) if address.is_unicast_link_local() => {
-                    Err("a link-local IPv6 address cannot be advertised".to_owned())
-                }
-                IpAddr::V4(address) if address.is_broadcast() => {
-                    Err("it is the broadcast address".to_owned())
-                }
-                address if address.is_multicast() => Err("it is a multicast address".to_owned()),
-                _ if text.contains('%') => Err("omit the zone after `%`".to_owned()),
-                address => Ok(Bind::Address(address)),
-            };
-        }
-        if let Ok(address) = text.parse::<SocketAddr>() {
-            let ip = address.ip();
-            return Err(format!(
-                "it has a port; write {ip}, and set ports with gossip, peer, http and agent_http"
-            ));
-        }
-        let is_numeric = text.chars().all(|c| c.is_ascii_digit() || c == '.');
-        match Interfaces::read(&[text.to_owned()]) {
-            Ok(_) if !is_numeric => Ok(Bind::Interface(text.to_owned())),
-            Ok(_) | Err(_) => Err("it is neither an IP address nor an interface name".to_owned()),
-        }
-    }
-
     fn listen(&self) -> Result<IpAddr, Failure> {
         match self {
             Bind::Address(address) => Ok(*address),
             Bind::Interface(name) => address_of(name, &assigned()?),
-        }
-    }
-}
-
-impl fmt::Display for Bind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Bind::Address(address) => address.fmt(f),
-            Bind::Interface(name) => f.write_str(name),
         }
     }
 }

@@ -3,7 +3,6 @@
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::server::CustomCertificate;
 
-use crate::check::Found;
 use crate::settings::Settings;
 
 /// Reads the files of `https_certificate` and `https_key`, if they are set.
@@ -22,8 +21,8 @@ pub fn read_certificate(settings: &Settings) -> Result<Option<CustomCertificate>
     })
 }
 
-/// The keys that are set without a key that they need.
-pub(crate) fn incomplete(settings: &Settings) -> Vec<Found> {
+/// The keys that are set without a key that they need, each with its error and hint.
+pub(crate) fn incomplete(settings: &Settings) -> Vec<(&'static str, String, String)> {
     let certificate = ("https_certificate", settings.https_certificate.is_some());
     let key = ("https_key", settings.https_key.is_some());
     let plain = ("plain_http", settings.plain_http.is_some());

@@ -21,9 +21,12 @@ use shoal_membership::{Key as Secret, Label, Policy};
 use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::attributes::Attributes;
-use crate::bind::Bind;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::limits;
+
+mod bind;
+
+pub use bind::Bind;
 
 /// One key: everything that is the same for its flag, its variable and its line in a file.
 #[derive(Clone, Copy, Debug)]

@@ -8,6 +8,7 @@
 
 pub mod api_addresses;
 pub mod attributes;
+pub mod backup_count;
 pub mod backups;
 pub mod bind;
 pub mod check;

@@ -28,12 +28,12 @@ use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
-use crate::backups::BackupCount;
-use crate::bind::Bind;
+use crate::backup_count::BackupCount;
 use crate::given_tags::GivenTags;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::http_hosts::HttpHosts;
 use crate::images::{PlainRegistries, Providers};
+use crate::key::Bind;
 use crate::key::{
     AclsSource, CredentialsFile, Encryption, GossipKey, Interfaces, JoinFile, Key, KeyFile,
     LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds, ServerUrl,
