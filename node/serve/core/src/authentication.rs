@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use http::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{Request, StatusCode};
-use metrics::Counter;
 use shoal_api::Principal;
 use shoal_auth::authorize::Caller;
 use shoal_auth::grant::{Grant, TokenRole};
-use shoal_auth::tokens::{self, KeyProof, Presented, Rejected, Throttle};
+use shoal_auth::tokens::{self, KeyProof, Presented, Rejected};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master_shell::records;
@@ -17,8 +16,6 @@ use shoal_pki::TrustStore;
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
-use shoal_telemetry::metrics::{catalogue, counter};
-use tokio::sync::Semaphore;
 
 use crate::permissions::{self, Need};
 use crate::route::security::{SecurityRoute, TokenRoute};
@@ -31,50 +28,6 @@ const KEY_HOLDER: &str = "key:cluster";
 
 /// A token's record, if it exists, and the version of the records that were searched.
 pub(crate) type Found = (Option<ApiTokenRecord>, (u64, u64));
-
-/// The state that the authentication of all requests shares.
-#[derive(Debug)]
-pub struct Authenticator {
-    throttle: Throttle,
-    reads: Semaphore,
-    missing: Counter,
-    invalid: Counter,
-    expired: Counter,
-    throttled: Counter,
-    forbidden: Counter,
-}
-
-impl Authenticator {
-    pub(crate) fn new() -> Authenticator {
-        let failures = |reason| counter(&catalogue::HTTP_AUTH_FAILURES, &[reason]);
-        Authenticator {
-            throttle: Throttle::default(),
-            reads: Semaphore::new(limits::TOKEN_READS),
-            missing: failures("missing"),
-            invalid: failures("invalid"),
-            expired: failures("expired"),
-            throttled: failures("throttled"),
-            forbidden: failures("forbidden"),
-        }
-    }
-
-    /// Counts the response to an authenticated request, if it is a refusal.
-    pub fn count_forbidden(&self, status: StatusCode) {
-        if status == StatusCode::FORBIDDEN {
-            self.forbidden.increment(1);
-        }
-    }
-
-    fn count(&self, why: Rejected) {
-        let counter = match why {
-            Rejected::Missing => &self.missing,
-            Rejected::Invalid => &self.invalid,
-            Rejected::Expired => &self.expired,
-            Rejected::Throttled => &self.throttled,
-        };
-        counter.increment(1);
-    }
-}
 
 /// The extension of a request that may use the executor API without a token.
 #[derive(Clone, Copy, Debug)]
@@ -118,23 +71,8 @@ pub async fn caller<Body: Sync>(
         return Ok(named(by_credentials(endpoint)?, None));
     };
     let presented = header.map(|value| Presented::parse(value.to_str().unwrap_or_default()));
-    let is_executor = matches!(presented, Some(Presented::Executor));
-    match permissions::need(endpoint, request.method()) {
-        Need::Public => return Ok(named(None, None)),
-        Need::Executor if is_executor || !api.requires_tokens() => return Ok(named(None, None)),
-        Need::Executor if request.extensions().get::<TokenOptional>().is_some() => {
-            return Ok(named(None, None));
-        }
-        Need::Executor => {
-            api.authenticator
-                .count(header.map_or(Rejected::Missing, |_| Rejected::Invalid));
-            return Err(Box::new(identity::stranger()));
-        }
-        // The agent verifies the token, and accepts it only for containers within that executor.
-        _ if is_executor && *endpoint == Endpoint::Own(Own::Operator) => {
-            return Ok(named(None, None));
-        }
-        Need::Scoped(_) | Need::Cluster(_) => {}
+    if passes_anonymously(api, endpoint, presented.as_ref(), request)? {
+        return Ok(named(None, None));
     }
     // Otherwise a principal that the ACLs restrict, or an anonymous caller during a migration, could create a token.
     let needs_token = matches!(endpoint, Endpoint::Ours(Ours::Security(_)));
@@ -171,6 +109,30 @@ pub async fn caller<Body: Sync>(
     };
     api.authenticator.count(why);
     Err(Box::new(refusal(why, request.uri().path())))
+}
+
+/// Whether a request needs no API token: its endpoint is public, or the agent verifies its executor's token.
+fn passes_anonymously<Body>(
+    api: &Api,
+    endpoint: &Endpoint,
+    presented: Option<&Presented>,
+    request: &Request<Body>,
+) -> Result<bool, Box<Reply>> {
+    let is_executor = matches!(presented, Some(Presented::Executor));
+    match permissions::need(endpoint, request.method()) {
+        Need::Public => Ok(true),
+        Need::Executor if is_executor || !api.requires_tokens() => Ok(true),
+        Need::Executor if request.extensions().get::<TokenOptional>().is_some() => Ok(true),
+        Need::Executor => {
+            let why = presented.map_or(Rejected::Missing, |_| Rejected::Invalid);
+            api.authenticator.count(why);
+            Err(Box::new(identity::stranger()))
+        }
+        // The agent accepts the token only for containers within that executor.
+        Need::Scoped(_) | Need::Cluster(_) => {
+            Ok(is_executor && *endpoint == Endpoint::Own(Own::Operator))
+        }
+    }
 }
 
 /// The grant of a valid proof of the cluster key, which serves only to create a token.
@@ -212,7 +174,7 @@ async fn verify(
 pub(crate) fn find(api: &Api, trust: &TrustStore, id: &str) -> Found {
     let (state, applied) = (trust.current(), api.board.watch_records());
     let (bundle, applied) = (&state.bundle, applied.borrow());
-    let version = (applied.incarnation.0.into(), applied.records.revision());
+    let version = (applied.incarnation.0, applied.records.revision());
     if version.1 > 0 && version > bundle.version() {
         return (applied.records.get(id), version);
     }
@@ -226,7 +188,7 @@ async fn read(api: &Api, id: &str) -> Option<Found> {
     let _permit = api.authenticator.reads.try_acquire().ok()?;
     let state = tokio::time::timeout(limits::TOKEN_READ, records::read(master)).await;
     let state = state.ok()?.ok()?;
-    let version = (state.incarnation().0.into(), state.records.revision());
+    let version = (state.incarnation().0, state.records.revision());
     Some((state.records.get(id), version))
 }
 

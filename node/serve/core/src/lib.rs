@@ -6,6 +6,7 @@
 pub mod access;
 pub mod audit;
 pub mod authentication;
+pub mod authenticator;
 pub mod authorization;
 pub mod basics;
 pub mod counters;

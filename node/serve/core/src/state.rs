@@ -17,7 +17,7 @@ use shoal_master_shell::status_cache::Board;
 use shoal_pki::TrustStore;
 use tokio::sync::Semaphore;
 
-use crate::authentication::Authenticator;
+use crate::authenticator::Authenticator;
 use crate::facts::Facts;
 use crate::{counters, followers, limits, lines, streams};
 

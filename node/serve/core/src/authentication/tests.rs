@@ -270,7 +270,8 @@ async fn guessing_does_not_lock_out_the_valid_token() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_ends_when_its_caller_loses_access() {
-    let changes: [(bool, fn(&mut shoal_pki::Bundle)); 2] = [
+    type Change = fn(&mut shoal_pki::Bundle);
+    let changes: [(bool, Change); 2] = [
         (true, |bundle| bundle.api_tokens.clear()),
         (false, |bundle| bundle.authority.permissive = false),
     ];
