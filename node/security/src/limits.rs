@@ -63,9 +63,10 @@ pub const GOSSIP_KEY_STAGE: Duration = Duration::from_secs(2);
 /// How long the previous CA stays trusted after a rotation. A node that is slower renews when it next connects.
 pub const CA_GRACE: Duration = Duration::from_secs(8);
 /// The age at which the leader rotates the CA: half of its lifetime.
-pub const CA_ROTATION_AGE: Duration =
-    Duration::from_secs(shoal_pki::limits::CA_LIFETIME.as_secs() / 2);
+pub const CA_ROTATION_AGE: Duration = Duration::from_secs(1_825 * 86_400);
 /// How long a request to evict a master waits for the revocation. Longer: it reports the eviction as started.
 pub const EVICTION_WAIT: Duration = Duration::from_secs(6);
 
 const _: () = assert!(TRUST_HEARTBEAT.as_millis() * 2 < TRUST_SILENCE.as_millis());
+
+const _: () = assert!(2 * CA_ROTATION_AGE.as_secs() == shoal_pki::limits::CA_LIFETIME.as_secs());

@@ -216,8 +216,7 @@ async fn a_restore_replaces_a_newer_bundle_and_records_a_later_node_again() {
     restored.change(|_, transaction, _| transaction.put(&NodeId(5).to_string(), &record));
 
     let key = node.gossip_keys();
-    ledger
-        .change(|records, transaction, key| rotation::rotate_gossip_key(records, transaction, key));
+    ledger.change(rotation::rotate_gossip_key);
     ledger.sync(&node, day(1)).await;
     assert_ne!(node.gossip_keys(), key);
     assert_eq!(restored.sync(&node, day(1)).await, Verdict::Current);
