@@ -388,10 +388,7 @@ impl Node {
             security,
         };
         let running = drive::start(parts)?;
-        let backups = Backups::new(self.config.backups.clone(), cluster, &self.config.name);
-        let backups = Arc::clone(self.api.backups.get_or_init(|| Arc::new(backups)));
-        let records = self.api.board.watch_records();
-        tokio::spawn(backups.run(running.mailbox.clone(), records, stop.clone()));
+        self.start_backups(cluster, &running.mailbox, &stop);
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }
@@ -414,6 +411,18 @@ impl Node {
         let disk_full = self.api.board.watch_disk_full();
         tokio::spawn(master_tags::publish(self.gossip.clone(), tags, disk_full));
         running.until_stopped(&self.config.data, stop).await
+    }
+
+    fn start_backups(
+        &self,
+        cluster: shoal_api::ClusterId,
+        master: &drive::mailbox::Mailbox,
+        stop: &Stop,
+    ) {
+        let backups = Backups::new(self.config.backups.clone(), cluster, &self.config.name);
+        let backups = Arc::clone(self.api.backups.get_or_init(|| Arc::new(backups)));
+        let records = self.api.board.watch_records();
+        tokio::spawn(backups.run(master.clone(), records, stop.clone()));
     }
 
     /// Starts the background tasks that act while this master leads.

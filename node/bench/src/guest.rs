@@ -7,7 +7,7 @@ use shoal_api::agent::HostPort;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage};
 use shoal_api::{AgentId, Generation, Name, NodeId, RaftId, RequestId};
 use shoal_auth::purpose::Purpose;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::Failure;
 use shoal_host::roles::NodeRoles;
 use shoal_ledger::ModuleNumber;
 use shoal_master::{Forwarded, LedgerCommand, LedgerMessage, Outcome};
@@ -17,10 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::cluster::no_cluster;
 use crate::tls::Tls;
-
-pub(super) fn failed(what: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::Failed, what.to_string(), "")
-}
+pub(super) use crate::tls::failed;
 
 /// Who the guest is; one identity for all its connections.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use rustls::pki_types::ServerName;
-use shoal_host::failure::Failure;
+use shoal_host::failure::{Exit, Failure};
 use shoal_http::client::Trust;
 use shoal_peer::Identity;
 use shoal_security::offline::OfflineCa;
@@ -13,7 +13,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::guest::failed;
+pub(super) fn failed(what: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::Failed, what.to_string(), "")
+}
 
 /// How the conditions of a report describe the second cluster.
 pub const SETUP: &str = "then the same on a new cluster with mutual TLS, HTTPS and an API token";

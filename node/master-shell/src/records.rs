@@ -2,21 +2,12 @@
 
 use std::sync::Arc;
 
-use shoal_api::Incarnation;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Answer, Refused, Request, State};
 
 use crate::drive::mailbox::Mailbox;
 use crate::limits;
-
-/// The records as one master has applied them.
-#[derive(Clone, Debug, Default)]
-pub struct AppliedRecords {
-    /// The ledger's incarnation. A restore raises it, and can lower the revision.
-    pub incarnation: Incarnation,
-    /// The records.
-    pub records: Records,
-}
+pub use crate::status_cache::AppliedRecords;
 
 /// The whole ledger, by a linearizable read.
 ///

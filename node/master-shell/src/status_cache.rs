@@ -2,14 +2,23 @@
 
 use std::sync::{Arc, RwLock};
 
-use shoal_api::Timestamp;
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
+use shoal_api::{Incarnation, Timestamp};
+use shoal_ledger::records::Records;
 use shoal_master::{Leadership, MasterInfo, State};
 use tokio::sync::watch;
 
 use crate::events::ring::Ring;
-use crate::records::AppliedRecords;
+
+/// The records as one master has applied them.
+#[derive(Clone, Debug, Default)]
+pub struct AppliedRecords {
+    /// The ledger's incarnation. A restore raises it, and can lower the revision.
+    pub incarnation: Incarnation,
+    /// The records.
+    pub records: Records,
+}
 
 /// The board. Written by the drives, read by anybody; each reading is of one moment.
 #[derive(Debug)]

@@ -59,7 +59,7 @@ impl Bundle {
         let nodes = records.list::<NodeRecord>();
         let evicted = nodes.filter(|(_, node)| node.evicted.is_some());
         Ok(Bundle {
-            incarnation: incarnation.0.into(),
+            incarnation: incarnation.0,
             revision: records.revision(),
             authority: Authority::of(records)?.public(),
             gossip_keys: gossip.open(key)?,

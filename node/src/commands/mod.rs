@@ -91,14 +91,9 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (target, typed) = (target::given(matches).install(), target::typed(matches));
     let client = || target.client();
     match &flags.command {
-        Command::Node(flags) => {
-            return node::run(flags);
-        }
+        Command::Node(flags) => return node::run(flags),
         Command::Dev(flags) => return dev(flags),
-        Command::Bench(flags) => {
-            log_of_environment()?;
-            return shoal_bench::run(flags, form);
-        }
+        Command::Bench(flags) => return bench(flags, form),
         Command::DemoServer => return crate::dev::demo::serve(),
         Command::Keeper(flags) => return keeper(flags),
         Command::Enter(flags) => return Ok(enter(flags)),
@@ -172,6 +167,14 @@ fn log_of_environment() -> Result<(), Failure> {
     };
     log::start(&filter, format);
     Ok(())
+}
+
+fn bench(
+    flags: &shoal_bench::flags::BenchFlags,
+    form: output::OutputForm,
+) -> Result<ExitCode, Failure> {
+    log_of_environment()?;
+    shoal_bench::run(flags, form)
 }
 
 pub fn dev(flags: &DevFlags) -> Result<ExitCode, Failure> {

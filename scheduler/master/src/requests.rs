@@ -42,18 +42,14 @@ impl Master {
             Request::ChangeServices(command) => self.founded(ask, LedgerCommand::Services(command)),
             Request::ChangeJobs(command) => self.founded(ask, LedgerCommand::Jobs(command)),
             Request::KillRun(run) => {
-                self.submit(
-                    LedgerCommand::Runs(RunsCommand::Kill(run)),
-                    Waiter::Ask(ask),
-                );
+                let command = LedgerCommand::Runs(RunsCommand::Kill(run));
+                self.submit(command, Waiter::Ask(ask));
             }
             Request::KillTask {
                 framework,
                 task,
                 grace,
-            } => {
-                self.when_certain(Then::Kill(ask, framework, task, grace));
-            }
+            } => self.when_certain(Then::Kill(ask, framework, task, grace)),
             Request::RemoveFramework(framework) => self.remove_framework(ask, framework),
             Request::OperateAgent {
                 agent,
@@ -85,9 +81,7 @@ impl Master {
                 file,
                 offset,
                 length,
-            } => {
-                self.read_file(ask, framework, task, file, offset, length);
-            }
+            } => self.read_file(ask, framework, task, file, offset, length),
             Request::OpenTunnel { agent, tunnel } => {
                 self.open_tunnel(agent, tunnel);
                 self.answer(ask, Answer::Done);

@@ -1,8 +1,8 @@
 //! What a caller of a TLS cluster sends before it is authenticated.
 
 use shoal_auth::tokens::Presented;
-use shoal_pki::ClusterKey;
 use shoal_pki::token::Token;
+use shoal_pki::{ClusterKey, NodeKey};
 
 use super::PLAIN;
 use crate::target::{Target, Verdict};
@@ -33,7 +33,8 @@ fn authorization(input: &[u8]) -> Verdict {
             Verdict::Accepted
         }
         Presented::Proof(proof) => {
-            assert!(!proof.is_valid(&ClusterKey::derive(b"fuzz", "proof"), 0));
+            let master = NodeKey::generate().expect("a key can be generated");
+            assert!(!proof.is_valid(&ClusterKey::derive(b"fuzz", "proof"), &master, 0));
             Verdict::Refused
         }
         Presented::Damaged | Presented::Executor | Presented::Password | Presented::Unknown => {

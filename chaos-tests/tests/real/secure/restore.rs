@@ -99,7 +99,8 @@ fn a_backup_and_the_recovery_key_replace_all_masters() {
     // The restore may wait for the next full minute.
     let restore = ["restore", &backup, "--recovery-key", &key, "-ojson"];
     let output = cluster.setup_command(FIRST, &restore).output().unwrap();
-    let report: Value = serde_json::from_slice(&output.stdout).expect(&said(&output));
+    assert!(output.status.success(), "{}", said(&output));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(report["trusted_nodes"].as_array().unwrap().len(), 4);
     assert_eq!(report["trusted_tokens"][0]["name"], "admin");
     cluster.restart(FIRST);

@@ -104,15 +104,19 @@ enum Round {
     Stopped,
 }
 
+/// An interval that does not make up for missed ticks.
+fn delaying(period: std::time::Duration) -> tokio::time::Interval {
+    let mut interval = tokio::time::interval(period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    interval
+}
+
 impl Driver {
     /// Runs until the machine says that it has stopped.
     pub async fn run(mut self, mut ears: Ears) -> Result<(), ExecutorError> {
         let mut stopping = false;
         let mut sweep = tokio::time::interval(self.caretaker.sweep_interval());
-        let mut logs = tokio::time::interval(limits::LOG_LOOK);
-        logs.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut measure = tokio::time::interval(limits::MEASURE);
-        measure.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut logs, mut measure) = (delaying(limits::LOG_LOOK), delaying(limits::MEASURE));
         self.recover_secrets();
         self.take(Input::Calendar(clock::calendar()));
         let masters = ears.masters.borrow_and_update().clone();

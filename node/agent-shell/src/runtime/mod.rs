@@ -189,9 +189,8 @@ impl Executor {
         stop: Stop,
     ) -> Result<Executor, ExecutorError> {
         let data = make_home(&config.data).map_err(|error| folder(&config.data, error))?;
-        let keeper_dir = data.join("keeper");
-        let keeper_dir =
-            make_folder(&keeper_dir, 0o700).map_err(|error| folder(&keeper_dir, error))?;
+        let path = data.join("keeper");
+        let keeper_dir = make_folder(&path, 0o700).map_err(|error| folder(&path, error))?;
         let boot = BootId::current().map_err(|error| folder(Path::new("/proc"), error))?;
         let (store_events, store_ears) = mpsc::channel(limits::EVENTS);
         let (checkpoint, io) = (data.join("checkpoint"), Arc::new(shoal_disk::System));

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use shoal_api::call::AgentName;
 use shoal_api::maintenance::InverseOffer;
 use shoal_api::notice::Notice;
-use shoal_api::offer::Offer;
+use shoal_api::offer::{Offer, Offered};
 use shoal_api::operation::{OperationState, OperationStatus};
 use shoal_api::{
     AgentId, AgentInfo, AttributeValue, Capability, ExecutorId, Exit, FrameworkId, FrameworkInfo,
@@ -97,16 +97,7 @@ pub fn event(notice: &Notice, dialect: Dialect, around: &dyn Surroundings) -> Op
             offers: Some(event::Offers {
                 offers: offers
                     .iter()
-                    .map(|made| v1::Offer {
-                        executor_ids: made.executors.iter().map(executor_id).collect(),
-                        ..offer(
-                            &made.offer,
-                            &made.agent,
-                            made.unavailability,
-                            dialect,
-                            scheme,
-                        )
-                    })
+                    .map(|it| offered(it, dialect, scheme))
                     .collect(),
             }),
             ..of(Type::Offers)
@@ -161,6 +152,19 @@ pub fn event(notice: &Notice, dialect: Dialect, around: &dyn Surroundings) -> Op
         },
         Notice::Error(message) => error(message),
     })
+}
+
+fn offered(made: &Offered, dialect: Dialect, scheme: &str) -> v1::Offer {
+    v1::Offer {
+        executor_ids: made.executors.iter().map(executor_id).collect(),
+        ..offer(
+            &made.offer,
+            &made.agent,
+            made.unavailability,
+            dialect,
+            scheme,
+        )
+    }
 }
 
 fn subscribed(framework: &FrameworkId, master: &Master) -> wire::Event {

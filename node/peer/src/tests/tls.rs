@@ -144,6 +144,16 @@ async fn attempt(
     }
 }
 
+/// Makes a foreign node trust `cluster` too, so that it gets as far as presenting its certificate.
+fn trusting_both(node: Identity, foreign: &Cluster, cluster: &Cluster) -> Identity {
+    let (mut both, other) = (foreign.bundle.clone(), &cluster.bundle.authority);
+    both.authority.domain = other.domain.clone();
+    both.authority.cas.extend(other.cas.clone());
+    let trust = node.trust.as_ref().unwrap();
+    trust.update(None, Some(both)).unwrap();
+    node
+}
+
 #[tokio::test]
 async fn every_role_and_credential_opens_exactly_what_the_table_allows() {
     use Credential::*;
@@ -158,19 +168,7 @@ async fn every_role_and_credential_opens_exactly_what_the_table_allows() {
     for (roles, retired) in (0..4).zip(retired) {
         let id = |base: u128| base + u128::from(roles);
         let valid = cluster.node(id(30), roles);
-        // It trusts this cluster too, so that it gets as far as presenting its certificate.
-        let intruder = foreign.node(id(40), roles);
-        let mut both = foreign.bundle.clone();
-        both.authority.domain = cluster.bundle.authority.domain.clone();
-        both.authority
-            .cas
-            .extend(cluster.bundle.authority.cas.clone());
-        intruder
-            .trust
-            .as_ref()
-            .unwrap()
-            .update(None, Some(both))
-            .unwrap();
+        let intruder = trusting_both(foreign.node(id(40), roles), &foreign, &cluster);
         let dialers = [
             (Valid, valid.clone()),
             (Expired, cluster.node_issued(id(50), roles, in_days(-91))),

@@ -275,18 +275,7 @@ fn ready(
         spec.demands.push(demand.clone());
     }
     task.assignment = Arc::new(assignment);
-    let (program, arguments) = command::words(&wanted.command);
-    let words = [program].into_iter().chain(arguments.into_iter().skip(1));
-    let entered = Wanted {
-        command: words.collect(),
-        terminal: wanted.terminal.map(|window| Terminal {
-            kind: TERMINAL.to_owned(),
-            size: Size {
-                columns: window.columns,
-                rows: window.rows,
-            },
-        }),
-    };
+    let entered = command_of(&wanted);
     let sandbox = window.directory(&task);
     let mut entry = window.entry(&task, within.process, entered)?;
     entry.is_announced = true;
@@ -324,6 +313,22 @@ fn ready(
         entry,
         sandbox: PathBuf::from(sandbox),
     })
+}
+
+/// The command and the terminal of a launch.
+fn command_of(launch: &Launch) -> Wanted {
+    let (program, arguments) = command::words(&launch.command);
+    let words = [program].into_iter().chain(arguments.into_iter().skip(1));
+    Wanted {
+        command: words.collect(),
+        terminal: launch.terminal.map(|window| Terminal {
+            kind: TERMINAL.to_owned(),
+            size: Size {
+                columns: window.columns,
+                rows: window.rows,
+            },
+        }),
+    }
 }
 
 /// Sets a variable, whatever else has its name.

@@ -134,20 +134,21 @@ pub async fn answer(
         Ok(view) => view,
         Err(refusal) => return *refusal,
     };
-    if let Some(part) = of_ledger {
-        let sight = api.policy.sight(caller);
-        let scheme = api.scheme();
-        let write = move || {
-            answers::part(
-                part,
-                &Moment::new(&view.state, &sight).with_scheme(scheme),
-                codec,
-            )
-        };
-        return long(codec, aside(api, write).await);
-    }
     let sight = api.policy.sight(caller);
-    of_moment(api, master, codec, call.r#type(), view, sight).await
+    match of_ledger {
+        Some(part) => of_part(api, codec, part, view, sight).await,
+        None => of_moment(api, master, codec, call.r#type(), view, sight).await,
+    }
+}
+
+/// Answers a call that lists a part of the ledger.
+async fn of_part(api: &Arc<Api>, codec: Codec, part: Part, view: View, sight: Sight) -> Reply {
+    let scheme = api.scheme();
+    let write = move || {
+        let moment = Moment::new(&view.state, &sight).with_scheme(scheme);
+        answers::part(part, &moment, codec)
+    };
+    long(codec, aside(api, write).await)
 }
 
 /// Answers a call about one moment of the ledger that lists no part of it.
