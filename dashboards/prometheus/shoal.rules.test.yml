@@ -375,6 +375,32 @@ tests:
       - eval_time: 40m
         alertname: ShoalMasterBusy
         exp_alerts: []
+  - name: ShoalBackupFailing fires
+    interval: 15s
+    input_series:
+      - series: "shoal_backups_total{job=\"shoal\",instance=\"a\",result=\"failed\"}"
+        values: "0+1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalBackupFailing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "a"
+            exp_annotations:
+              summary: "a cannot take its scheduled backups"
+              description: "It retries every minute, and keeps its older backups."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupFailing"
+  - name: ShoalBackupFailing is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_backups_total{job=\"shoal\",instance=\"a\",result=\"failed\"}"
+        values: "3x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalBackupFailing
+        exp_alerts: []
   - name: ShoalAgentsUnreachable fires
     interval: 15s
     input_series:
@@ -1122,4 +1148,58 @@ tests:
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalVersionsDiffer
+        exp_alerts: []
+  - name: ShoalCertificateExpiring fires
+    interval: 15s
+    input_series:
+      - series: "shoal_certificate_expiry_timestamp_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "864000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalCertificateExpiring
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "a"
+            exp_annotations:
+              summary: "The certificate of a expires in less than 30 days"
+              description: "A master renews a certificate 60 days before it expires, so renewal has failed for a month. After expiry, masters refuse the node's sessions until it has renewed, and HTTPS clients refuse the node."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCertificateExpiring"
+  - name: ShoalCertificateExpiring is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_certificate_expiry_timestamp_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "5184000x160"
+      - series: "shoal_certificate_expiry_timestamp_seconds{job=\"shoal\",instance=\"b\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalCertificateExpiring
+        exp_alerts: []
+  - name: ShoalTrustBundleStale fires
+    interval: 15s
+    input_series:
+      - series: "shoal_trust_bundle_age_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "0+15x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalTrustBundleStale
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "a"
+            exp_annotations:
+              summary: "a receives no trust updates from the masters"
+              description: "The node still accepts API tokens and nodes that were revoked since its last update, and it misses new gossip keys."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTrustBundleStale"
+  - name: ShoalTrustBundleStale is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_trust_bundle_age_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalTrustBundleStale
         exp_alerts: []

@@ -121,6 +121,15 @@ groups:
           summary: "{{ $labels.instance }} is at work for more than 80 % of the time"
           description: "Its machine has one thread. Answers become slow, then elections begin."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterBusy"
+      - alert: ShoalBackupFailing
+        expr: "sum by (job, instance) (increase(shoal_backups_total{result=\"failed\"}[5m])) > 0"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot take its scheduled backups"
+          description: "It retries every minute, and keeps its older backups."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupFailing"
   - name: shoal-agents
     rules:
       - alert: ShoalAgentsUnreachable
@@ -370,3 +379,23 @@ groups:
           summary: "nodes run different versions"
           description: "That is meant to be so for the time of an upgrade, and not longer."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalVersionsDiffer"
+  - name: shoal-certificates
+    rules:
+      - alert: ShoalCertificateExpiring
+        expr: "(shoal_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in less than 30 days"
+          description: "A master renews a certificate 60 days before it expires, so renewal has failed for a month. After expiry, masters refuse the node's sessions until it has renewed, and HTTPS clients refuse the node."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCertificateExpiring"
+      - alert: ShoalTrustBundleStale
+        expr: "shoal_trust_bundle_age_seconds > 300"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} receives no trust updates from the masters"
+          description: "The node still accepts API tokens and nodes that were revoked since its last update, and it misses new gossip keys."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTrustBundleStale"
