@@ -585,6 +585,7 @@ fn introduce_metrics(config: &NodeConfig) {
         roles: config.roles.to_string(),
         data: config.data.clone(),
     });
+    security::register_metrics();
 }
 
 fn introduce(config: &NodeConfig, data: &DataDirectory, trust: Option<TrustStore>) -> Identity {

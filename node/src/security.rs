@@ -19,7 +19,28 @@ use shoal_security::master::Master;
 use shoal_security::trust::sync::Syncer;
 use shoal_security::trust::{Local, Standing, keyring};
 use shoal_serve_core::state::Api;
+use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::sync::mpsc;
+
+/// Starts the counters of rare events at zero, so that a rate includes the first event.
+pub fn register_metrics() {
+    for (metric, labels) in [
+        (&catalogue::PEER_REVOKED, ["evicted", "plain", "hello"]),
+        (
+            &catalogue::HTTP_TLS_REFUSED,
+            ["plain", "handshake", "timeout"],
+        ),
+        (&catalogue::SECRET_LOADS, ["master", "copy", "none"]),
+        (
+            &catalogue::SECRET_DELIVERIES,
+            ["delivered", "refused", "unavailable"],
+        ),
+    ] {
+        for label in labels {
+            counter(metric, &[label]).increment(0);
+        }
+    }
+}
 
 /// Opens the trust store, if the configuration says `tls`.
 pub fn open(config: &NodeConfig) -> Result<Option<TrustStore>, Failure> {

@@ -101,7 +101,7 @@ fn every_panel_shows_data_and_nothing_fires() {
         check(used.len() == 1, || format!("{used:?}"))
     });
     let evaluated = prometheus.ask("count(count by (rule_group) (prometheus_rule_group_rules))");
-    assert_eq!(values(&evaluated), [5.0], "the rules are loaded");
+    assert_eq!(values(&evaluated), [6.0], "the rules are loaded");
     let fired = "count by (alertname) (count_over_time(ALERTS{alertstate=\"firing\"}[10m]))";
     assert_eq!(names(&prometheus.ask(fired)), Vec::<String>::new());
     until("no alert is pending", seconds(30), || {
