@@ -33,7 +33,7 @@ impl Call<'_> {
         let records = view.state.records.list::<JoinTokenRecord>();
         let valid = records.filter(|(_, record)| !is_expired(record, now));
         let mut tokens: Vec<_> = valid.map(|(id, it)| JoinTokenInfo::of(id, &it)).collect();
-        tokens.sort_by_key(|token| (token.created, token.expires));
+        tokens.sort_by_key(|token| token.expires);
         Ok(document(StatusCode::OK, &JoinTokenList { tokens }))
     }
 
