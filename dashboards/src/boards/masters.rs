@@ -212,7 +212,10 @@ fn clients() -> Row {
                 "Age of the newest scheduled backup",
                 Unit::Seconds,
                 "{{instance}}",
-                format!("time() - {}", shown(&catalogue::BACKUP_TAKEN, &[])),
+                format!(
+                    "(time() - {0}) * ({0} > bool 0)",
+                    shown(&catalogue::BACKUP_TAKEN, &[])
+                ),
             ),
             lines(
                 "HTTP answers by endpoint",
