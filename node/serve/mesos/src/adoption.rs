@@ -8,31 +8,41 @@ use shoal_api::FrameworkId;
 use shoal_auth::authorize::Caller;
 use shoal_master::{Answer, Request};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_mesos::call::{Request as Asked, receive};
+use shoal_mesos::call::{Request as Asked, Standing, receive};
 use shoal_mesos::refusal::Refusal;
 
 use crate::v1::Heading;
 
-/// Parses a scheduler call, and returns it with the caller as the named framework knows it.
-pub(crate) async fn receive_as(
-    caller: &Caller,
-    master: &Mailbox,
-    parts: &Parts,
-    body: &[u8],
-) -> (Caller, Result<Asked, Refusal>) {
-    let mut caller = caller.clone();
-    let asked = receive(&Heading::of(parts).by(&caller).head(), body);
+/// A parsed scheduler call.
+pub(crate) struct Parsed {
+    /// The caller, with the principal by which its framework knows it.
+    pub(crate) caller: Caller,
+    pub(crate) asked: Result<Asked, Refusal>,
+    /// The named framework in this master's state, which may be stale. Only for a caller with a token.
+    pub(crate) local: Option<Standing>,
+}
+
+pub(crate) async fn parse(caller: &Caller, master: &Mailbox, parts: &Parts, body: &[u8]) -> Parsed {
+    let (mut caller, mut local) = (caller.clone(), None);
+    let mut asked = receive(&Heading::of(parts).by(&caller).head(), body);
     if let Some(grant) = &caller.grant
         && let Some(id) = framework_of(&asked, parts, body)
         && let Answer::State(view) = master.ask(Request::ReadStale).await
         && let Some(row) = view.state.offers.framework(&id)
-        && (row.info.principal.as_ref()).is_none_or(|own| own.as_str() == grant.name)
     {
-        caller.principal.clone_from(&row.info.principal);
-        let asked = receive(&Heading::of(parts).by(&caller).head(), body);
-        return (caller, asked);
+        let principal = row.info.principal.clone();
+        if (principal.as_ref()).is_none_or(|own| own.as_str() == grant.name) {
+            caller.principal.clone_from(&principal);
+            asked = receive(&Heading::of(parts).by(&caller).head(), body);
+        }
+        let stream = row.stream().map(|(stream, _)| stream);
+        local = Some(Standing { principal, stream });
     }
-    (caller, asked)
+    Parsed {
+        caller,
+        asked,
+        local,
+    }
 }
 
 fn framework_of(asked: &Result<Asked, Refusal>, parts: &Parts, body: &[u8]) -> Option<FrameworkId> {

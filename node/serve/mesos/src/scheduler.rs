@@ -45,7 +45,11 @@ pub async fn call(
         Ok(bytes) => bytes,
         Err(refusal) => return *refusal,
     };
-    let (caller, asked) = adoption::receive_as(caller, master, &parts, &bytes).await;
+    let adoption::Parsed {
+        caller,
+        asked,
+        local,
+    } = adoption::parse(caller, master, &parts, &bytes).await;
     let caller = &caller;
     match asked.inspect(crate::audit::scheduler_call) {
         Err(refusal) => refused(&refusal),
@@ -60,7 +64,9 @@ pub async fn call(
             codec,
             framework: Err(why),
         }) => told_off(codec, &why),
-        Ok(Asked::Call(received)) => limited(api, caller, master, &parts.headers, received).await,
+        Ok(Asked::Call(received)) => {
+            limited(api, caller, master, &parts.headers, received, local).await
+        }
     }
 }
 
@@ -77,6 +83,7 @@ async fn limited(
     master: &Mailbox,
     headers: &HeaderMap,
     received: Received,
+    local: Option<Standing>,
 ) -> Reply {
     let limiter = api.limiter.get().filter(|limiter| limiter.limits_anybody());
     if let Some(limiter) = limiter
@@ -94,7 +101,7 @@ async fn limited(
             return reply::text(StatusCode::TOO_MANY_REQUESTS, exceeded.to_string());
         }
     }
-    ask(api, caller, master, headers, received).await
+    ask(api, caller, master, headers, received, local).await
 }
 
 /// The stream that a call says it belongs to.
@@ -118,6 +125,7 @@ async fn ask(
     master: &Mailbox,
     headers: &HeaderMap,
     received: Received,
+    local: Option<Standing>,
 ) -> Reply {
     let framework: Arc<str> = Arc::from(received.framework());
     let deed = Deed::of_call(received.kind());
@@ -129,6 +137,8 @@ async fn ask(
             principal: None,
             stream: Some(stream),
         }),
+        // A framework's principal never changes, so the local state suffices if it has the named stream.
+        None if named.is_some() && local.as_ref().is_some_and(|it| it.stream == named) => local,
         None => match current(master).await {
             Ok(view) => standing_of(&view, &framework),
             Err(refusal) => return refused(&refusal),
