@@ -137,9 +137,10 @@ fn of_demand(demand: &Demand) -> Option<String> {
         // The operator of the agent provides the profiles.
         Demand::SeccompProfile(_)
         | Demand::SystemCalls(SystemCalls::Ordinary)
-        // Checks run as the task's user.
+        // Checks and hooks run as the task's user.
         | Demand::HealthCheck(_)
         | Demand::Check(_)
+        | Demand::Lifecycle(_)
         | Demand::CompletionTime(_)
         | Demand::Limits(_)
         | Demand::Host(_)

@@ -81,8 +81,11 @@ impl Demand {
     /// The lowest level at which masters and agents can decode it.
     pub fn required_level(&self) -> FormatLevel {
         match self {
-            Demand::Terminal(_) | Demand::Ipc(_) | Demand::SeccompProfile(_) => FormatLevel(2),
-            Demand::Secrets(all) if all.iter().any(Secret::is_pull_config) => FormatLevel(2),
+            Demand::Terminal(_)
+            | Demand::Ipc(_)
+            | Demand::SeccompProfile(_)
+            | Demand::Lifecycle(_) => FormatLevel(2),
+            Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
             Demand::HealthCheck(_)
             | Demand::Check(_)
             | Demand::CompletionTime(_)

@@ -24,12 +24,19 @@ pub enum SecretPlace {
     File(Arc<str>),
     /// Nowhere: the agent pulls the task's image with this Docker `config.json`. Requires format level 2.
     PullConfig,
+    /// Only in its rendered templates. Requires format level 2.
+    Template,
 }
 
 impl Secret {
     /// Whether it holds registry credentials.
     pub fn is_pull_config(&self) -> bool {
         self.place == SecretPlace::PullConfig
+    }
+
+    /// Whether release 0.1.0 cannot decode it.
+    pub fn needs_level_2(&self) -> bool {
+        matches!(self.place, SecretPlace::PullConfig | SecretPlace::Template)
     }
 
     /// Validates the name and the place.
@@ -54,7 +61,10 @@ impl Secret {
             SecretPlace::File(at) if !is_path(at.strip_prefix('/').unwrap_or(at)) => Err(format!(
                 "secret '{name}': file '{at}' must be a path without empty parts, '.' and '..'"
             )),
-            SecretPlace::Variable(_) | SecretPlace::File(_) | SecretPlace::PullConfig => Ok(()),
+            SecretPlace::Variable(_)
+            | SecretPlace::File(_)
+            | SecretPlace::PullConfig
+            | SecretPlace::Template => Ok(()),
         }
     }
 }

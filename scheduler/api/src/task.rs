@@ -127,6 +127,8 @@ pub enum Demand {
     Ipc(Ipc),
     /// Filter its system calls with this file from the agent's `seccomp_config_dir`.
     SeccompProfile(Arc<str>),
+    /// Render its templates, and run its init steps and its pre-stop hook.
+    Lifecycle(Arc<crate::lifecycle::Lifecycle>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

@@ -55,7 +55,7 @@ impl Surroundings {
                     read_only: true,
                     what: Mount::Secret(bytes.into()),
                 }),
-                SecretPlace::PullConfig => {}
+                SecretPlace::PullConfig | SecretPlace::Template => {}
                 SecretPlace::Variable(name) => {
                     let text = String::from_utf8(shoal_host::text::to_utf8(&bytes).into()).ok();
                     let text = text.filter(|text| !text.contains('\0'));
