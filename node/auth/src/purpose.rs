@@ -21,11 +21,13 @@ pub enum Purpose {
     Trust,
     /// An agent fetches the secrets of its tasks.
     Secrets,
+    /// An agent follows the routes of published ports.
+    Routes,
 }
 
 impl Purpose {
     /// All of them.
-    pub const ALL: [Purpose; 8] = [
+    pub const ALL: [Purpose; 9] = [
         Purpose::Raft,
         Purpose::Forward,
         Purpose::Session,
@@ -34,6 +36,7 @@ impl Purpose {
         Purpose::Enroll,
         Purpose::Trust,
         Purpose::Secrets,
+        Purpose::Routes,
     ];
 
     /// The number in a handshake.
@@ -47,6 +50,7 @@ impl Purpose {
             Purpose::Enroll => 6,
             Purpose::Trust => 7,
             Purpose::Secrets => 8,
+            Purpose::Routes => 9,
         }
     }
 
@@ -61,6 +65,7 @@ impl Purpose {
             Purpose::Enroll => "enroll",
             Purpose::Trust => "trust",
             Purpose::Secrets => "secrets",
+            Purpose::Routes => "routes",
         }
     }
 

@@ -33,7 +33,7 @@ pub async fn serve(
         let (mailbox, tunnels) = (mailbox.clone(), tunnels.clone());
         let runtime = match connection.purpose {
             Purpose::Raft | Purpose::Forward => &masters,
-            Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap => &here,
+            Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap | Purpose::Routes => &here,
             Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
                 // The connection closes if the services are not running or are behind. Its client retries.
                 drop(security.try_send(connection));
@@ -49,7 +49,7 @@ pub async fn serve(
                 Purpose::Session => session(connection, mailbox).await,
                 Purpose::Tunnel => tunnels.arrived(connection).await,
                 // A founded quorum has no promises to make.
-                Purpose::Bootstrap => {}
+                Purpose::Bootstrap | Purpose::Routes => {}
                 Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
                     unreachable!("passed on above")
                 }
