@@ -3,6 +3,7 @@
 //! `shoal_serve_core::permissions` decides which role may call which endpoint.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use shoal_api::Principal;
 use shoal_pki::records::ApiTokenRecord;
@@ -123,6 +124,8 @@ pub struct Grant {
     pub prefix: Option<Prefix>,
     /// Whether it may run privileged tasks.
     pub allow_root: bool,
+    /// The ports that it may publish if it has a prefix.
+    pub publish_ports: Option<RangeInclusive<u16>>,
     /// When it expires, in seconds since 1970.
     pub expires: Option<i64>,
     /// The version of the records in which it was found.
@@ -141,6 +144,10 @@ impl Grant {
             role,
             allow_root: record.allow_root || (role == TokenRole::Admin && prefix.is_none()),
             prefix,
+            publish_ports: match record.publish_ports[..] {
+                [first, last] => Some(first.try_into().ok()?..=last.try_into().ok()?),
+                _ => None,
+            },
             expires: record.expires,
             version,
         })

@@ -51,6 +51,23 @@ impl Caller {
         self.check_prefix(format_args!("change {shown}"), |prefix| prefix.covers(path))
     }
 
+    /// Checks that it may publish a port on the agents.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_publish(&self, port: u16) -> Result<(), Denied> {
+        let Some(grant) = self.grant.as_ref().filter(|it| it.prefix.is_some()) else {
+            return Ok(());
+        };
+        let hint = match &grant.publish_ports {
+            Some(range) if range.contains(&port) => return Ok(()),
+            Some(range) => format!("use a port from {} to {}", range.start(), range.end()),
+            None => "use a token that was created with --publish-ports".to_owned(),
+        };
+        let error = format!("token '{}' may not publish port {port}", grant.name);
+        Err(Denied::Token { error, hint })
+    }
+
     /// Checks that it may use the secret at a path, whose leading slash is optional.
     ///
     /// # Errors

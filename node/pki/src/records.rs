@@ -113,6 +113,9 @@ pub struct ApiTokenRecord {
     /// Whether a token that is not an admin's may run tasks as root.
     #[prost(bool, tag = "8")]
     pub allow_root: bool,
+    /// The first and the last port that a token with a prefix may publish. Empty if it may publish none.
+    #[prost(uint32, repeated, tag = "9")]
+    pub publish_ports: Vec<u32>,
 }
 
 impl Record for ApiTokenRecord {

@@ -146,6 +146,7 @@ fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Opti
             role: TokenRole::Admin,
             prefix: None,
             allow_root: false,
+            publish_ports: None,
             expires: None,
             version: (0, 0),
         })

@@ -111,6 +111,7 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
         // `now` is rounded down, and the token lives at least as long as requested.
         expires: lifetime.map(|seconds| now + 1 + seconds.cast_signed()),
         allow_root: request.allow_root,
+        publish_ports: Vec::new(),
     })
 }
 
