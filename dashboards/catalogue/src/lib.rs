@@ -160,6 +160,18 @@ catalogue! {
         "Task starts on this node's agent that needed cluster secrets, by source: master, copy or none.";
     SECRET_TASKS = Kind::Gauge, "shoal_agent_secret_tasks", [],
         "Live tasks on this node's agent that refer to secrets; it keeps an encrypted copy of their cluster secrets.";
+    SECRET_ROLLOUTS = Kind::Counter, "shoal_secret_rollouts_total", [],
+        "Rolling restarts that this master started because a secret of a service changed.";
+    TASK_HOOKS = Kind::Counter, "shoal_agent_pre_stop_hooks_total", ["result"],
+        "Pre-stop hooks that this node's agent ran, by result: ok, failed or timeout.";
+    PROXY_PORTS = Kind::Gauge, "shoal_proxy_ports", ["state"],
+        "Published ports of this node's agent, by state: listening or failed.";
+    PROXY_OPEN = Kind::Gauge, "shoal_proxy_open_connections", [],
+        "Open connections to the published ports of this node's agent.";
+    PROXY_CONNECTIONS = Kind::Counter, "shoal_proxy_connections_total", ["result"],
+        "Connections to published ports, by result: forwarded, no_instance, unreachable or refused.";
+    PROXY_RETRIES = Kind::Counter, "shoal_proxy_retries_total", [],
+        "Failed connection attempts to an instance, after which the agent tried another.";
     TRASH_ENTRIES = Kind::Gauge, "shoal_agent_trash_entries", [],
         "Volumes in the trash of this node's agent.";
     TRASH_BYTES = Kind::Gauge, "shoal_agent_trash_bytes", [],
