@@ -15,6 +15,7 @@ pub mod jobs;
 pub mod join_tokens;
 pub mod lifecycle;
 pub mod limits;
+pub mod published;
 pub mod rollouts;
 pub mod secrets;
 pub mod stream;

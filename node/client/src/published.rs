@@ -1,0 +1,49 @@
+//! The route and document of published ports, shared by the server and the CLI.
+
+use serde::{Deserialize, Serialize};
+
+/// `GET` returns [`Published`]. A master of release 0.1.0 answers 404.
+pub const PATH: &str = "/shoal/v1/published";
+
+/// The published ports of the services that the caller can see.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Published {
+    /// Ordered by service id and port name.
+    pub ports: Vec<PublishedPort>,
+}
+
+impl Published {
+    /// The published ports of one service, given by its id, such as `/web`.
+    pub fn of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a PublishedPort> {
+        let ports = self.ports.iter();
+        ports.filter(move |port| port.service == service)
+    }
+}
+
+/// One TCP port on which agents accept connections for a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedPort {
+    /// The service id.
+    pub service: String,
+    /// The name of the port in the service's definition.
+    pub name: String,
+    /// The port on the agents.
+    pub port: u16,
+    /// How many instances receive its connections.
+    pub instances: u32,
+    /// `HOST:PORT` of the connected agents that publish it, ordered by agent name. Large clusters list a sample.
+    pub addresses: Vec<String>,
+    /// How many agents publish it, including those that `addresses` omits.
+    pub agents: u32,
+    /// The agents that should publish it and cannot, ordered by name.
+    pub taken: Vec<Taken>,
+}
+
+/// An agent that cannot listen on a published port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Taken {
+    /// The agent's name.
+    pub agent: String,
+    /// Why, such as `address already in use`.
+    pub error: String,
+}
