@@ -99,7 +99,7 @@ impl Policy {
         }
         match action {
             Action::Observe | Action::Read | Action::Call => Ok(()),
-            Action::Connect(Purpose::Session | Purpose::Tunnel) => {
+            Action::Connect(Purpose::Session | Purpose::Tunnel | Purpose::Routes) => {
                 self.ask(List::RegisterAgents, None, Object::Everything)
             }
             Action::Connect(Purpose::Raft | Purpose::Forward | Purpose::Bootstrap) => Ok(()),

@@ -32,7 +32,8 @@ impl SharedLevel {
             | Purpose::Tunnel
             | Purpose::Enroll
             | Purpose::Trust
-            | Purpose::Secrets => Protocol::FIRST,
+            | Purpose::Secrets
+            | Purpose::Routes => Protocol::FIRST,
         }
     }
 }

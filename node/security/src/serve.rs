@@ -51,6 +51,7 @@ async fn answer(master: Master, feed: Feed, connection: Connection) {
         | Purpose::Forward
         | Purpose::Session
         | Purpose::Bootstrap
+        | Purpose::Routes
         | Purpose::Tunnel => {}
     }
 }
