@@ -7,7 +7,7 @@ mod format;
 mod json;
 pub mod limits;
 mod node;
-mod scalar;
+pub mod scalar;
 mod schema;
 mod suggest;
 mod toml;

@@ -39,7 +39,7 @@ fn amount(text: &str) -> Option<(f64, &str)> {
 }
 
 /// A size such as `2GB`, `512Mi` or `1.5g`, in MiB. As in Mesos and Docker, every unit is a power of 1024.
-pub(crate) fn megabytes(text: &str) -> Option<f64> {
+pub fn megabytes(text: &str) -> Option<f64> {
     let (amount, unit) = amount(text)?;
     let unit = unit.to_ascii_lowercase();
     let (prefix, suffix) = unit.split_at_checked(1)?;
@@ -49,13 +49,13 @@ pub(crate) fn megabytes(text: &str) -> Option<f64> {
 }
 
 /// Thousandths of a CPU, such as `500m`, in CPUs.
-pub(crate) fn cpus(text: &str) -> Option<f64> {
+pub fn cpus(text: &str) -> Option<f64> {
     let (amount, unit) = amount(text)?;
     (unit == "m").then_some(amount / 1000.0)
 }
 
 /// A duration such as `90s`, `1h30m` or `PT10M`, in seconds.
-pub(crate) fn seconds(text: &str) -> Option<f64> {
+pub fn seconds(text: &str) -> Option<f64> {
     let Some(period) = text.strip_prefix('P') else {
         return sum_of_units(text);
     };

@@ -1,0 +1,116 @@
+//! Converts stored services and jobs to the native format, without the keys that have their default.
+//!
+//! Each field is taken out of the stored JSON as it is converted. Whatever remains has no native key and is reported.
+
+mod checks;
+mod container;
+mod extension;
+mod job;
+mod policy;
+mod ports;
+mod service;
+mod source;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use shoal_api::extension::Extension;
+use shoal_api::job::JobSpec;
+use shoal_api::{ServiceId, ServiceSpec};
+use shoal_marathon::{App, replaces_instances, stored};
+
+use crate::model::{Document, Job, Service};
+
+/// The route that returns [`Specs`]: everything, or with `/NAME` the services and jobs of that name.
+pub const PATH: &str = "/shoal/v1/specs";
+
+/// A definition in the native format.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Exported<T> {
+    /// The service or the job.
+    pub native: T,
+    /// One sentence for each stored field that `native` does not express.
+    pub warnings: Vec<String>,
+}
+
+/// The response of [`PATH`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Specs {
+    /// The definitions. Their strings are literal: variables are not escaped.
+    pub document: Document,
+    /// What the definitions do not express. Each names its service or job.
+    pub warnings: Vec<String>,
+}
+
+impl Specs {
+    /// Adds a service.
+    pub fn add_service(&mut self, id: &ServiceId, spec: &ServiceSpec) {
+        let Exported { native, warnings } = service(spec);
+        let warnings = warnings.iter().map(|why| format!("service {id}: {why}"));
+        self.warnings.extend(warnings);
+        let name = id.as_str().trim_start_matches('/');
+        self.document.service.insert(name.to_owned(), native);
+    }
+
+    /// Adds a job.
+    pub fn add_job(&mut self, name: &str, spec: &JobSpec) {
+        let Exported { native, warnings } = job(spec);
+        let warnings = warnings.iter().map(|why| format!("job {name}: {why}"));
+        self.warnings.extend(warnings);
+        self.document.job.insert(name.to_owned(), native);
+    }
+}
+
+/// Converts an app or a pod.
+pub fn service(spec: &ServiceSpec) -> Exported<Service> {
+    service::export(spec)
+}
+
+/// Converts a job.
+pub fn job(spec: &JobSpec) -> Exported<Job> {
+    job::export(spec)
+}
+
+/// Keeps the stored definition of a service if the native definition `new` only spells it differently.
+///
+/// Call this whenever a native service replaces `old`, after parsing its translation and before comparing or writing
+/// it. That is what makes applying the output of `shoal get` restart nothing, whichever format `old` was written in.
+/// If nothing differs, `new` becomes equal to `old`. If only the instance count, the policies or the routing differ,
+/// `new` becomes `old` with those changes. Otherwise `new` is left alone.
+pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec) {
+    let wanted = service(new).native;
+    if service(old).native == wanted {
+        return new.clone_from(old);
+    }
+    let (mut kept, mut given) = (stored(old), stored(new));
+    let labels = |definition: &serde_json::Map<_, _>| {
+        let labels = definition.get("labels");
+        let labels = labels.and_then(serde_json::Value::as_object);
+        labels.cloned().unwrap_or_default().into_iter()
+    };
+    let fixed = labels(&kept).filter(|(name, _)| replaces_instances(name));
+    let policies = labels(&given).filter(|(name, _)| !replaces_instances(name));
+    kept.insert("labels".to_owned(), fixed.chain(policies).collect());
+    kept.remove(Extension::KEY);
+    kept.extend(given.remove_entry(Extension::KEY));
+    let changed = match old.is_pod() {
+        true => {
+            kept.insert("scaling".to_owned(), json!({ "instances": new.instances }));
+            App::read_pod(id.clone(), &kept, "")
+        }
+        false => {
+            kept.insert("instances".to_owned(), json!(new.instances));
+            App::read(id.clone(), &kept, "")
+        }
+    };
+    if let Ok(App { spec, .. }) = changed
+        && service(&spec).native == wanted
+    {
+        *new = spec;
+    }
+}
+
+/// Whether two jobs have the same native form. If so, applying the native job `new` must not write anything: a write
+/// would restart a schedule that counts its runs, and drop the fields of `old` that have no native key.
+pub fn is_same_job(old: &JobSpec, new: &JobSpec) -> bool {
+    job(old).native == job(new).native
+}
