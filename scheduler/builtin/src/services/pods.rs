@@ -31,6 +31,8 @@ struct Instance<'a> {
     restart: Option<Demand>,
     /// What each of its containers is told.
     variables: Vec<(Arc<str>, Arc<str>)>,
+    /// `PORT_NAME` for each endpoint. Marathon sets these only for apps, so a pod's own variables override them.
+    port_variables: Vec<(Arc<str>, Arc<str>)>,
 }
 
 /// The group of an instance with these ports and `resources` on an agent, with the name of its machine; `None` if the
@@ -53,10 +55,16 @@ pub(super) fn launch(
     ];
     variables.extend(definition.index_variable());
     variables.extend(endpoints(spec, ports));
+    let inside = networks::all_inside(spec, ports);
+    let port_variables = spec.ports.iter().zip(&inside).filter_map(|(wanted, port)| {
+        let name = format!("PORT_{}", in_capitals(wanted.name.as_deref()?));
+        Some(variable(&name, &port.to_string()))
+    });
     let instance = Instance {
         service,
         id,
-        inside: networks::all_inside(spec, ports),
+        port_variables: port_variables.collect(),
+        inside,
         networks: networks::demand(spec, ports),
         restart: spec.restart_demand(),
         variables,
@@ -159,7 +167,8 @@ fn task(instance: &Instance<'_>, container: &Container, resources: Resources) ->
         demands.push(check(own, &instance.inside)?);
     }
     // Source: Marathon, where what it says of a pod wins over what its author wrote. Of an app it is the other way round.
-    let mut environment = template.environment.clone();
+    let mut environment = instance.port_variables.clone();
+    environment.extend(template.environment.iter().cloned());
     environment.extend(template.context.iter().cloned());
     environment.push((Arc::from("MESOS_TASK_ID"), Arc::from(id.as_str())));
     environment.extend(instance.variables.iter().cloned());
@@ -292,6 +301,7 @@ mod tests {
             ("EP_HOST_HTTP", Some("31000")),
             ("EP_CONTAINER_HTTP", Some("80")),
             ("ENDPOINT_ADMIN_UI", Some("81")),
+            ("PORT_ADMIN_UI", Some("81")),
             ("EP_HOST_ADMIN_UI", None),
         ] {
             assert_eq!(value(back, name), expected, "{name}");
