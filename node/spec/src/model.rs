@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 /// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.
 macro_rules! table {
     ($(#[$meta:meta])* pub struct $name:ident { $($(#[$key_meta:meta])* pub $key:ident: $type:ty,)* }) => {
-        $(#[$meta])*
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        $(#[$meta])*
         #[serde(default, deny_unknown_fields, expecting = "a table")]
         pub struct $name {
             $($(#[$key_meta])* #[serde(skip_serializing_if = "crate::model::is_default")] pub $key: $type,)*
