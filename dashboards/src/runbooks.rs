@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use crate::alert::Alert;
 use crate::alerts::Group;
 
-const TITLE: &str = "What to do about an alert";
-const ABOUT: &str = "Each alert with what it means, what to look at and what to do. The dashboards \
-                     and panels are those that `shoal dashboards` writes.";
+const TITLE: &str = "Alert runbooks";
+const ABOUT: &str = "Each runbook explains an alert, what to check and how to fix it. It refers to the dashboards that `shoal \
+ dashboards` writes.";
 
 /// The texts as Markdown.
 pub fn markdown(groups: &[Group]) -> String {
@@ -27,7 +27,7 @@ fn section(text: &mut String, alert: &Alert) -> std::fmt::Result {
     )?;
     writeln!(text, "```promql\n{}\n```\n", alert.expression)?;
     writeln!(text, "{}", alert.meaning)?;
-    for (title, steps) in [("Look at", alert.look), ("Do", alert.act)] {
+    for (title, steps) in [("Check", alert.look), ("Fix", alert.act)] {
         writeln!(text, "\n{title}:\n")?;
         for step in steps {
             writeln!(text, "- {step}")?;
@@ -62,7 +62,7 @@ fn article(page: &mut String, alert: &Alert) -> std::fmt::Result {
     )?;
     writeln!(page, "<pre>{}</pre>", escaped(&alert.expression))?;
     writeln!(page, "<p>{}</p>", marked(alert.meaning))?;
-    for (title, steps) in [("Look at", alert.look), ("Do", alert.act)] {
+    for (title, steps) in [("Check", alert.look), ("Fix", alert.act)] {
         writeln!(page, "<p>{title}:</p>\n<ul>")?;
         for step in steps {
             writeln!(page, "<li>{}</li>", marked(step))?;

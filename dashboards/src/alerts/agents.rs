@@ -31,13 +31,13 @@ fn unreachable() -> Alert {
     )
     .says(
         "agents are unreachable",
-        "Their tasks are UNREACHABLE (LOST to frameworks that do not know that), and nothing new \
-         starts there. Tasks that still run on them come back with them.",
+        "Their tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start \
+         on them. Tasks that still run are recovered when the agent returns.",
     )
     .steps(
         &[
             "`shoal agents`: which ones?",
-            "`shoal members`: does the gossip see their nodes?",
+            "`shoal members`: are their nodes alive in the gossip?",
         ],
         &["Repair or start these machines."],
     )
@@ -62,12 +62,12 @@ fn removal_paused() -> Alert {
         format!("max by (job) ({paused}) == 1"),
     )
     .says(
-        "many agents vanished together, and their removal is paused",
-        "More likely a network is down than all of these machines. Their tasks are not given up for \
-         10 minutes.",
+        "many agents disconnected at once, and agent removal is paused",
+        "A network failure is more likely than the failure of all these machines. Their tasks are not marked \
+         unreachable for 10 minutes.",
     )
     .steps(
-        &["`shoal members --status failed`: what have these nodes in common?"],
+        &["`shoal members --status failed`: what do these nodes have in common?"],
         &["Repair the network within 10 minutes; otherwise their tasks become UNREACHABLE."],
     )
     .fires(
@@ -91,15 +91,15 @@ fn disconnected() -> Alert {
         of_agents(&format!("{connected} == 0")),
     )
     .says(
-        "no master commands the agent {{ $labels.instance }}",
-        "Its tasks run on. It takes no new ones, and updates wait until it is back.",
+        "the agent {{ $labels.instance }} is not connected to a master",
+        "Its tasks keep running. It accepts no new tasks, and queues status updates until it reconnects.",
     )
     .steps(
         &[
-            "The agent's log: which masters does it dial, and what do they answer?",
+            "The agent's log: which masters does it try, and how do they respond?",
             "Can this machine reach the peer addresses of the masters?",
         ],
-        &["Repair its way to the masters: it dials, so that nothing must reach it."],
+        &["Repair the network from the agent to the masters. The agent opens the connection, so it needs no inbound port."],
     )
     .fires(
         &[
@@ -134,16 +134,16 @@ fn keeper_lost() -> Alert {
         of_agents(&format!("{keeper} == 0")),
     )
     .says(
-        "the agent {{ $labels.instance }} does not reach its keeper",
-        "The keeper is the parent of the tasks. Without it nothing can be started or ended there, and \
-         the exit codes of running tasks are lost.",
+        "the agent {{ $labels.instance }} cannot reach its keeper",
+        "The keeper is the parent process of the tasks. Without it, the agent cannot start or stop tasks, and the \
+         exit codes of running tasks are lost.",
     )
     .steps(
         &[
-            "`ps` on that machine: does `shoal keeper` run?",
-            "The agent's log: why can it not be reached or started?",
+            "`ps` on that machine: is `shoal keeper` running?",
+            "The agent's log: why can the keeper not be reached or started?",
         ],
-        &["Start the node again: it starts a keeper, and finds tasks that still run."],
+        &["Restart the node. It starts a keeper and recovers the tasks that still run."],
     )
     .fires(
         &[
@@ -175,15 +175,15 @@ fn disk_full() -> Alert {
     Alert::critical("ShoalAgentDiskFull", "0m", format!("{full} == 1"))
         .says(
             "the disk of the agent {{ $labels.instance }} is full or read-only",
-            "It is offered to nobody and starts no task. Its tasks run on; what they report waits on it \
-             until there is room.",
+            "The agent is not offered and starts no tasks. Its tasks keep running, and their status updates are \
+             held until the disk is writable.",
         )
         .steps(
             &[
-                "`shoal doctor` on that machine: is the disk of its `data` full, or may the agent not write there?",
-                "`du -s DATA/agent/*`: is it the tasks' sandboxes, or somebody else?",
+                "`shoal doctor` on that machine: is the data directory's disk full, or not writable for the agent?",
+                "`du -s DATA/agent/*`: do task sandboxes use the space, or other files?",
             ],
-            &["Make room, or let it write: the agent sees it within seconds and takes tasks again by itself."],
+            &["Free disk space, or make the disk writable. The agent accepts tasks again within seconds."],
         )
         .fires(
             &[(r#"shoal_agent_disk_full{job="shoal",instance="a"}"#, "1x160")],
@@ -201,12 +201,12 @@ fn clock_untrusted() -> Alert {
     Alert::warning("ShoalAgentClockUntrusted", "5m", format!("{untrusted} == 1"))
         .says(
             "the agent {{ $labels.instance }} does not trust its clock",
-            "It is before the last time that the agent knew, or far from those of other members. Jobs that the \
-             agent runs by itself go by the best time that it has, or are held, as each says.",
+            "The clock is earlier than the agent's last recorded time, or far from the clocks of other members. \
+             Jobs that the agent schedules locally use its best time estimate or are held, as each job specifies.",
         )
         .steps(
-            &["`shoal doctor` on that machine: how far is it from the others?"],
-            &["Let chrony or systemd-timesyncd keep it. The agent trusts it again as soon as it agrees."],
+            &["`shoal doctor` on that machine: how large is the clock skew?"],
+            &["Synchronize the clock with chrony or systemd-timesyncd. The agent trusts it again once it agrees."],
         )
         .fires(&[(SERIES, "1x160")], &[("job", "shoal"), ("instance", "a")])
         .quiet(&[(SERIES, "1x80 0x80")])
@@ -221,16 +221,16 @@ fn tasks_wait() -> Alert {
     )
     .says(
         "tasks have been waiting for resources for 10 minutes",
-        "No agent has enough free for at least one task of `shoal run`.",
+        "At least one task of `shoal run` does not fit on any agent.",
     )
     .steps(
         &[
-            "`shoal ps`: which tasks wait, and for how much?",
-            "`shoal agents`: what is free? It must fit on one agent.",
+            "`shoal ps`: which tasks are waiting, and what do they request?",
+            "`shoal agents`: what is free? A task must fit on a single agent.",
         ],
         &[
-            "Add agents, end what is not needed, or ask for less.",
-            "A framework that holds offers without using them keeps them from others.",
+            "Add agents, stop unneeded tasks, or request fewer resources.",
+            "Check for a framework that holds offers without using them, which blocks those resources.",
         ],
     )
     .fires(
@@ -260,12 +260,13 @@ fn tasks_unreachable() -> Alert {
         format!("max by (job) ({tasks}) > 0"),
     )
     .says(
-        "nobody knows whether some tasks run",
-        "Their agents are unreachable. Frameworks decide whether to start others in their place.",
+        "tasks are unreachable",
+        "Their agents are unreachable, so the tasks may or may not be running. Each framework decides whether to \
+         replace them.",
     )
     .steps(
         &["`shoal ps`: which ones, and on which agents?"],
-        &["Bring their agents back. An agent that is gone for good keeps its tasks in this state."],
+        &["Restore the agents. If one is permanently lost, run `shoal gone`; until then its tasks stay in this state."],
     )
     .fires(
         &[(
@@ -289,12 +290,12 @@ fn launches_refused() -> Alert {
     )
     .says(
         "{{ $labels.instance }} refuses to run tasks",
-        "These tasks ask for something that the agent does not have or cannot do. Their status \
-         updates say what.",
+        "The tasks request something that the agent lacks or does not support. Their status updates give the \
+         reason.",
     )
     .steps(
         &["`shoal ps --all`: the message of tasks that failed on this agent."],
-        &["Correct what the framework asks for, or the machine."],
+        &["Correct the task definition, or the agent's configuration."],
     )
     .fires(
         &[(
@@ -317,15 +318,15 @@ fn updates_again() -> Alert {
         format!("rate({again}[5m]) > 0.5"),
     )
     .says(
-        "{{ $labels.instance }} sends status updates again and again",
-        "An update is repeated until it is committed. Commits are slow, or this agent's session is.",
+        "{{ $labels.instance }} keeps retrying status updates",
+        "An update is retried until it is committed. Commits are slow, or this agent's connection is.",
     )
     .steps(
         &[
-            "Alerts *ShoalNoLeader* and *ShoalDiskSlow*: does one fire?",
-            "Panel *A master commands it* of the dashboard *agents*.",
+            "Alerts *ShoalNoLeader* and *ShoalDiskSlow*: is one firing?",
+            "Panel *Connected to a master* of the dashboard *agents*.",
         ],
-        &["Begin with what those say; otherwise look at the network of this agent."],
+        &["Resolve those alerts first. If none is firing, check this agent's network."],
     )
     .fires(
         &[(

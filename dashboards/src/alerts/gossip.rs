@@ -27,13 +27,13 @@ fn split() -> Alert {
         format!("max by (job) ({alive}) - min by (job) ({alive}) > 0"),
     )
     .says(
-        "nodes do not agree on who is alive",
-        "Within seconds they should. Some nodes cannot exchange datagrams with some others.",
+        "nodes disagree about which members are alive",
+        "Membership normally converges within seconds. Some nodes cannot exchange UDP packets with others.",
     )
     .steps(
         &[
-            "Panel *Alive, as each node sees it* of the dashboard *gossip*: which nodes see fewer?",
-            "`shoal members --addr` with one of these.",
+            "Panel *Live members seen by each node* of the dashboard *gossip*: which nodes see fewer?",
+            "`shoal members --addr` with the address of one of those nodes.",
         ],
         &["Open the gossip port, UDP and TCP, between all nodes."],
     )
@@ -70,16 +70,15 @@ fn suspicions() -> Alert {
         format!("sum by (job) (rate({refuted}[5m])) > 0.2"),
     )
     .says(
-        "living nodes are suspected often",
-        "Datagrams are lost, or nodes answer too late. Nothing is given up because of a suspicion \
-         that is refuted.",
+        "live nodes are often suspected of having failed",
+        "Packets are lost, or nodes respond too late. A refuted suspicion has no effect on tasks.",
     )
     .steps(
         &[
-            "Panels *Suspicions refuted* and *Woken much too late* of the dashboard *gossip*.",
-            "Panel *Processor* of the dashboard *overview*: is a machine overloaded?",
+            "Panels *Suspicions refuted* and *Process stalls* of the dashboard *gossip*.",
+            "Panel *CPU* of the dashboard *overview*: is a machine overloaded?",
         ],
-        &["Give overloaded machines less to do; look for loss in the network."],
+        &["Reduce the load on overloaded machines, and check the network for packet loss."],
     )
     .fires(
         &[(
@@ -102,12 +101,12 @@ fn renewed() -> Alert {
         format!("increase({renewals}[15m]) > 1.5"),
     )
     .says(
-        "the others held {{ $labels.instance }} for failed although it lived",
-        "It was paused, or cut off, for longer than a suspicion lasts, more than once.",
+        "{{ $labels.instance }} was declared failed while it was running",
+        "More than once, the node was paused or partitioned for longer than the suspicion timeout.",
     )
     .steps(
-        &["Panels *Woken much too late* and *Alive, as each node sees it* of the dashboard *gossip*."],
-        &["Look for pauses of that machine (virtual machines that move, swap) and for loss."],
+        &["Panels *Process stalls* and *Live members seen by each node* of the dashboard *gossip*."],
+        &["Check the machine for pauses (VM live migration, swapping) and for packet loss."],
     )
     .fires(
         &[(
@@ -130,12 +129,12 @@ fn stalled() -> Alert {
         format!("increase({stalls}[15m]) > 5"),
     )
     .says(
-        "{{ $labels.instance }} is woken much too late again and again",
-        "The node gets no processor when it needs one, so that it may be held for failed.",
+        "{{ $labels.instance }} stalls repeatedly",
+        "The node is starved of CPU, so other members may declare it failed.",
     )
     .steps(
-        &["The load of that machine, and what the host of a virtual machine takes from it."],
-        &["Give the node more weight than its tasks, or the machine fewer of them."],
+        &["The machine's load, and the CPU steal time of a virtual machine."],
+        &["Give the node a higher CPU weight than its tasks, or run fewer tasks on the machine."],
     )
     .fires(
         &[(
@@ -158,12 +157,12 @@ fn name_conflict() -> Alert {
         format!("increase({conflicts}[5m]) > 0"),
     )
     .says(
-        "another living node has the name of {{ $labels.instance }}",
-        "The one that came later gives up after 30 s. A master or an agent that is a member goes on.",
+        "another live node has the same name as {{ $labels.instance }}",
+        "The newer node exits after 30 s. A master or agent that is already a member keeps running.",
     )
     .steps(
         &["`shoal members`: which addresses have that name?"],
-        &["Start each node with a `--name` of its own."],
+        &["Give each node a unique `--name`."],
     )
     .fires(
         &[(
@@ -187,17 +186,17 @@ fn foreign() -> Alert {
         format!("sum by (job, instance) (rate({dropped}[5m])) > 1"),
     )
     .says(
-        "{{ $labels.instance }} gets gossip that is not of this cluster",
-        "It is dropped. Somebody sends to the wrong address, or what is sent arrives damaged.",
+        "{{ $labels.instance }} receives gossip from outside this cluster",
+        "The packets are dropped. A sender uses the wrong address, or packets arrive corrupted.",
     )
     .steps(
-        &["Panel *Dropped by cause* of the dashboard *gossip*: label, key, version, plain or another?"],
+        &["Panel *Dropped by cause* of the dashboard *gossip*: which cause is rising?"],
         &[
-            "label: a node of another `--cluster` names this one in its `--join`.",
+            "label: a node with a different `--cluster` has this node in its `--join`.",
             "version: a node is much older or newer than the others.",
-            "key, plain: a node has another key, or none.",
-            "forged, replayed: somebody tries to disturb the gossip; find the sender by a packet capture.",
-            "strangers: the same, and somebody has the key: change it, as the page on encryption tells.",
+            "key, plain: a node has a different gossip key, or none.",
+            "forged, replayed: the gossip may be under attack. Find the sender with a packet capture.",
+            "strangers: likewise, and the sender has the gossip key. Rotate the key.",
         ],
     )
     .fires(
@@ -221,14 +220,14 @@ fn refused() -> Alert {
         format!("sum by (job, instance, cause) (rate({refused}[5m])) > 0.1"),
     )
     .says(
-        "{{ $labels.instance }} refuses connections at its peer port",
-        "The cause stands in the label. Nothing of such a connection takes effect.",
+        "{{ $labels.instance }} refuses connections on its peer port",
+        "The `cause` label gives the reason. A refused connection has no effect on the cluster.",
     )
     .steps(
-        &["The log of that master says which address dials it."],
+        &["The master's log shows the remote address."],
         &[
-            "other_cluster: a node comes with the data of another cluster.",
-            "malformed or timeout: something that is no node dials this port.",
+            "other_cluster: a node has the data directory of another cluster.",
+            "malformed or timeout: a client that is not a Shoal node connects to this port.",
             "tls, no_certificate or displaced: likewise, or many connections stay idle.",
             "tls_required or no_tls: only one of the two nodes has `tls = true`.",
             "untrusted, mismatch or evicted: the node must be reset and joined again.",
@@ -256,12 +255,12 @@ fn queue_full() -> Alert {
         format!("sum by (job, instance) (rate({dropped}[5m])) > 1"),
     )
     .says(
-        "{{ $labels.instance }} has more for a peer than that takes",
-        "What is dropped is sent again later. The peer is slow, or the way to it is.",
+        "the send queue from {{ $labels.instance }} to a peer is full",
+        "Dropped messages are sent again later. The peer or the network path to it is slow.",
     )
     .steps(
         &["Panel *Bytes by purpose* of the dashboard *masters*; the load of the other masters."],
-        &["Find the slow master and relieve it; look at the network between them."],
+        &["Reduce the load on the slow master, and check the network between the masters."],
     )
     .fires(
         &[(

@@ -46,19 +46,25 @@ fn behind() -> Alert {
     Alert::warning("ShoalReplicaBehind", "2m", of_masters(&far))
         .says(
             "{{ $labels.instance }} is more than 10 000 entries behind",
-            "Reads at this master wait until it has caught up. It is no use as a leader until then.",
+            "Reads on this master block until it has caught up, and it cannot lead until then.",
         )
         .steps(
             &[
-                "Panel *Time until a batch of the log is durable*: is its disk slower than the others'?",
-                "Panel *Snapshots*: is it being sent one?",
+                "Panel *Log sync latency, p99*: is this master's disk slower than the others?",
+                "Panel *Snapshots*: is this master receiving a snapshot?",
             ],
-            &["Give it a faster disk, or end what competes for it."],
+            &["Give the master a faster disk, or stop other processes that use the disk."],
         )
         .fires(
             &[
-                (r#"shoal_ledger_applied_index{job="shoal",instance="a"}"#, "50000x160"),
-                (r#"shoal_ledger_applied_index{job="shoal",instance="b"}"#, "100x160"),
+                (
+                    r#"shoal_ledger_applied_index{job="shoal",instance="a"}"#,
+                    "50000x160",
+                ),
+                (
+                    r#"shoal_ledger_applied_index{job="shoal",instance="b"}"#,
+                    "100x160",
+                ),
                 (
                     r#"shoal_node_info{job="shoal",instance="b",name="b",roles="agent,master"}"#,
                     "1x160",
@@ -67,8 +73,14 @@ fn behind() -> Alert {
             &[("job", "shoal"), ("instance", "b")],
         )
         .quiet(&[
-            (r#"shoal_ledger_applied_index{job="shoal",instance="a"}"#, "50000x160"),
-            (r#"shoal_ledger_applied_index{job="shoal",instance="b"}"#, "0x160"),
+            (
+                r#"shoal_ledger_applied_index{job="shoal",instance="a"}"#,
+                "50000x160",
+            ),
+            (
+                r#"shoal_ledger_applied_index{job="shoal",instance="b"}"#,
+                "0x160",
+            ),
             (
                 r#"shoal_node_info{job="shoal",instance="b",name="b",roles="agent"}"#,
                 "1x160",
@@ -84,12 +96,12 @@ fn stale() -> Alert {
         of_masters(&format!("{age} > 10")),
     )
     .says(
-        "{{ $labels.instance }} has heard of no leader for more than 10 s",
-        "What it answers with `?stale=ok` is as old as that; everything else it refuses.",
+        "{{ $labels.instance }} has had no contact with a leader for more than 10 s",
+        "The master serves outdated data for `?stale=ok`, and refuses all other requests.",
     )
     .steps(
         &["`shoal leader --addr` with another master: is there a leader?"],
-        &["Repair the network of this master; it catches up by itself."],
+        &["Repair this master's network. It then catches up automatically."],
     )
     .fires(
         &[
@@ -126,15 +138,15 @@ fn commit_slow() -> Alert {
         ),
     )
     .says(
-        "the log of {{ $labels.instance }} takes more than 0.25 s to become durable",
-        "Every write waits for a majority of the disks. One slow disk is borne, and slows everything \
-         as soon as its master leads.",
+        "the p99 log sync latency of {{ $labels.instance }} is above 0.25 s",
+        "Every write waits for a majority of the disks. One slow disk is tolerated on a follower, but slows all \
+         writes on the leader.",
     )
     .steps(
-        &["Panels *Disk* of the dashboard *masters*: since when, and is it one master or all?"],
+        &["Panels *Disk* of the dashboard *masters*: when did it start, and which masters are affected?"],
         &[
-            "Give the data folder a disk of its own, without a network in between.",
-            "`shoal quorum transfer` moves the lead to a master with a faster disk.",
+            "Put the data directory on a dedicated local disk.",
+            "`shoal quorum transfer` moves the leadership to a master with a faster disk.",
         ],
     )
     .fires(
@@ -170,13 +182,13 @@ fn disk_full() -> Alert {
     let full = select(&catalogue::DISK_FULL, &[]);
     Alert::critical("ShoalDiskFull", "0m", format!("{full} == 1"))
         .says(
-            "the log of {{ $labels.instance }} waits for room on its disk",
-            "This master keeps its promises and takes part in nothing new. With a majority of such \
-             masters all writes stop.",
+            "the log disk of {{ $labels.instance }} is full",
+            "This master keeps its committed data but accepts no new entries. If a majority of the masters is \
+             affected, all writes stop.",
         )
         .steps(
-            &["`df` on the file system of its data folder: what fills it?"],
-            &["Make room. The master goes on by itself; nothing of it is lost."],
+            &["`df` and `du` on the data directory's file system: what uses the space?"],
+            &["Free disk space. The master resumes automatically, without data loss."],
         )
         .fires(
             &[(r#"shoal_disk_full{job="shoal",instance="a"}"#, "1x160")],
@@ -193,13 +205,13 @@ fn unavailable() -> Alert {
         format!("sum by (job) (rate({requests}[5m])) > 0.1"),
     )
     .says(
-        "requests find no leader in time",
-        "Clients get 503 and ask again. A change of the leader costs none of them, so that this is \
-         more than that.",
+        "requests time out waiting for a leader",
+        "Clients get 503 and retry. A normal leader change fails no requests, so the problem lasts longer than an \
+         election.",
     )
     .steps(
-        &["Alerts *ShoalNoLeader*, *ShoalLeaderUnstable* and *ShoalMasterCutOff*: does one fire?"],
-        &["Begin with what they say; if none fires, look at the machines of the masters."],
+        &["Alerts *ShoalNoLeader*, *ShoalLeaderUnstable* and *ShoalMasterCutOff*: is one firing?"],
+        &["Resolve those alerts first. If none is firing, check the masters' machines."],
     )
     .fires(
         &[(
@@ -222,16 +234,16 @@ fn dropped() -> Alert {
         format!("sum by (job) (increase({commands}[5m])) > 0"),
     )
     .says(
-        "the leader drops commands, since too many wait",
-        "Each is sent again under its id, so that nothing is lost and nothing happens twice; it \
-         happens later. The cluster is asked for more than it can commit.",
+        "the leader drops commands because its queue is full",
+        "The load exceeds what the cluster can commit. Dropped commands are retried with the same id, so they are \
+         delayed but neither lost nor duplicated.",
     )
     .steps(
         &[
-            "Panels *Ledger* of the dashboard *masters*: how much is committed?",
-            "Panel *HTTP answers by endpoint*: who asks for so much?",
+            "Panels *Ledger* of the dashboard *masters*: what is the commit rate?",
+            "Panel *HTTP responses by endpoint*: which endpoint gets the load?",
         ],
-        &["Slow down who asks, or give the masters faster disks."],
+        &["Throttle the clients, or give the masters faster disks."],
     )
     .fires(
         &[(
@@ -254,15 +266,15 @@ fn busy() -> Alert {
         format!("sum by (job, instance) (rate({name}_sum[5m])) > 0.8"),
     )
     .says(
-        "{{ $labels.instance }} is at work for more than 80 % of the time",
-        "Its machine has one thread. Answers become slow, then elections begin.",
+        "{{ $labels.instance }} is busy more than 80 % of the time",
+        "The master's state machine is single-threaded. When it saturates, responses slow down and elections follow.",
     )
     .steps(
         &[
-            "Panel *HTTP answers by endpoint* of the dashboard *masters*: who asks for so much?",
-            "Panel *Processor* of the dashboard *overview*: is the machine short of processors?",
+            "Panel *HTTP responses by endpoint* of the dashboard *masters*: which endpoint gets the load?",
+            "Panel *CPU* of the dashboard *overview*: is the machine short of CPU?",
         ],
-        &["Slow down who asks; give masters machines of their own."],
+        &["Throttle the clients, or run the masters on dedicated machines."],
     )
     .fires(
         &[(

@@ -28,12 +28,12 @@ fn down() -> Alert {
     )
     .says(
         "{{ $labels.instance }} cannot be scraped",
-        "The node is down, or Prometheus cannot reach it. The alerts about masters and agents say \
-         what that means for the cluster. Jobs that scrape nodes must have `shoal` in their names.",
+        "The node is down, or Prometheus cannot reach it. The master and agent alerts show the impact on the \
+         cluster. The name of the scrape job must contain `shoal`.",
     )
     .steps(
-        &["`shoal members`: do the other nodes see it?"],
-        &["Start it again, or repair the way from Prometheus to its HTTP address."],
+        &["`shoal members`: do the other nodes see this node?"],
+        &["Restart the node, or repair the network between Prometheus and its HTTP address."],
     )
     .fires(
         &[(r#"up{job="shoal",instance="a"}"#, "0x160")],
@@ -54,12 +54,12 @@ fn restarting() -> Alert {
         format!("changes({started}[15m]) > 2 and on (job, instance) {build}"),
     )
     .says(
-        "{{ $labels.instance }} was started more than twice in 15 minutes",
-        "Something ends it. Tasks run on while an agent is away.",
+        "{{ $labels.instance }} restarted more than twice in 15 minutes",
+        "The node crashes or is killed repeatedly. Tasks keep running while an agent is down.",
     )
     .steps(
-        &["The last lines of its log before each end; the kernel's log for lack of memory."],
-        &["Do what the last line of the log says."],
+        &["The node's last log lines before each exit, and the kernel log for OOM kills."],
+        &["Fix the error in the last log line."],
     )
     .fires(
         &[
@@ -99,12 +99,12 @@ fn free_below(share: &str) -> String {
 fn data_filling() -> Alert {
     Alert::warning("ShoalDataDiskFilling", "5m", free_below("0.1"))
         .says(
-            "less than a tenth of the disk of {{ $labels.instance }} is free",
-            "Once it is full, a master takes part in nothing new, and an agent starts nothing.",
+            "less than 10 % of the data disk of {{ $labels.instance }} is free",
+            "When the disk is full, a master accepts no new log entries and an agent starts no tasks.",
         )
         .steps(
-            &["`du` in the data folder: the log and snapshots, or the files of tasks?"],
-            &["Make room, or move the data folder to a larger disk."],
+            &["`du` in the data directory: do the log and snapshots use the space, or task files?"],
+            &["Free disk space, or move the data directory to a larger disk."],
         )
         .fires(
             &[
@@ -134,12 +134,12 @@ fn data_filling() -> Alert {
 fn data_almost_full() -> Alert {
     Alert::critical("ShoalDataDiskAlmostFull", "1m", free_below("0.03"))
         .says(
-            "less than 3 % of the disk of {{ $labels.instance }} is free",
-            "Once it is full, a master takes part in nothing new, and an agent starts nothing.",
+            "less than 3 % of the data disk of {{ $labels.instance }} is free",
+            "When the disk is full, a master accepts no new log entries and an agent starts no tasks.",
         )
         .steps(
-            &["`du` in the data folder: the log and snapshots, or the files of tasks?"],
-            &["Make room now."],
+            &["`du` in the data directory: do the log and snapshots use the space, or task files?"],
+            &["Free disk space now."],
         )
         .fires(
             &[
@@ -177,11 +177,11 @@ fn files_low() -> Alert {
     )
     .says(
         "{{ $labels.instance }} has used 80 % of its file descriptors",
-        "At the end of them it accepts no more connections.",
+        "At the limit, the node accepts no more connections.",
     )
     .steps(
         &["Panels *HTTP connections* and *Connections by purpose* of the dashboard *masters*."],
-        &["Raise the limit (`LimitNOFILE=` of the service), or find who opens so many."],
+        &["Raise the limit (`LimitNOFILE=` in the systemd unit), or find the client that opens the connections."],
     )
     .fires(
         &[
@@ -214,12 +214,12 @@ fn http_errors() -> Alert {
         format!("{} / {} > 0.05", by(&failed), by(&all)),
     )
     .says(
-        "more than 5 % of the answers of {{ $labels.instance }} are errors of the server",
-        "Most of them are 503: no leader, or this master is cut off.",
+        "more than 5 % of the HTTP responses of {{ $labels.instance }} are server errors",
+        "These are usually 503s: the cluster has no leader, or this master is partitioned.",
     )
     .steps(
-        &["Panel *HTTP answers by class* of the dashboard *overview*; alert *ShoalMasterCutOff*."],
-        &["Begin with the alerts about the quorum."],
+        &["Panel *HTTP responses by class* of the dashboard *overview*; alert *ShoalMasterCutOff*."],
+        &["Resolve the quorum alerts first."],
     )
     .fires(
         &[
@@ -254,12 +254,12 @@ fn http_slow() -> Alert {
         format!("histogram_quantile(0.99, sum by (job, instance, le) (rate({name}_bucket[5m]))) > 2.5"),
     )
     .says(
-        "one in a hundred answers of {{ $labels.instance }} takes more than 2.5 s",
-        "Answers wait for the ledger: an election, a slow disk, or a master that catches up.",
+        "the p99 HTTP latency of {{ $labels.instance }} is above 2.5 s",
+        "Requests wait for the ledger because of an election, a slow disk, or a master that is catching up.",
     )
     .steps(
         &["Panels *Replicas* and *Disk* of the dashboard *masters*."],
-        &["Begin with the alerts about the quorum and the ledger."],
+        &["Resolve the quorum and ledger alerts first."],
     )
     .fires(
         &[
@@ -298,12 +298,12 @@ fn streams_slow() -> Alert {
         format!("sum by (job) (increase({slow}[15m])) > 2"),
     )
     .says(
-        "frameworks do not read their events fast enough",
-        "Such a stream is closed, and the framework has to subscribe again. Nothing is lost.",
+        "frameworks read their event streams too slowly",
+        "The master closes a slow stream, and the framework must subscribe again. No data is lost.",
     )
     .steps(
-        &["`shoal frameworks`: which ones come and go?"],
-        &["Give that framework more processor, or less to do for each event."],
+        &["`shoal frameworks`: which frameworks keep reconnecting?"],
+        &["Give the framework more CPU, or reduce its work per event."],
     )
     .fires(
         &[(
@@ -327,11 +327,11 @@ fn versions_differ() -> Alert {
     )
     .says(
         "nodes run different versions",
-        "That is meant to be so for the time of an upgrade, and not longer.",
+        "Mixed versions are expected only during an upgrade.",
     )
     .steps(
         &["Panel *Nodes by version* of the dashboard *overview*."],
-        &["Finish the upgrade, or take it back."],
+        &["Finish the upgrade, or roll it back."],
     )
     .fires(
         &[

@@ -36,21 +36,21 @@ fn no_leader() -> Alert {
         format!("max by (job) ({leading}) == 0"),
     )
     .says(
-        "no master leads",
-        "Nothing can be launched, killed or changed. Running tasks go on, and all resumes by itself \
-         once a majority of the masters sees each other.",
+        "the cluster has no leader",
+        "Nothing can be launched, killed or changed. Running tasks continue. The cluster recovers automatically \
+         when a majority of the masters can reach each other.",
     )
     .steps(
         &[
-            "`shoal members` on any node: which masters are alive, which are failed?",
-            "The logs of the masters that are alive: do they reach each other's peer addresses?",
-            "Panel *Waits for room* of the dashboard *masters*: a master without room does not vote.",
+            "`shoal members` on any node: which masters are alive, and which have failed?",
+            "The logs of the live masters: can they reach each other's peer addresses?",
+            "Panel *Disk full* of the dashboard *masters*: a master with a full disk does not vote.",
         ],
         &[
-            "Start dead masters again, with their old data folders.",
+            "Restart failed masters with their existing data directories.",
             "Repair the network between the masters: their peer ports must be open to each other.",
-            "If most masters are lost for good, and only then: `shoal quorum recover` on the one whose \
-             log reaches furthest; its `--help` says what that costs.",
+            "Only if a majority of the masters is permanently lost, run `shoal quorum recover` on the one with \
+             the longest log. Its `--help` describes the risks.",
         ],
     )
     .fires(
@@ -74,10 +74,9 @@ fn several_leaders() -> Alert {
         format!("sum by (job) ({leading}) > 1"),
     )
     .says(
-        "more than one master says that it leads",
-        "Only one of them can commit anything, so nothing is decided twice. But a master that is cut \
-         off gives up within seconds, so that one which does not hangs, or two clusters are scraped \
-         under one job.",
+        "more than one master reports that it is the leader",
+        "Only one of them can commit, so the ledger stays consistent. A partitioned leader steps down within \
+         seconds, so either a master hangs or two clusters are scraped under one job.",
     )
     .steps(
         &[
@@ -85,8 +84,8 @@ fn several_leaders() -> Alert {
             "`shoal quorum list`: are all of them voters of one quorum?",
         ],
         &[
-            "Scrape each cluster under a job of its own.",
-            "End a master that hangs; its agents and frameworks move to others.",
+            "Scrape each cluster under its own job.",
+            "Kill a master that hangs. Its agents and frameworks fail over to other masters.",
         ],
     )
     .fires(
@@ -111,17 +110,17 @@ fn unstable() -> Alert {
     )
     .says(
         "the leader changed more than four times in 15 minutes",
-        "Each change stops writes for a moment. Many of them mean that masters do not hear each other \
-         in time.",
+        "Each change pauses writes briefly. Frequent changes mean that heartbeats between the masters arrive \
+         late.",
     )
     .steps(
         &[
-            "Panel *Elections stood in* of the dashboard *masters*: is it always the same master?",
-            "Panels *Machine* and *Time until a batch of the log is durable*: is one of them slow?",
+            "Panel *Elections started* of the dashboard *masters*: is it always the same master?",
+            "Panels *State machine utilization* and *Log sync latency, p99*: is one master slow?",
         ],
         &[
-            "Give masters processors and a disk that nobody else starves.",
-            "`shoal quorum transfer` moves the lead away from a master that is slow.",
+            "Give the masters dedicated CPUs and disks.",
+            "`shoal quorum transfer` moves the leadership away from a slow master.",
         ],
     )
     .fires(
@@ -143,13 +142,13 @@ fn at_risk() -> Alert {
     )
     .says(
         "the loss of one more master stops all writes",
-        "As few masters are alive as the quorum needs. Everything works.",
+        "The cluster works, but only the minimum number of voters for a quorum is alive.",
     )
     .steps(
         &["`shoal quorum list`: which voter is not alive?"],
         &[
-            "Start the absent master again, with its old data folder.",
-            "If its disk is lost, start it with an empty folder: it takes the place of its old self.",
+            "Restart the absent master with its existing data directory.",
+            "If its disk is lost, start it with an empty data directory. It then replaces its previous identity.",
         ],
     )
     .fires(
@@ -184,13 +183,13 @@ fn voter_absent() -> Alert {
     Alert::warning("ShoalVoterAbsent", "10m", format!("{absent} > 0"))
         .says(
             "a voting master has been absent for 10 minutes",
-            "The cluster works, and bears fewer further losses than it is built for.",
+            "The cluster works, but tolerates fewer failures than intended.",
         )
         .steps(
             &["`shoal quorum list`: which voter is not alive?"],
             &[
-                "Start the absent master again.",
-                "If it will not come back, `shoal quorum remove NAME`, then start another one.",
+                "Restart the absent master.",
+                "If it is permanently lost, run `shoal quorum remove NAME`, then add another master.",
             ],
         )
         .fires(
@@ -220,16 +219,16 @@ fn cut_off() -> Alert {
         of_masters(&format!("{known} == 0")),
     )
     .says(
-        "{{ $labels.instance }} knows no leader",
-        "This master answers neither reads nor writes. Frameworks at it are disconnected after 30 s \
-         and go to another one.",
+        "{{ $labels.instance }} has no known leader",
+        "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to \
+         another master.",
     )
     .steps(
         &[
-            "Alert *ShoalNoLeader*: if it fires too, begin there.",
+            "Alert *ShoalNoLeader*: if it is also firing, resolve it first.",
             "The master's log: which peer addresses does it fail to reach?",
         ],
-        &["Repair its network; it catches up by itself."],
+        &["Repair this master's network. It then catches up automatically."],
     )
     .fires(
         &[

@@ -10,7 +10,7 @@ pub fn board() -> Board {
     Board {
         name: "agents",
         title: "Shoal: agents",
-        about: "Agents, their tasks, and the machines under them.",
+        about: "Agents, their tasks and their machines.",
         rows: vec![sessions(), tasks(), secrets(), trash(), machine()],
     }
 }
@@ -26,25 +26,25 @@ fn sessions() -> Row {
         "Sessions",
         vec![
             lines(
-                "A master commands it",
+                "Connected to a master",
                 Unit::YesNo,
                 "{{instance}}",
                 of_agents(&shown(&catalogue::AGENT_CONNECTED, &[])),
             ),
             lines(
-                "It reaches its keeper",
+                "Connected to the keeper",
                 Unit::YesNo,
                 "{{instance}}",
                 of_agents(&shown(&catalogue::AGENT_KEEPER, &[])),
             ),
             lines(
-                "Dials to masters",
+                "Connection attempts to masters",
                 Unit::PerSecond,
                 "{{instance}}",
                 of_agents(&rate(&catalogue::AGENT_DIALS, &[])),
             ),
             lines(
-                "Commands of older sessions refused",
+                "Commands refused from stale sessions",
                 Unit::PerSecond,
                 "{{instance}}",
                 of_agents(&rate(&catalogue::AGENT_STALE, &[])),
@@ -67,7 +67,7 @@ fn tasks() -> Row {
                 of_agents(&running),
             ),
             lines(
-                "Tasks not forgotten",
+                "Tasks tracked",
                 Unit::Count,
                 "{{instance}}",
                 of_agents(&all),
@@ -75,7 +75,7 @@ fn tasks() -> Row {
             lines(
                 "Launches",
                 Unit::PerSecond,
-                "taken in by {{instance}}",
+                "accepted by {{instance}}",
                 of_agents(&rate(&catalogue::AGENT_LAUNCHED, &[])),
             )
             .with(
@@ -83,7 +83,7 @@ fn tasks() -> Row {
                 of_agents(&rate(&catalogue::AGENT_REFUSED, &[])),
             )
             .with(
-                "started again by {{instance}}",
+                "restarted by {{instance}}",
                 of_agents(&rate(&catalogue::AGENT_RESTARTED, &[])),
             ),
             lines(
@@ -145,7 +145,7 @@ fn secrets() -> Row {
         vec![
             areas("Tasks with secrets", Unit::Count, "{{instance}}", tasks),
             lines(
-                "Loads of secrets by agents",
+                "Secrets loaded by agents",
                 Unit::PerSecond,
                 "{{source}}",
                 format!("sum by (source) ({loads})"),
@@ -189,28 +189,28 @@ fn machine() -> Row {
     let open = shown(&catalogue::PROCESS_FILES, &[]);
     let most = shown(&catalogue::PROCESS_MAX_FILES, &[]);
     row(
-        "The node and its machine",
+        "Node resources",
         vec![
             lines(
-                "Free on the disk of the data",
+                "Free space on the data disk",
                 Unit::Share,
                 "{{instance}}",
                 of_agents(&format!("{available} / {size}")),
             ),
             lines(
-                "Written by the node itself",
+                "Disk writes of the node process",
                 Unit::BytesPerSecond,
                 "{{instance}}",
                 of_agents(&rate(&catalogue::PROCESS_WRITTEN, &[])),
             ),
             lines(
-                "Memory of the node itself",
+                "Memory of the node process",
                 Unit::Bytes,
                 "{{instance}}",
                 of_agents(&shown(&catalogue::PROCESS_MEMORY, &[])),
             ),
             lines(
-                "File descriptors, share of the most",
+                "File descriptors, share of the limit",
                 Unit::Share,
                 "{{instance}}",
                 of_agents(&format!("{open} / {most}")),

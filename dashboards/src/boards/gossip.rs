@@ -10,7 +10,7 @@ pub fn board() -> Board {
     Board {
         name: "gossip",
         title: "Shoal: gossip",
-        about: "Who sees whom, how often somebody is suspected, and what is dropped.",
+        about: "Membership, failure detection and dropped packets.",
         rows: vec![
             members(),
             probes(),
@@ -29,13 +29,13 @@ fn members() -> Row {
         "Members",
         vec![
             areas(
-                "Members by status, as most see them",
+                "Members by status, median over nodes",
                 Unit::Count,
                 "{{status}}",
                 format!("quantile by (status) (0.5, {members})"),
             ),
             lines(
-                "Alive, as each node sees it",
+                "Live members seen by each node",
                 Unit::Count,
                 "{{instance}}",
                 alive,
@@ -50,19 +50,19 @@ fn probes() -> Row {
         "Probes",
         vec![
             lines(
-                "Probes by the stages they came to",
+                "Probes by stage reached",
                 Unit::PerSecond,
                 "{{stage}}",
                 format!("sum by (stage) ({stages})"),
             ),
             lines(
-                "Round trip of pings",
+                "Ping round-trip time, p99",
                 Unit::Seconds,
                 "{{instance}}",
                 quantile(0.99, &catalogue::GOSSIP_TRIPS, &["instance"]),
             ),
             lines(
-                "Health score: 0 is well, 7 is worst",
+                "Health score: 0 is best, 7 is worst",
                 Unit::Count,
                 "{{instance}}",
                 shown(&catalogue::GOSSIP_HEALTH, &[]),
@@ -76,7 +76,7 @@ fn streams() -> Row {
     let syncs = rate(&catalogue::GOSSIP_SYNCS, &[]);
     let each = |title, metric| lines(title, Unit::PerSecond, "{{instance}}", rate(metric, &[]));
     row(
-        "Streams and synchronising",
+        "Streams and state syncs",
         vec![
             lines(
                 "Streams by outcome",
@@ -85,14 +85,14 @@ fn streams() -> Row {
                 format!("sum by (outcome) ({streams})"),
             ),
             lines(
-                "Synchronisations by outcome",
+                "State syncs by outcome",
                 Unit::PerSecond,
                 "{{outcome}}",
                 format!("sum by (outcome) ({syncs})"),
             ),
-            each("Failed members looked for", &catalogue::GOSSIP_RECONNECTS),
+            each("Reconnect attempts", &catalogue::GOSSIP_RECONNECTS),
             lines(
-                "Waiting to be spread",
+                "Queued broadcasts",
                 Unit::Count,
                 "{{queue}} {{instance}}",
                 shown(&catalogue::GOSSIP_QUEUED, &[]),
@@ -110,20 +110,14 @@ fn suspicion() -> Row {
             each("Suspicions refuted", &catalogue::GOSSIP_REFUTED),
             each("Suspicions confirmed", &catalogue::GOSSIP_CONFIRMATIONS),
             each("Failures declared", &catalogue::GOSSIP_DECLARED),
+            each("False suspicions of this node", &catalogue::GOSSIP_ALARMS),
+            each("Failed members found alive", &catalogue::GOSSIP_REVIVED),
             each(
-                "False alarms about the node itself",
-                &catalogue::GOSSIP_ALARMS,
-            ),
-            each("Failed members that live", &catalogue::GOSSIP_REVIVED),
-            each(
-                "Came back after being held for failed",
+                "Rejoins after being declared failed",
                 &catalogue::GOSSIP_RENEWALS,
             ),
-            each("Woken much too late", &catalogue::GOSSIP_STALLS),
-            each(
-                "Others seen with the same name",
-                &catalogue::GOSSIP_CONFLICTS,
-            ),
+            each("Process stalls", &catalogue::GOSSIP_STALLS),
+            each("Name conflicts", &catalogue::GOSSIP_CONFLICTS),
         ],
     )
 }
@@ -136,9 +130,9 @@ fn talk() -> Row {
         vec![
             panel("User events, over all nodes", &catalogue::GOSSIP_EVENTS),
             panel("Queries, over all nodes", &catalogue::GOSSIP_QUERIES),
-            panel("Answers to queries", &catalogue::GOSSIP_REPLIES),
+            panel("Query responses", &catalogue::GOSSIP_REPLIES),
             panel("Broadcasts without effect", &catalogue::GOSSIP_BROADCASTS),
-            panel("Runs of event handlers", &catalogue::HANDLER_RUNS),
+            panel("Event handler runs", &catalogue::HANDLER_RUNS),
         ],
     )
 }
@@ -164,7 +158,7 @@ fn datagrams() -> Row {
                 format!("sum by (direction, kind) ({bytes})"),
             ),
             lines(
-                "Bytes of each node",
+                "Bytes by node",
                 Unit::BytesPerSecond,
                 "{{direction}} {{instance}}",
                 format!("sum by (direction, instance) ({bytes})"),
@@ -176,7 +170,7 @@ fn datagrams() -> Row {
                 format!("sum by (cause) ({dropped})"),
             ),
             lines(
-                "Refused or let go at a bound",
+                "Refused or evicted at a limit",
                 Unit::PerSecond,
                 "{{what}}",
                 format!("sum by (what) ({refused})"),

@@ -10,7 +10,7 @@ pub fn board() -> Board {
     Board {
         name: "masters",
         title: "Shoal: masters",
-        about: "The quorum, the ledger, the disks under it, and what masters exchange.",
+        about: "The quorum, the ledger, its disks, and traffic between masters.",
         rows: vec![
             quorum(),
             replicas(),
@@ -29,7 +29,7 @@ fn quorum() -> Row {
         "Quorum",
         vec![
             lines(
-                "Leading",
+                "Leader",
                 Unit::YesNo,
                 "{{instance}}",
                 shown(&catalogue::RAFT_LEADING, &[]),
@@ -47,9 +47,9 @@ fn quorum() -> Row {
                 format!("max by (status) ({})", shown(&catalogue::RAFT_VOTERS, &[])),
             ),
             lines(
-                "Without a vote, and voters replaced",
+                "Non-voters and replaced voters",
                 Unit::Count,
-                "without a vote",
+                "non-voters",
                 format!("max({})", shown(&catalogue::RAFT_LEARNERS, &[])),
             )
             .with(
@@ -57,7 +57,7 @@ fn quorum() -> Row {
                 shown(&catalogue::RAFT_REPLACED, &[]),
             ),
             lines(
-                "Elections stood in",
+                "Elections started",
                 Unit::PerSecond,
                 "{{instance}}",
                 rate(&catalogue::RAFT_CAMPAIGNS, &[]),
@@ -73,19 +73,19 @@ fn replicas() -> Row {
         "Replicas",
         vec![
             lines(
-                "Entries behind the first",
+                "Replication lag in entries",
                 Unit::Count,
                 "{{instance}}",
                 format!("scalar(max({applied})) - ({applied} > 0)"),
             ),
             lines(
-                "Time since a leader was heard",
+                "Time since leader contact",
                 Unit::Seconds,
                 "{{instance}}",
                 shown(&catalogue::LEDGER_AGE, &[]),
             ),
             lines(
-                "A leader is known",
+                "Leader known",
                 Unit::YesNo,
                 "{{instance}}",
                 shown(&catalogue::RAFT_LEADER_KNOWN, &[]),
@@ -123,13 +123,13 @@ fn ledger() -> Row {
             )
             .with("dropped", lost),
             lines(
-                "Machine: share of the time at work",
+                "State machine utilization",
                 Unit::Share,
                 "{{instance}}",
                 total(&catalogue::MACHINE_BUSY),
             ),
             lines(
-                "Machine: inputs at once",
+                "State machine batch size",
                 Unit::Count,
                 "{{instance}}",
                 mean(&catalogue::MACHINE_BATCH, &["instance"]),
@@ -148,20 +148,25 @@ fn disk() -> Row {
         "Disk",
         vec![
             lines(
-                "Time until a batch of the log is durable, 99 %",
+                "Log sync latency, p99",
                 Unit::Seconds,
                 "{{instance}}",
                 quantile(0.99, &catalogue::DISK_SECONDS, &["instance"]),
             ),
             lines(
-                "Time until a batch of the log is durable, mean",
+                "Log sync latency, mean",
                 Unit::Seconds,
                 "{{instance}}",
                 mean(&catalogue::DISK_SECONDS, &["instance"]),
             ),
-            lines("Written", Unit::BytesPerSecond, "{{instance}}", written),
             lines(
-                "Waits for room",
+                "Bytes written",
+                Unit::BytesPerSecond,
+                "{{instance}}",
+                written,
+            ),
+            lines(
+                "Disk full",
                 Unit::YesNo,
                 "{{instance}}",
                 shown(&catalogue::DISK_FULL, &[]),
@@ -176,7 +181,7 @@ fn clients() -> Row {
         "Frameworks and agents",
         vec![
             lines(
-                "Streams and sessions held",
+                "Open streams and sessions",
                 Unit::Count,
                 "streams {{instance}}",
                 shown(&catalogue::STREAMS, &[]),
@@ -190,14 +195,14 @@ fn clients() -> Row {
             )
             .with("offers {{instance}}", rate(&catalogue::OFFERS_MADE, &[])),
             lines(
-                "Given up",
+                "Slow streams closed, agent leases expired",
                 Unit::PerSecond,
                 "slow streams {{instance}}",
                 rate(&catalogue::STREAMS_SLOW, &[]),
             )
             .with("agents {{instance}}", rate(&catalogue::LEASES_ENDED, &[])),
             lines(
-                "Removal of agents is paused",
+                "Agent removal paused",
                 Unit::YesNo,
                 "{{instance}}",
                 shown(&catalogue::REMOVAL_PAUSED, &[]),
@@ -218,7 +223,7 @@ fn clients() -> Row {
                 ),
             ),
             lines(
-                "HTTP answers by endpoint",
+                "HTTP responses by endpoint",
                 Unit::PerSecond,
                 "{{endpoint}}",
                 format!("sum by (endpoint) ({answers})"),
@@ -265,7 +270,7 @@ fn followers() -> Row {
     let closed = rate(&catalogue::EVENT_STREAMS_CLOSED, &[]);
     let gaps = rate(&catalogue::EVENT_GAPS, &[]);
     row(
-        "Who follows events",
+        "Event subscribers",
         vec![
             lines(
                 "Clients",
@@ -274,13 +279,13 @@ fn followers() -> Row {
                 format!("sum by (kind) ({streams})"),
             ),
             lines(
-                "Streams ended",
+                "Streams closed",
                 Unit::PerSecond,
                 "{{kind}} {{cause}}",
                 format!("sum by (kind, cause) ({closed})"),
             ),
             lines(
-                "Gaps told",
+                "Gaps reported",
                 Unit::PerSecond,
                 "{{kind}}",
                 format!("sum by (kind) ({gaps})"),

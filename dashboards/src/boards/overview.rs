@@ -10,7 +10,7 @@ pub fn board() -> Board {
     Board {
         name: "overview",
         title: "Shoal: overview",
-        about: "Whether the cluster is usable, what runs on it, and how much is free.",
+        about: "Cluster health, workloads and free resources.",
         rows: vec![now(), work(), resources(), requests(), processes()],
     }
 }
@@ -22,7 +22,7 @@ fn now() -> Row {
     let leaders = format!("sum({})", shown(&catalogue::RAFT_LEADING, &[]));
     let frameworks = ledger(&catalogue::LEDGER_FRAMEWORKS, &[("status", "connected")]);
     row(
-        "Now",
+        "Current state",
         vec![
             number("Nodes seen", Unit::Count, nodes),
             number("Leaders", Unit::Count, leaders),
@@ -40,7 +40,7 @@ fn work() -> Row {
     let offers = ledger(&catalogue::LEDGER_OFFERS, &[]);
     let agents = shown(&catalogue::LEDGER_AGENTS, &[]);
     row(
-        "Work",
+        "Workloads",
         vec![
             areas(
                 "Tasks by state",
@@ -60,7 +60,7 @@ fn work() -> Row {
                 "{{status}}",
                 format!("max by (status) ({agents})"),
             ),
-            lines("Offers out", Unit::Count, "offers", offers),
+            lines("Outstanding offers", Unit::Count, "offers", offers),
         ],
     )
 }
@@ -77,13 +77,13 @@ fn resources() -> Row {
     let shares = lines(
         "Free share",
         Unit::Share,
-        "processors",
+        "CPUs",
         free(&catalogue::LEDGER_CPUS),
     );
     row(
         "Resources of all agents",
         vec![
-            share("Processors", Unit::Count, &catalogue::LEDGER_CPUS),
+            share("CPUs", Unit::Count, &catalogue::LEDGER_CPUS),
             share("Memory", Unit::Bytes, &catalogue::LEDGER_MEMORY),
             share("Disk", Unit::Bytes, &catalogue::LEDGER_DISK),
             shares
@@ -101,18 +101,18 @@ fn requests() -> Row {
         "Requests",
         vec![
             lines(
-                "HTTP answers by class",
+                "HTTP responses by class",
                 Unit::PerSecond,
                 "{{code}}",
                 format!("sum by (code) ({answers})"),
             ),
             lines(
-                "HTTP time to answer",
+                "HTTP latency",
                 Unit::Seconds,
                 "median",
                 quantile(0.5, &catalogue::HTTP_SECONDS, &[]),
             )
-            .with("99 %", quantile(0.99, &catalogue::HTTP_SECONDS, &[])),
+            .with("p99", quantile(0.99, &catalogue::HTTP_SECONDS, &[])),
             lines(
                 "Ledger commands committed",
                 Unit::PerSecond,
@@ -120,7 +120,7 @@ fn requests() -> Row {
                 format!("max({applied})"),
             ),
             lines(
-                "Requests that found no leader",
+                "Requests without a leader",
                 Unit::PerSecond,
                 "{{instance}}",
                 rate(&catalogue::MASTER_UNAVAILABLE, &[]),
@@ -147,13 +147,13 @@ fn processes() -> Row {
                 shown(&catalogue::PROCESS_MEMORY, &[]),
             ),
             lines(
-                "Processor",
+                "CPU",
                 Unit::Share,
                 "{{instance}}",
                 rate(&catalogue::PROCESS_CPU, &[]),
             ),
             lines(
-                "Age of the process",
+                "Uptime",
                 Unit::Seconds,
                 "{{instance}}",
                 format!("time() - {}", shown(&catalogue::PROCESS_START, &[])),
