@@ -11,10 +11,10 @@ use shoal_cli::flags::{quorum_size, seconds};
 #[derive(Args, Clone, Debug)]
 #[command(arg_required_else_help = true)]
 pub struct BenchFlags {
-    /// List what can be measured.
+    /// List the benchmarks.
     #[arg(long)]
     pub list: bool,
-    /// What to measure.
+    /// The benchmark to run.
     #[command(subcommand)]
     pub command: Option<BenchCommand>,
 }
@@ -22,45 +22,45 @@ pub struct BenchFlags {
 /// The measurements.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Committed accepts per second, and one at a time, through the peer port.
+    /// Committed accepts per second, and the latency of a single accept, through the peer port.
     Ledger(LedgerFlags),
     /// Time from a framework's ACCEPT to its TASK_RUNNING.
     Launch(LaunchFlags),
-    /// `/bin/true` tasks a second on one agent, beside the bare rate of spawn and wait.
+    /// `/bin/true` tasks per second on one agent, compared with plain spawn and wait.
     Tasks(TasksFlags),
-    /// Isolated starts by one agent, beside `runc run` and `docker run` of the same files.
+    /// Start time of isolated tasks on one agent, compared with `runc run` and `docker run`.
     Starts(StartsFlags),
-    /// An agent's memory with many tasks, and how soon it has found them again after a SIGKILL.
+    /// An agent's memory with many tasks, and its recovery time after a SIGKILL.
     Agent(AgentFlags),
-    /// What many tasks leave behind: descriptors, memory, control groups, mounts, networks, sandboxes.
+    /// Leaks after many tasks: file descriptors, memory, cgroups, mounts, networks, sandboxes.
     Cycles(CyclesFlags),
     /// Time from the leader's SIGKILL, and from its SIGSTOP, to the next committed accept.
     Failover(FailoverFlags),
-    /// Elections while nobody is dead and every core is busy.
+    /// Spurious elections while every core is busy.
     Elections(ElectionsFlags),
-    /// Memory, CPU and writes of a cluster in which nothing happens.
+    /// Memory, CPU and disk writes of an idle cluster.
     Idle(IdleFlags),
-    /// Many jobs, some of them due: how late they begin, and what that costs the leader.
+    /// Start delay of due jobs among many, and the load on the leader.
     Jobs(JobsFlags),
-    /// One whole cycle of the allocator, also with a tenth and five times the agents, and after one change.
+    /// A full allocator cycle, also with a tenth and five times the agents, and after one change.
     Allocator(AllocatorFlags),
-    /// What agents and tasks take of a master's memory.
+    /// A master's memory per agent and per task.
     Memory(MemoryFlags),
-    /// Commits beside clients that poll `/state` of many agents and tasks.
+    /// Commit rate while clients poll `/state` of a large cluster.
     Polling(PollingFlags),
-    /// One event on its way to many frameworks.
+    /// Latency of delivering one event to many frameworks.
     Streams(StreamsFlags),
-    /// From PUT of a service to its TASK_RUNNING, to many instances, and a look at all services.
+    /// Time from a service's PUT to TASK_RUNNING, to scale up, and to evaluate all services.
     Services(ServicesFlags),
-    /// All instances of a service replaced while leaders die: how many serve at the worst moment.
+    /// Minimum available instances during a rolling update with leader failures.
     Restarts(RestartsFlags),
-    /// Machines that are lost, and agents that are away for a moment: what becomes of a service.
+    /// Recovery of a service from lost machines and briefly disconnected agents.
     Losses(LossesFlags),
-    /// The leader's death at the second a job is due: how late it begins, and whether it does once.
+    /// Start delay and duplicate runs of a job that is due when the leader fails.
     Takeovers(TakeoversFlags),
-    /// The leader's death among many agents: until all have a session again, and the next task a place.
+    /// Time after a leader failure until many agents have reconnected and a task is placed.
     Sessions(SessionsFlags),
-    /// Hot calls and events in both encodings: reading an ACCEPT, writing OFFERS and UPDATE.
+    /// Decoding ACCEPT and encoding OFFERS and UPDATE, in JSON and protobuf.
     Wire(WireFlags),
     /// `/state`, `/state-summary`, `/tasks` and the metrics of a ledger with many tasks.
     Listings(ListingsFlags),
@@ -69,13 +69,13 @@ pub enum BenchCommand {
 /// Where a measurement's own cluster lives.
 #[derive(Args, Clone, Debug)]
 pub struct ClusterFlags {
-    /// Where the nodes keep their data; a temporary folder by default.
+    /// The nodes' data directory; a temporary directory by default.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The port of the masters' API; the others follow it.
+    /// The API address of the first master; the other ports follow it.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:15050")]
     pub http: SocketAddr,
-    /// By what agents hold tasks, such as `posix` for plain processes; by what they do as a rule without it.
+    /// The agents' isolators, such as `posix` for plain processes; the usual ones by default.
     #[arg(long, value_name = "ISOLATOR", value_delimiter = ',')]
     pub isolation: Vec<String>,
 }
@@ -83,22 +83,22 @@ pub struct ClusterFlags {
 /// `shoal bench ledger`.
 #[derive(Args, Clone, Debug)]
 pub struct LedgerFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many agents to play.
+    /// The number of simulated agents.
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub agents: u32,
-    /// How many accepts are in flight.
+    /// The number of accepts in flight.
     #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub in_flight: u32,
-    /// For how long, after two seconds to warm up; one at a time half as long again.
+    /// The duration, after a 2 s warm-up. The latency phase adds half of it.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub duration: Duration,
     /// Repeat the measurement with TLS and tokens, and print the ratio to the plain cluster.
     #[arg(long)]
     pub tls: bool,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -106,16 +106,16 @@ pub struct LedgerFlags {
 /// `shoal bench launch`.
 #[derive(Args, Clone, Debug)]
 pub struct LaunchFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many tasks, one after the other.
+    /// The number of tasks, launched one at a time.
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub tasks: u32,
     /// Repeat the measurement with TLS and tokens, and print the ratio to the plain cluster.
     #[arg(long)]
     pub tls: bool,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -123,22 +123,22 @@ pub struct LaunchFlags {
 /// `shoal bench tasks`.
 #[derive(Args, Clone, Debug)]
 pub struct TasksFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "1", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many tasks.
+    /// The number of tasks.
     #[arg(long, default_value = "3000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub tasks: u32,
-    /// How many of them may run at once.
+    /// The maximum number of concurrent tasks.
     #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(1..=2000))]
     pub at_once: u32,
-    /// How often they are run, as an array and by a framework.
+    /// The number of rounds, each as a task array and through a framework.
     #[arg(long, default_value = "5", value_parser = clap::value_parser!(u32).range(1..=50))]
     pub rounds: u32,
-    /// For how long the bare rate is measured, before and after each run.
+    /// How long plain spawn and wait is measured, before and after each round.
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     pub floor: Duration,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -146,10 +146,11 @@ pub struct TasksFlags {
 /// `shoal bench starts`.
 #[derive(Args, Clone, Debug)]
 pub struct StartsFlags {
-    /// How often each is started, in turn.
+    /// The number of starts for each runtime, interleaved.
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
-    /// The pause before each start, in which whoever ran last tidies up. After more than a second the keeper has nothing ready.
+    /// The pause before each start, for the previous runtime's cleanup. After more than a second, the keeper has
+    /// nothing prepared.
     #[arg(long, value_name = "SECONDS", default_value = "0.05", value_parser = seconds)]
     pub pause: Duration,
 }
@@ -157,10 +158,10 @@ pub struct StartsFlags {
 /// `shoal bench agent`.
 #[derive(Args, Clone, Debug)]
 pub struct AgentFlags {
-    /// How many tasks run.
+    /// The number of running tasks.
     #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=5000))]
     pub tasks: u32,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -168,7 +169,7 @@ pub struct AgentFlags {
 /// `shoal bench cycles`.
 #[derive(Args, Clone, Debug)]
 pub struct CyclesFlags {
-    /// How many tasks run and end.
+    /// The number of tasks to run to completion.
     #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub tasks: u32,
 }
@@ -176,16 +177,16 @@ pub struct CyclesFlags {
 /// `shoal bench failover`.
 #[derive(Args, Clone, Debug)]
 pub struct FailoverFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How often the leader is killed.
+    /// How many times the leader gets SIGKILL.
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u16).range(0..=1000))]
     pub rounds: u16,
-    /// How often the leader is stopped.
+    /// How many times the leader gets SIGSTOP.
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u16).range(0..=1000))]
     pub stops: u16,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -193,16 +194,16 @@ pub struct FailoverFlags {
 /// `shoal bench elections`.
 #[derive(Args, Clone, Debug)]
 pub struct ElectionsFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// For how long every core is kept busy.
+    /// How long every core is kept busy.
     #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds)]
     pub duration: Duration,
-    /// Threads that keep cores busy; two for each core by default.
+    /// The number of busy threads; two per core by default.
     #[arg(long)]
     pub busy: Option<usize>,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -210,7 +211,7 @@ pub struct ElectionsFlags {
 /// `shoal bench idle`.
 #[derive(Args, Clone, Debug)]
 pub struct IdleFlags {
-    /// How long it is watched, after ten seconds to come to rest.
+    /// The duration, after 10 s of settling.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     pub duration: Duration,
     /// Its clusters, one after the other.
@@ -221,22 +222,22 @@ pub struct IdleFlags {
 /// `shoal bench jobs`.
 #[derive(Args, Clone, Debug)]
 pub struct JobsFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many jobs.
+    /// The number of jobs.
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u32).range(1..=200_000))]
     pub schedules: u32,
-    /// How many of them are due each second.
+    /// The number of jobs that are due each second.
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rate: u32,
-    /// For how long.
+    /// The duration.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     pub duration: Duration,
-    /// How many children follow a parent, one after the other.
+    /// The length of the chain of dependent jobs.
     #[arg(long, default_value = "50", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub children: u32,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -244,16 +245,16 @@ pub struct JobsFlags {
 /// `shoal bench allocator`.
 #[derive(Args, Clone, Debug)]
 pub struct AllocatorFlags {
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub agents: u32,
-    /// How many frameworks.
+    /// The number of frameworks.
     #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub frameworks: u32,
-    /// In how many roles, each framework in one.
+    /// The number of roles. Each framework has one.
     #[arg(long, default_value = "200", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub roles: u32,
-    /// How many cycles.
+    /// The number of cycles.
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
 }
@@ -261,10 +262,10 @@ pub struct AllocatorFlags {
 /// `shoal bench memory`.
 #[derive(Args, Clone, Debug)]
 pub struct MemoryFlags {
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub agents: u32,
-    /// How many tasks on them.
+    /// The total number of tasks.
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub tasks: u32,
 }
@@ -272,25 +273,25 @@ pub struct MemoryFlags {
 /// `shoal bench polling`.
 #[derive(Args, Clone, Debug)]
 pub struct PollingFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many agents to play.
+    /// The number of simulated agents.
     #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(1..=15_000))]
     pub agents: u32,
-    /// How many tasks they have.
+    /// The total number of tasks.
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub tasks: u32,
-    /// How many clients poll the leader, each as soon as it was answered.
+    /// The number of clients that poll the leader without a pause.
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub clients: u32,
-    /// How many accepts are in flight.
+    /// The number of accepts in flight.
     #[arg(long, default_value = "16", value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub in_flight: u32,
-    /// For how long, after two seconds to warm up; without clients, then with them.
+    /// The duration of each phase, without and with clients, after a 2 s warm-up.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub duration: Duration,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -298,16 +299,16 @@ pub struct PollingFlags {
 /// `shoal bench streams`.
 #[derive(Args, Clone, Debug)]
 pub struct StreamsFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many frameworks, spread over them.
+    /// The number of frameworks, spread over the masters.
     #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub frameworks: u32,
-    /// How many events, one after the other.
+    /// The number of events, sent one at a time.
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -315,22 +316,22 @@ pub struct StreamsFlags {
 /// `shoal bench services`.
 #[derive(Args, Clone, Debug)]
 pub struct ServicesFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, default_value = "5", value_parser = clap::value_parser!(u8).range(1..=20))]
     pub agents: u8,
-    /// How many services are started, one after the other.
+    /// The number of services, started one at a time.
     #[arg(long, default_value = "50", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
-    /// To how many instances one is scaled.
+    /// The number of instances to scale one service to.
     #[arg(long, default_value = "500", value_parser = clap::value_parser!(u32).range(2..=10_000))]
     pub instances: u32,
-    /// How many services are looked at, in memory.
+    /// The number of services to evaluate in memory.
     #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(2..=100_000))]
     pub services: u32,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -338,22 +339,22 @@ pub struct ServicesFlags {
 /// `shoal bench restarts`.
 #[derive(Args, Clone, Debug)]
 pub struct RestartsFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, default_value = "5", value_parser = clap::value_parser!(u8).range(2..=20))]
     pub agents: u8,
-    /// How many instances.
+    /// The number of instances.
     #[arg(long, default_value = "200", value_parser = clap::value_parser!(u32).range(10..=10_000))]
     pub instances: u32,
-    /// How many percent of them have to serve all the time.
+    /// The minimum percentage of healthy instances.
     #[arg(long, value_name = "PERCENT", default_value = "90", value_parser = clap::value_parser!(u32).range(0..=100))]
     pub minimum: u32,
-    /// How often the leader is killed; one master has to be left that never was.
+    /// How many times the leader is killed. At least one master must never be killed.
     #[arg(long, default_value = "2", value_parser = clap::value_parser!(u8).range(0..=4))]
     pub kills: u8,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -361,22 +362,22 @@ pub struct RestartsFlags {
 /// `shoal bench losses`.
 #[derive(Args, Clone, Debug)]
 pub struct LossesFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u8).range(2..=20))]
     pub agents: u8,
-    /// How many instances.
+    /// The number of instances.
     #[arg(long, default_value = "30", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub instances: u32,
-    /// How often a machine is lost, and how often an agent is away.
+    /// The number of lost machines, and of brief agent outages.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub rounds: u16,
-    /// How long after its death an agent is started again; it is connected a moment later.
+    /// The time until a killed agent is restarted.
     #[arg(long, value_name = "SECONDS", default_value = "4.5", value_parser = seconds)]
     pub away: Duration,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -384,13 +385,13 @@ pub struct LossesFlags {
 /// `shoal bench takeovers`.
 #[derive(Args, Clone, Debug)]
 pub struct TakeoversFlags {
-    /// How many masters.
+    /// The number of masters.
     #[arg(long, default_value = "3", value_parser = quorum_size)]
     pub masters: u8,
-    /// How often the leader is killed.
+    /// How many times the leader is killed.
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -398,13 +399,13 @@ pub struct TakeoversFlags {
 /// `shoal bench sessions`.
 #[derive(Args, Clone, Debug)]
 pub struct SessionsFlags {
-    /// How many agents to play, spread over three masters.
+    /// The number of simulated agents, spread over three masters.
     #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(1..=15_000))]
     pub agents: u32,
-    /// How often the leader is killed.
+    /// How many times the leader is killed.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub rounds: u16,
-    /// Its cluster.
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -412,16 +413,16 @@ pub struct SessionsFlags {
 /// `shoal bench wire`.
 #[derive(Args, Clone, Debug)]
 pub struct WireFlags {
-    /// How many tasks an ACCEPT has.
+    /// The number of tasks in an ACCEPT.
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub tasks: u32,
-    /// How many offers are in an event.
+    /// The number of offers in an event.
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub offers: u32,
-    /// How many turns each has.
+    /// The number of rounds for each case.
     #[arg(long, default_value = "50", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
-    /// How many are read or written in a turn.
+    /// The number of messages in a round.
     #[arg(long, default_value = "200", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub turn: u32,
 }
@@ -429,13 +430,13 @@ pub struct WireFlags {
 /// `shoal bench listings`.
 #[derive(Args, Clone, Debug)]
 pub struct ListingsFlags {
-    /// How many tasks run.
+    /// The number of running tasks.
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub tasks: u32,
-    /// On how many agents.
+    /// The number of agents.
     #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub agents: u32,
-    /// How many turns each has.
+    /// The number of rounds for each case.
     #[arg(long, default_value = "5", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
 }

@@ -9,7 +9,7 @@ use crate::flags::{ago, seconds};
 /// `shoal agents`.
 #[derive(Args, Clone, Debug)]
 pub struct AgentsFlags {
-    /// Those instead that were marked gone.
+    /// List only the agents that were marked gone.
     #[arg(long)]
     pub gone: bool,
 }
@@ -17,10 +17,10 @@ pub struct AgentsFlags {
 /// `shoal gone`.
 #[derive(Args, Clone, Debug)]
 pub struct GoneFlags {
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(short, long)]
     pub yes: bool,
-    /// The agent's id, or its name if no other has it.
+    /// The agent's id, or its name if that is unique.
     pub agent: String,
 }
 
@@ -45,25 +45,25 @@ pub struct DrainFlags {
     /// Only stop scheduling on the agent, as `shoal cordon` does.
     #[arg(long)]
     pub keep_tasks: bool,
-    /// Mark it as gone for ever once it is empty.
+    /// Permanently mark the agent as gone once it is empty.
     #[arg(long, conflicts_with = "keep_tasks")]
     pub mark_gone: bool,
-    /// Do not ask whether it may be marked as gone.
+    /// Do not ask for confirmation of --mark-gone.
     #[arg(short, long)]
     pub yes: bool,
-    /// Wait until it is empty.
+    /// Wait until the agent is empty.
     #[arg(long, conflicts_with = "keep_tasks")]
     pub wait: bool,
-    /// Wait at most so long.
+    /// Wait at most this long.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "wait")]
     pub timeout: Option<Duration>,
-    /// The agent's id, or its name if no other has it.
+    /// The agent's id, or its name if that is unique.
     pub agent: String,
 }
 
 /// `shoal undrain`, `cordon` and `uncordon`.
 #[derive(Args, Clone, Debug)]
 pub struct UndrainFlags {
-    /// The agent's id, or its name if no other has it.
+    /// The agent's id, or its name if that is unique.
     pub agent: String,
 }

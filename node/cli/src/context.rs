@@ -33,7 +33,7 @@ pub enum ContextCommand {
         /// Replace a context of this name.
         #[arg(long)]
         force: bool,
-        /// Its name.
+        /// The context's name.
         name: String,
         /// A context file such as admin.toml, or `-` for standard input. The flags override its values.
         file: Option<PathBuf>,
@@ -49,7 +49,7 @@ pub enum ContextCommand {
     },
     /// Delete a stored context. Its token stays valid.
     Remove {
-        /// Its name.
+        /// The context's name.
         name: String,
     },
 }

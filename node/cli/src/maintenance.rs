@@ -16,35 +16,35 @@ use crate::output::{Column, OutputForm, calendar, print_list, text_at};
 /// `shoal maintenance`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MaintenanceCommand {
-    /// List the machines that are planned to be away, and those that are.
+    /// List the machines that are scheduled for maintenance or are down.
     List,
-    /// Plan a time for a machine; frameworks see it in their offers. Nothing is ended by it.
+    /// Schedule a maintenance window for a machine. Frameworks see it in their offers; no task is stopped.
     Schedule(ScheduleFlags),
-    /// Drop the plan for a machine.
+    /// Cancel a machine's maintenance window.
     Cancel(MachineFlags),
-    /// Take a machine down that was planned for: its agents are removed, their tasks are lost.
+    /// Start a machine's scheduled maintenance. Its agents are removed and their tasks are lost.
     Down(MachineFlags),
-    /// Let the agents of a machine that was down come back.
+    /// End a machine's maintenance, so that its agents can register again.
     Up(MachineFlags),
 }
 
 /// `shoal maintenance schedule`.
 #[derive(Args, Clone, Debug)]
 pub struct ScheduleFlags {
-    /// How long from now it begins.
+    /// The time from now until the window starts.
     #[arg(long = "in", value_name = "SECONDS", value_parser = seconds, default_value = "0")]
     pub after: Duration,
-    /// How long it takes; unknown without it.
+    /// The length of the window; unspecified by default.
     #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
     pub duration: Option<Duration>,
-    /// Its hostname or address, or an agent on it by id or name.
+    /// The machine's hostname or address, or the id or name of an agent on it.
     pub machine: String,
 }
 
 /// The other commands.
 #[derive(Args, Clone, Debug)]
 pub struct MachineFlags {
-    /// Its hostname or address, or an agent on it by id or name.
+    /// The machine's hostname or address, or the id or name of an agent on it.
     pub machine: String,
 }
 

@@ -9,47 +9,46 @@ use crate::flags::seconds;
 /// The commands about members.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MembersCommand {
-    /// List the members of the gossip.
+    /// List the gossip members.
     Members(MembersFlags),
-    /// Make a node join others.
+    /// Join a node to a cluster through existing members.
     Join(JoinFlags),
-    /// Make a node leave for good: it tells the others, and ends.
+    /// Make a node leave the cluster gracefully and shut down.
     Leave,
-    /// Take a member that failed off the list.
+    /// Mark a failed member as left.
     ForceLeave(ForceLeaveFlags),
-    /// Show or change the tags that a node was given.
+    /// Show or change a node's tags.
     Tags(TagsFlags),
-    /// Tell all members an event.
+    /// Broadcast a user event to all members.
     Event(EventFlags),
-    /// Ask members, and print their answers.
+    /// Send a query to members, and print their responses.
     Query(QueryFlags),
-    /// Ask all members for a sign of life.
+    /// Test whether all members are reachable by gossip.
     Reachability(WaitFlags),
-    /// Say how long a round trip between two members takes, by their coordinates.
+    /// Estimate the round-trip time between two members from their network coordinates.
     Rtt(RttFlags),
-    /// Print what happens among the members, and what the node logs, as it happens.
+    /// Stream membership events and the node's log.
     Monitor(MonitorFlags),
-    /// Show a node as it sees itself.
+    /// Show a node's own view of its state.
     Info,
 }
 
 /// `shoal members`.
 #[derive(Args, Clone, Debug)]
 pub struct MembersFlags {
-    /// Only members of this status: alive, suspect, leaving, left or failed.
+    /// Only members with this status: alive, suspect, leaving, left or failed.
     #[arg(long, value_name = "S", value_parser = ["alive", "suspect", "leaving", "left", "failed"])]
     pub status: Option<String>,
-    /// Only those whose tag matches: a regular expression for all of the value. May be given more
-    /// than once; all must match.
+    /// Only members whose tag matches. VALUE is a regular expression for the whole value. Repeatable; all must match.
     #[arg(long, value_name = "KEY=VALUE", value_parser = condition)]
     pub tag: Vec<String>,
-    /// Only those that are master, agent, or neither (`member`).
+    /// Only masters, agents, or nodes that are neither (`member`).
     #[arg(long, value_name = "ROLE", value_parser = ["master", "agent", "member"])]
     pub role: Option<String>,
-    /// Only those with this name; may be given more than once.
+    /// Only members with this name. Repeatable.
     #[arg(long, value_name = "NAME")]
     pub name: Vec<String>,
-    /// Their tags too.
+    /// Also show the tags.
     #[arg(long)]
     pub detailed: bool,
 }
@@ -57,7 +56,7 @@ pub struct MembersFlags {
 /// `shoal join`.
 #[derive(Args, Clone, Debug)]
 pub struct JoinFlags {
-    /// Gossip addresses of members; any living one will do.
+    /// Gossip addresses of members. One live member is enough.
     #[arg(required = true, value_name = "HOST:PORT")]
     pub addresses: Vec<String>,
 }
@@ -65,20 +64,20 @@ pub struct JoinFlags {
 /// `shoal force-leave`.
 #[derive(Args, Clone, Debug)]
 pub struct ForceLeaveFlags {
-    /// Forget it at once, and do not list it as left for a day.
+    /// Remove the member at once, instead of listing it as left for a day.
     #[arg(long)]
     pub prune: bool,
-    /// Its name, or its id.
+    /// The member's name or id.
     pub member: String,
 }
 
 /// `shoal tags`.
 #[derive(Args, Clone, Debug)]
 pub struct TagsFlags {
-    /// Give it this tag; may be given more than once.
+    /// Set this tag. Repeatable.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     pub set: Vec<(String, String)>,
-    /// Take this tag from it; may be given more than once.
+    /// Delete this tag. Repeatable.
     #[arg(long, value_name = "KEY")]
     pub delete: Vec<String>,
 }
@@ -86,12 +85,12 @@ pub struct TagsFlags {
 /// `shoal event`.
 #[derive(Args, Clone, Debug)]
 pub struct EventFlags {
-    /// Whoever acts on it may act on the newest of its name only.
+    /// Allow receivers to handle only the newest event with this name.
     #[arg(long)]
     pub coalesce: bool,
-    /// What it is called.
+    /// The event's name.
     pub name: String,
-    /// What it says; with the name at most 1024 bytes.
+    /// The payload. Name and payload together are limited to 1024 bytes.
     #[arg(default_value = "", hide_default_value = true)]
     pub payload: String,
 }
@@ -99,21 +98,21 @@ pub struct EventFlags {
 /// `shoal query`.
 #[derive(Args, Clone, Debug)]
 pub struct QueryFlags {
-    /// Ask only the member with this name; may be given more than once.
+    /// Query only the member with this name. Repeatable.
     #[arg(long, value_name = "NAME")]
     pub node: Vec<String>,
-    /// Ask only those whose tag matches: a regular expression for all of the value.
+    /// Query only members whose tag matches. VALUE is a regular expression for the whole value.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     pub tag: Vec<(String, String)>,
-    /// How long answers count, at most 20 s; by default what gossip needs in a cluster of that size.
+    /// How long to wait for responses, at most 20 s. The default depends on the cluster's size.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub timeout: Option<Duration>,
-    /// Through how many other members each answer comes too, for networks that lose much.
+    /// Also relay each response through this many other members, for lossy networks.
     #[arg(long, value_name = "N", default_value = "0", value_parser = clap::value_parser!(u8).range(0..=5))]
     pub relay: u8,
-    /// What it is called.
+    /// The query's name.
     pub name: String,
-    /// What it says.
+    /// The payload.
     #[arg(default_value = "", hide_default_value = true)]
     pub payload: String,
 }
@@ -121,17 +120,17 @@ pub struct QueryFlags {
 /// `shoal rtt`.
 #[derive(Args, Clone, Debug)]
 pub struct RttFlags {
-    /// A member, by name or id.
+    /// A member's name or id.
     pub from: String,
-    /// Another one; the node that is asked by default.
+    /// The other member; by default, the node that receives the request.
     pub to: Option<String>,
 }
 
 /// `shoal monitor`.
 #[derive(Args, Clone, Debug)]
 pub struct MonitorFlags {
-    /// Which lines of the node's log: a level (off, error, warn, info, debug, trace), then
-    /// TARGET=LEVEL by comma; whatever the node itself logs.
+    /// The log filter: a level (off, error, warn, info, debug, trace), then comma-separated TARGET=LEVEL pairs.
+    /// Independent of the node's own log level.
     #[arg(long, value_name = "FILTER", default_value = "info", value_parser = filter)]
     pub log_level: String,
 }
@@ -139,7 +138,7 @@ pub struct MonitorFlags {
 /// `shoal reachability`.
 #[derive(Args, Clone, Debug)]
 pub struct WaitFlags {
-    /// How long to wait, at most 20 s; by default what gossip needs in a cluster of that size.
+    /// How long to wait, at most 20 s. The default depends on the cluster's size.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub timeout: Option<Duration>,
 }

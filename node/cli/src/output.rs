@@ -210,9 +210,9 @@ pub fn printable(cell: &str) -> String {
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputForm {
-    /// Columns for people.
+    /// Human-readable columns.
     Table,
-    /// One JSON document, as the API gave it.
+    /// One JSON document, as returned by the API.
     Json,
 }
 

@@ -5,15 +5,16 @@ use clap::{Args, Subcommand};
 /// `shoal reserve` and `shoal unreserve`.
 #[derive(Args, Clone, Debug)]
 pub struct ReserveFlags {
-    /// For which role.
+    /// The role that the reservation is for.
     #[arg(long, value_name = "ROLE")]
     pub role: String,
-    /// Who the reservation says made it, if not who `--credential` names; a framework can only undo its own.
+    /// The principal recorded in the reservation; by default, that of `--credential`. A framework can release only its
+    /// own reservations.
     #[arg(long, value_name = "NAME")]
     pub principal: Option<String>,
-    /// The agent's id, or its name.
+    /// The agent's id or name.
     pub agent: String,
-    /// What: `cpus:2;mem:512;disk:1000`.
+    /// The resources, such as `cpus:2;mem:512;disk:1000`.
     pub resources: String,
 }
 
@@ -22,44 +23,44 @@ pub struct ReserveFlags {
 pub enum VolumesCommand {
     /// List the persistent volumes of all agents.
     List,
-    /// Make one of disk that is reserved for its role.
+    /// Create a persistent volume on disk that is reserved for a role.
     Create(CreateVolumeFlags),
-    /// Destroy one, with its data. No task may use it.
+    /// Destroy an unused persistent volume and its data.
     Destroy(DestroyVolumeFlags),
 }
 
 /// `shoal volumes create`.
 #[derive(Args, Clone, Debug)]
 pub struct CreateVolumeFlags {
-    /// For whom its disk is reserved.
+    /// The role that the disk is reserved for.
     #[arg(long, value_name = "ROLE")]
     pub role: String,
-    /// Its size in MiB.
+    /// The size in MiB.
     #[arg(long, value_name = "MIB")]
     pub size: f64,
-    /// Where tasks see it, in their sandbox.
+    /// The path of the volume in a task's sandbox.
     #[arg(long, value_name = "PATH", default_value = "data")]
     pub path: String,
-    /// Who the volume says made it, if not who `--credential` names.
+    /// The principal recorded in the volume; by default, that of `--credential`.
     #[arg(long, value_name = "NAME")]
     pub principal: Option<String>,
-    /// Let several tasks use it at once.
+    /// Allow several tasks to use the volume at once.
     #[arg(long)]
     pub shared: bool,
-    /// The agent's id, or its name.
+    /// The agent's id or name.
     pub agent: String,
-    /// Its id: one volume of a role on an agent has it.
+    /// The volume's id, which must be unique for the role on this agent.
     pub volume: String,
 }
 
 /// `shoal volumes destroy`.
 #[derive(Args, Clone, Debug)]
 pub struct DestroyVolumeFlags {
-    /// For whom its disk is reserved; needed where two roles have a volume of that id.
+    /// The role that the disk is reserved for. Required if two roles have a volume with this id.
     #[arg(long, value_name = "ROLE")]
     pub role: Option<String>,
-    /// The agent's id, or its name.
+    /// The agent's id or name.
     pub agent: String,
-    /// Its id.
+    /// The volume's id.
     pub volume: String,
 }

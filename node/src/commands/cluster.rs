@@ -21,7 +21,7 @@ pub enum ClusterCommand {
     Join(JoinFlags),
     /// Create, list and revoke join tokens.
     Token {
-        /// What to do.
+        /// The token operation.
         #[command(subcommand)]
         command: TokenCommand,
     },

@@ -160,27 +160,27 @@ fn row(loaded: &Loaded, key: &Key, texts: &[String]) -> Value {
 /// `shoal config`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Say everything that is wrong with a file.
+    /// Validate a configuration file, and report all problems.
     Check {
-        /// The file; that of `shoal node` by default.
+        /// The file to check; by default, the one that `shoal node` reads.
         file: Option<PathBuf>,
-        /// The same, named as for `shoal node`.
+        /// The file to check, given as for `shoal node`.
         #[arg(long, value_name = "FILE", conflicts_with = "file")]
         config: Option<PathBuf>,
     },
-    /// Print every value and where it comes from; takes the flags of `shoal node`.
+    /// Print every setting and its source. Accepts the flags of `shoal node`.
     Show(ShowFlags),
-    /// Print the page of all keys.
+    /// Print the reference of all configuration keys.
     Reference,
 }
 
 /// `shoal config show`.
 #[derive(Args, Clone, Debug)]
 pub struct ShowFlags {
-    /// The file to read, as by --config.
+    /// The file to read; the same as --config.
     #[arg(conflicts_with = "config")]
     file: Option<PathBuf>,
-    /// Those of the node.
+    /// The flags of `shoal node`.
     #[command(flatten)]
     node: Box<NodeFlags>,
 }

@@ -13,13 +13,13 @@ use crate::output::{Column, OutputForm, text_at};
 /// `shoal import chronos`.
 #[derive(Args, Clone, Debug)]
 pub struct ChronosFlags {
-    /// Only say what would become of each job.
+    /// Print the result for each job without importing it.
     #[arg(long)]
     pub dry_run: bool,
-    /// Write over jobs that are there.
+    /// Overwrite existing jobs.
     #[arg(long)]
     pub replace: bool,
-    /// What Chronos answers at `jobs`, as a file, or where Chronos is: http://HOST:PORT.
+    /// A file with the response of Chronos' `jobs` endpoint, or the URL of Chronos: http://HOST:PORT.
     #[arg(value_name = "FILE|URL")]
     pub source: String,
 }

@@ -15,16 +15,16 @@ use crate::services::pods::{self, is_pod};
 /// `shoal import marathon`.
 #[derive(Args, Clone, Debug)]
 pub struct MarathonFlags {
-    /// Only say what would become of each app and pod.
+    /// Print the result for each app and pod without importing it.
     #[arg(long)]
     pub dry_run: bool,
-    /// Write over services that are there.
+    /// Overwrite existing services.
     #[arg(long)]
     pub replace: bool,
-    /// Write services without instances: `shoal scale` starts them, once Marathon has ended its own.
+    /// Import services with zero instances. Start them with `shoal scale` after Marathon has stopped its own.
     #[arg(long)]
     pub suspended: bool,
-    /// What Marathon answers at /v2/groups, as a file, or where Marathon is: http://HOST:PORT.
+    /// A file with the response of Marathon's /v2/groups, or the URL of Marathon: http://HOST:PORT.
     #[arg(value_name = "FILE|URL")]
     pub source: String,
 }

@@ -15,9 +15,9 @@ use marathon::MarathonFlags;
 /// What is taken over.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ImportCommand {
-    /// Jobs of Chronos, out of a file or of a running Chronos.
+    /// Import jobs from a file or from a running Chronos.
     Chronos(ChronosFlags),
-    /// Apps and pods of Marathon, out of a file or of a running Marathon.
+    /// Import apps and pods from a file or from a running Marathon.
     Marathon(MarathonFlags),
 }
 

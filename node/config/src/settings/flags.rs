@@ -32,13 +32,13 @@ impl Args for NodeFlags {
             .value_name("FILE")
             .value_parser(clap::value_parser!(OsString))
             .help(format!(
-                "The file to read, '' for none [env: {FILE_VARIABLE}] [default: {DEFAULT_FILE} if it is there]"
+                "The configuration file, or '' for none [env: {FILE_VARIABLE}] [default: {DEFAULT_FILE} if it exists]"
             ));
         let lifeline = Arg::new("lifeline")
             .long("lifeline")
             .action(ArgAction::SetTrue)
             .hide(true)
-            .help("End, with tasks and keeper, as soon as standard input is closed");
+            .help("Stop the node, its tasks and its keeper when standard input is closed");
         let keys = KEYS
             .iter()
             .zip(FLAGS.iter())

@@ -86,71 +86,71 @@ macro_rules! settings {
 
 settings! {
     name: Option<Name>, Unset("the machine's host name"), Restart,
-        "the node's label, which no other living node may have";
+        "the node's name, which must be unique among live nodes";
     data: PathBuf, Value("shoal-data"), Restart,
-        "the folder for everything that must survive a restart";
+        "the directory for all state that must survive a restart";
     roles: Vec<NodeRole>, Unset("a plain member"), Restart,
-        "what the node is";
-    join: Vec<HostPort>, Unset("nobody"), Live,
-        "gossip addresses of members to join through; any living one will do";
+        "the node's roles";
+    join: Vec<HostPort>, Unset("none"), Live,
+        "gossip addresses of members to join through; one live member is enough";
     join_file: Option<JoinFile>, Unset("none"), Restart,
         "a file with gossip addresses to join through, read again whenever it changes";
     mdns: Interfaces, Unset("none"), Restart,
-        "interfaces on which to find members of the same cluster by multicast DNS, and to be found";
+        "interfaces on which to discover members of the same cluster, and announce this node, by multicast DNS";
     bind: Option<Bind>, Unset("loopback"), Restart,
         "the address to listen on and advertise, for each of `gossip`, `peer`, `http` and `agent_http` that is not set";
     gossip: SocketAddr, Value("127.0.0.1:7946"), Restart,
-        "where to gossip, UDP and TCP";
+        "the listen address for gossip, UDP and TCP";
     peer: SocketAddr, Value("127.0.0.1:7947"), Restart,
-        "where masters and agents talk to this node";
+        "the listen address for connections from masters and agents";
     http: ApiAddresses, Value("127.0.0.1:5050"), Restart,
-        "where to serve the API; every address serves all routes, and the first is advertised";
+        "the listen addresses of the API; each serves all routes, and the first is advertised";
     agent_http: SocketAddr, Value("127.0.0.1:5051"), Restart,
-        "where to serve the agent's API, on an agent";
-    dns: Option<SocketAddr>, Unset("no names are served"), Restart,
-        "where to answer DNS for services, members and tasks, UDP and TCP; services and tasks are known on masters";
+        "the listen address of the agent API, on an agent";
+    dns: Option<SocketAddr>, Unset("DNS is disabled"), Restart,
+        "the listen address of the DNS server for services, members and tasks, UDP and TCP; only masters resolve services and tasks";
     dns_domain: Zone, Value("shoal"), Restart,
-        "the domain that names are served in";
+        "the domain of the DNS names";
     advertise_gossip: Option<SocketAddr>, Unset("`gossip`"), Restart,
-        "how others reach the gossip address";
+        "the gossip address that is advertised to other nodes";
     advertise_peer: Option<HostPort>, Unset("`peer`"), Restart,
-        "how others reach the peer address";
+        "the peer address that is advertised to other nodes";
     advertise_http: Option<HostPort>, Unset("the first address of `http`"), Restart,
-        "how others reach the API";
+        "the API address that is advertised to nodes and clients";
     advertise_agent_http: Option<HostPort>, Unset("`agent_http`"), Restart,
-        "how others reach the agent's API";
-    bootstrap_expect: Option<QuorumSize>, Unset("found no cluster"), Restart,
-        "found a new cluster once so many masters see each other; needed once, at the first start";
+        "the agent API address that is advertised to nodes and clients";
+    bootstrap_expect: Option<QuorumSize>, Unset("do not bootstrap"), Restart,
+        "bootstrap a new cluster when this many masters see each other; needed only at the first start";
     auto_promote: bool, Value("false"), Restart,
         "whether the leader promotes spare masters to voters, keeping an odd number of at most 5; set it on every master";
     replace_dead: Seconds, Value("600"), Restart,
-        "how long a master must be dead until a caught-up spare takes its place by itself";
+        "how long a master must be dead before a caught-up spare replaces it automatically";
     offer_timeout: Option<Seconds>, Unset("never"), Restart,
-        "after how long an offer that was not answered is taken back, and may be made to others";
-    fair_sharing_excluded_resource_names: ResourceNames, Unset("all count"), Restart,
-        "resources that do not count for what is fair, such as `gpus`, of which some need much and others none; every master needs the same";
-    agent_removal_rate_limit: Option<RemovalLimit>, Unset("as soon as their lease runs out"), Restart,
-        "how fast agents that stay away become unreachable at most, and their tasks are replaced";
-    rate_limits: Option<LimitsSource>, Unset("nobody is limited"), Restart,
-        "how many calls a second frameworks may make by this master, by principal, and how many may wait; who exceeds that is told by an ERROR";
-    credentials: Option<CredentialsFile>, Unset("nobody has to prove who they are"), Restart,
-        "who may call the API, by HTTP Basic; `/health`, `/version` and `/redirect` are for everybody";
-    authenticate: Vec<Realm>, Unset("all but `executors`, if there are credentials"), Restart,
-        "what callers must prove who they are for: the calls of frameworks, looking, and changing; with `executors`, those of frameworks need the tokens that their agents give them";
-    acls: Option<AclsSource>, Unset("whoever may call may do everything"), Restart,
-        "who may do what and see what: the access control lists of Mesos; every master needs the same";
-    notify: Option<NotifyFile>, Unset("nobody is told"), Restart,
-        "where a master tells people of their jobs: webhooks, chats, mail, programs; every master needs the same";
-    prometheus: Option<ServerUrl>, Unset("no query can be asked"), Restart,
-        "where a master asks for the queries by which services scale themselves; every master needs the same";
-    resources: Option<Resources>, Unset("what the machine has"), Restart,
-        "what the agent offers";
-    isolation: Option<Vec<Isolator>>, Unset("`cgroups/cpu`, `cgroups/mem`, `cgroups/pids`, `linux/nnp` and `filesystem/linux`, as far as the machine allows it"), Restart,
-        "by what the agent holds its tasks to what they asked for; what is named and not possible ends the agent at its start";
-    effective_capabilities: Option<CapabilitySet>, Unset("what their users have"), Restart,
-        "the rights of root that tasks have which ask for none, by `linux/capabilities` of `isolation`";
+        "the time after which an unanswered offer is rescinded, so that its resources can be offered again";
+    fair_sharing_excluded_resource_names: ResourceNames, Unset("none"), Restart,
+        "resources that are ignored when fair shares are computed, such as the scarce `gpus`; must be the same on every master";
+    agent_removal_rate_limit: Option<RemovalLimit>, Unset("no limit"), Restart,
+        "the maximum rate at which agents with an expired lease are marked unreachable and their tasks are replaced";
+    rate_limits: Option<LimitsSource>, Unset("no limits"), Restart,
+        "the calls per second and the queued calls that this master allows frameworks, by principal; a framework that overflows its queue gets an ERROR event";
+    credentials: Option<CredentialsFile>, Unset("no authentication"), Restart,
+        "the credentials that may call the API, with HTTP Basic authentication; `/health`, `/version` and `/redirect` need none";
+    authenticate: Vec<Realm>, Unset("all but `executors`, if `credentials` is set"), Restart,
+        "the realms that require authentication: framework calls, reads and writes; with `executors`, framework executors must send the token from their agent";
+    acls: Option<AclsSource>, Unset("every caller may do everything"), Restart,
+        "the access control lists, in Mesos format, that authorize actions and filter what callers see; must be the same on every master";
+    notify: Option<NotifyFile>, Unset("no notifications"), Restart,
+        "the destinations for job notifications: webhooks, chat, email and programs; must be the same on every master";
+    prometheus: Option<ServerUrl>, Unset("autoscaling queries are unavailable"), Restart,
+        "the Prometheus server that evaluates autoscaling queries; must be the same on every master";
+    resources: Option<Resources>, Unset("detected"), Restart,
+        "the resources that the agent offers";
+    isolation: Option<Vec<Isolator>>, Unset("`cgroups/cpu`, `cgroups/mem`, `cgroups/pids`, `linux/nnp` and `filesystem/linux`, where the machine supports them"), Restart,
+        "the isolators that confine the agent's tasks; the agent does not start if one that is listed is unavailable";
+    effective_capabilities: Option<CapabilitySet>, Unset("those of the task's user"), Restart,
+        "the Linux capabilities of tasks that request none; needs `linux/capabilities` in `isolation`";
     bounding_capabilities: Option<CapabilitySet>, Unset("all"), Restart,
-        "the rights of root that tasks may have at most, by `linux/capabilities` of `isolation`";
+        "the maximum Linux capabilities of tasks; needs `linux/capabilities` in `isolation`";
     switch_user: bool, Value("true"), Restart,
         "whether tasks run as the user that they name; if false, every task runs as the agent's user";
     default_user: Option<UserName>, Unset("the agent's user"), Restart,
@@ -158,51 +158,51 @@ settings! {
     sandbox_access: SandboxAccess, Value("owner"), Restart,
         "which users of the host can read the sandbox, the logs and the persistent volumes of a task";
     host_paths: Vec<HostPath>, Unset("none"), Restart,
-        "what of the machine tasks may have as volumes, with all that is below it";
-    gpu_devices: Vec<Gpu>, Unset("none that the agent keeps apart"), Restart,
-        "the GPUs that the agent offers as `gpus`: a task finds the devices of as many as it has, and nothing at the others";
+        "the host paths, including everything below them, that tasks may mount as volumes";
+    gpu_devices: Vec<Gpu>, Unset("GPUs are not isolated"), Restart,
+        "the GPUs that the agent offers as `gpus`; a task can access only the devices that are allocated to it";
     secrets_dir: Option<PathBuf>, Unset("tasks use only cluster secrets"), Restart,
         "a directory of secrets for tasks whose users may read them; a file takes precedence over the cluster secret of that name";
     seccomp_config_dir: Option<PathBuf>, Unset("only the built-in profile"), Restart,
         "the directory with the seccomp profiles that tasks can select by file name, in Docker's JSON format";
     network_bridge_name: NetworkName, Value("mesos-bridge"), Restart,
-        "what tasks call the agent's own network, a bridge whose addresses only its machine knows";
+        "the name by which tasks select the agent's bridge network, whose addresses are local to the machine";
     network_bridge_subnet: Subnet, Value("172.31.128.0/17"), Restart,
-        "out of which each agent of a machine takes up to 2045 addresses for its bridge, where no route of the machine leads";
-    network_cni_config_dir: Option<PathBuf>, Unset("tasks have no other networks than the bridge"), Restart,
-        "the folder with the configurations of other networks, which plugins of the Container Network Interface make";
+        "the subnet from which each agent on a machine takes up to 2045 addresses for its bridge, avoiding the machine's existing routes";
+    network_cni_config_dir: Option<PathBuf>, Unset("only the bridge network"), Restart,
+        "the directory with Container Network Interface (CNI) network configurations";
     network_cni_plugins_dir: Folders, Value("/opt/cni/bin:/usr/lib/cni"), Restart,
-        "where these plugins are";
+        "the directories with CNI plugins";
     image_providers: Providers, Value("docker"), Restart,
-        "which images tasks may have, by `filesystem/linux` of `isolation`";
+        "the image types that tasks may use; needs `filesystem/linux` in `isolation`";
     docker_registry: Vec<Place>, Value("https://registry-1.docker.io"), Restart,
         "the sources of images, in order: registries or mirrors for Docker Hub names, and directories with archives or OCI layouts for any name";
-    docker_config: Option<PathBuf>, Unset("the agent has no logins"), Restart,
-        "the `config.json` of Docker with the agent's logins to registries; read again for each pull";
+    docker_config: Option<PathBuf>, Unset("no registry credentials"), Restart,
+        "a Docker `config.json` with the agent's registry credentials; read again for each pull";
     docker_certs_dir: PathBuf, Value("/etc/docker/certs.d"), Restart,
         "the directory with registry certificates, as for Docker: `HOST:PORT/*.crt` are trusted, and `*.cert` with `*.key` is a client certificate; read again for each pull";
-    docker: Option<DockerClient>, Unset("the agent runs them itself, as those of type MESOS"), Restart,
-        "the command `docker`, by which the agent has a Docker daemon run containers of type DOCKER";
+    docker: Option<DockerClient>, Unset("the built-in runtime runs them, like containers of type MESOS"), Restart,
+        "the `docker` command with which the agent runs containers of type DOCKER on a Docker daemon";
     docker_socket: DockerSocket, Value("/var/run/docker.sock"), Restart,
-        "where that daemon listens";
-    insecure_registries: PlainRegistries, Unset("those of this machine"), Restart,
+        "the socket of the Docker daemon";
+    insecure_registries: PlainRegistries, Unset("only those on loopback"), Restart,
         "registries that may use an unverified certificate or plain HTTP, besides those on loopback";
     task_log_size: LogSize, Value("100MB"), Restart,
-        "how much is kept of what a task writes to its standard output, and of what it writes to its standard error: the newest; a task may say otherwise by CONTAINER_LOGGER_MAX_STDOUT_SIZE and CONTAINER_LOGGER_MAX_STDERR_SIZE in its environment";
-    task_log_forward: Option<MachineLog>, Unset("it is in files only"), Restart,
-        "the log of the machine to which the agent sends on what tasks write to their standard output and error";
+        "how much of a task's newest standard output is kept, and likewise of its standard error; a task can override it with the environment variables CONTAINER_LOGGER_MAX_STDOUT_SIZE and CONTAINER_LOGGER_MAX_STDERR_SIZE";
+    task_log_forward: Option<MachineLog>, Unset("logs are written only to files"), Restart,
+        "the system log to which the agent forwards the standard output and error of tasks";
     task_usage: bool, Value("false"), Restart,
-        "whether the last update of a task says what it has used of processors, memory and disks, in a field of `container_status` that Mesos does not have";
-    task_core_size: Option<Size>, Unset("what the agent itself may"), Restart,
-        "how large a core dump of a task is at most; a task that asks for larger ones by `rlimit_info` fails";
+        "whether a task's final status update reports its CPU, memory and disk usage, in a Shoal-specific field of `container_status`";
+    task_core_size: Option<Size>, Unset("the agent's own limit"), Restart,
+        "the maximum size of a task's core dump; a task that requests more in `rlimit_info` fails";
     fetcher_cache_size: Size, Value("2GB"), Restart,
-        "how much the agent keeps of what tasks fetch, for later tasks that fetch the same: what was used last";
+        "the size of the cache for fetched artifacts; the least recently used are evicted first";
     enforce_container_disk_quota: bool, Value("false"), Restart,
-        "whether a task fails whose sandbox takes more than its `disk`";
+        "whether a task fails when its sandbox exceeds its `disk`";
     gc_delay: Span, Value("1weeks"), Restart,
-        "how long the agent keeps a sandbox after its last change, once the task is over, on an empty disk; the fuller the disk, the shorter";
+        "how long the agent keeps the sandbox of a finished task after its last change; the delay shrinks as the disk fills";
     gc_disk_headroom: Fraction, Value("0.1"), Restart,
-        "how much of the disk is to stay free of old sandboxes";
+        "the fraction of the disk that sandbox garbage collection keeps free";
     backup_interval: Option<Span>, Unset("`1hrs` with `tls`, otherwise no backups"), Restart,
         "how often a master takes a backup; `0secs` turns scheduled backups off";
     backup_keep: BackupCount, Value("48"), Restart,
@@ -211,42 +211,42 @@ settings! {
         "where a master keeps its scheduled backups; masters can share it";
     trash_retention: Span, Value("7days"), Restart,
         "how long the agent keeps the volumes of removed services in its trash; when less than `gc_disk_headroom` of the disk is free, the oldest are purged earlier";
-    oversubscribe: Option<Percent>, Unset("nothing is lent"), Restart,
-        "how much of what tasks hold and do not use the agent offers again, to frameworks with REVOCABLE_RESOURCES; whoever takes it has to go when it is needed";
+    oversubscribe: Option<Percent>, Unset("no oversubscription"), Restart,
+        "how much of the allocated but unused resources the agent offers again, to frameworks with REVOCABLE_RESOURCES; tasks that use them are preempted when the resources are needed";
     attributes: Option<Attributes>, Unset("none"), Restart,
-        "what distinguishes the agent for placement";
-    domain: Option<FaultDomain>, Unset("nowhere in particular"), Restart,
-        "where the node stands; agents in another region than the masters are offered only to frameworks with REGION_AWARE";
+        "the agent's attributes, for placement constraints";
+    domain: Option<FaultDomain>, Unset("none"), Restart,
+        "the node's fault domain; agents in a different region from the masters are offered only to frameworks with REGION_AWARE";
     cluster: Label, Value("shoal"), Restart,
-        "only nodes with the same label gossip with each other";
+        "the cluster's label; only nodes with the same label gossip with each other";
     gossip_profile: Option<GossipProfile>, Unset("`local` on a loopback address, else `lan`"), Restart,
-        "how patient the gossip is: `lan` probes every second and knows a crash in 3 to 4 s, `wan` every 3 s and in about 10 s, `local` every half second and bears a busy machine";
+        "the timing of failure detection: `lan` probes every second and detects a crash in 3 to 4 s, `wan` probes every 3 s and detects it in about 10 s, `local` probes every 0.5 s and tolerates a busy machine";
     gossip_probe_interval: Option<Millis>, Unset("by profile: 1000, 3000 or 500"), Restart,
-        "between two probes of this node; shorter finds a crash sooner and costs traffic";
+        "the interval between this node's probes; a shorter one detects crashes sooner and uses more traffic";
     gossip_probe_timeout: Option<Millis>, Unset("by profile: about 250, 1000 or 150"), Restart,
-        "how long each of a probe's three stages waits, together at most the interval; longer forgives slow members";
+        "the timeout of each of a probe's three stages, together at most the probe interval; a longer one tolerates slow members";
     gossip_suspicion: Option<Millis>, Unset("by profile: 1100, 5000 or 2000"), Restart,
-        "the shortest time a suspect has to refute, among up to 50 members, more among more; longer forgives pauses and tells of a crash later";
+        "the minimum time that a suspected member has to refute, scaled up above 50 members; a longer one tolerates pauses and detects crashes later";
     gossip_interval: Option<Millis>, Unset("by profile: 200, 500 or 100"), Restart,
-        "between rounds of gossip while there is something to spread; shorter spreads sooner and packs less into a packet";
+        "the interval between gossip rounds while broadcasts are queued; a shorter one spreads them sooner, with fewer in each packet";
     gossip_fanout: Option<Few>, Unset("by profile: 3, 4 or 3"), Restart,
-        "members that each round of gossip goes to; more spreads sooner and costs traffic";
+        "the number of members that each gossip round is sent to; a higher one spreads broadcasts sooner and uses more traffic";
     gossip_retransmit: Option<Few>, Unset("8"), Restart,
-        "how often each node sends a piece of news, per tenfold size of the cluster; more bears more loss and costs traffic";
+        "how often each node retransmits a broadcast, per factor of ten in cluster size; a higher value tolerates more packet loss and uses more traffic";
     gossip_sync_interval: Option<Millis>, Unset("by profile: 30000, 60000 or 5000"), Restart,
-        "between full synchronisations with a random member, among up to 32 members, longer among more; shorter mends what gossip missed sooner and costs traffic";
+        "the interval between full state syncs with a random member, scaled up above 32 members; a shorter one repairs missed updates sooner and uses more traffic";
     gossip_reconnect_interval: Option<Millis>, Unset("by profile: 10000, 30000 or 2000"), Restart,
-        "between looks for a random failed member; shorter heals a partition sooner";
+        "the interval between attempts to reconnect to a random failed member; a shorter one heals a partition sooner";
     gossip_keep_failed: Seconds, Value("86400"), Restart,
-        "how long a failed member is remembered and looked for, 10 minutes at most if it lived for less than one; a longer partition must be joined by hand";
+        "how long a failed member is remembered and retried, at most 10 minutes if it was up for less than a minute; after a longer partition, run `shoal join`";
     gossip_keep_left: Seconds, Value("86400"), Restart,
-        "how long a member that left is remembered, 10 minutes at most if it lived for less than one; who was away for longer may still list it";
+        "how long a member that left is remembered, at most 10 minutes if it was up for less than a minute; a node that was offline for longer may still list it";
     gossip_encryption: Encryption, Value("required"), Live,
-        "who must have a key: `off` gossips in plain text, the two between lead there and back";
+        "the gossip encryption policy: `off` gossips in plaintext, and the two intermediate values are for turning encryption on or off in a running cluster";
     gossip_key: Option<GossipKey>, Unset("`gossip_key_file`"), Live,
-        "the key of the cluster, for a node that keeps none; shown by its id only";
-    gossip_key_file: Option<KeyFile>, Unset("the keys that the node keeps"), Live,
-        "a file with keys of the cluster, the one to seal with first; a node that keeps keys already takes those that are new beside one that it knows, to open with";
+        "the gossip key, for a node that has no stored keyring; only its id is ever shown";
+    gossip_key_file: Option<KeyFile>, Unset("the node's stored keyring"), Live,
+        "a file with gossip keys, the primary key first; a node with a stored keyring adds the new keys for decryption if the file also has a key that it knows";
     insecure: bool, Value("false"), Restart,
         "allow listening on addresses that other machines can reach, without authentication";
     tls: bool, Value("false"), Restart,
@@ -260,21 +260,21 @@ settings! {
     require_executor_tokens: bool, Value("true"), Restart,
         "whether, with `tls`, Mesos executors on this machine must send their token; some libraries, such as pymesos, cannot";
     tags: GivenTags, Unset("none"), Live,
-        "tags that other members find the node by; `shoal tags` changes them while it runs";
+        "tags by which other members can select this node; `shoal tags` changes them at runtime";
     event_handlers: Vec<HandlerSpec>, Unset("none"), Live,
-        "scripts to run on what happens among the members, as Serf runs them";
+        "scripts to run on membership events, user events and queries, as in Serf";
     replay_events: bool, Value("false"), Restart,
-        "whether a new node is told the user events of before it joined";
+        "whether a new node receives the user events that were sent before it joined";
     rejoin_after_leave: bool, Value("false"), Restart,
-        "whether a node that left by `shoal leave` joins those that it knew again at its start";
+        "whether a node that left with `shoal leave` rejoins its previous members when it starts";
     http_hosts: HttpHosts, Unset("IP addresses, `localhost` and the node's own names"), Restart,
         "further host names under which browsers may call the HTTP ports; other names are refused to prevent DNS rebinding";
     audit_log_size: Size, Value("64MB"), Restart,
         "the disk space for changes in the node's audit log; refusals get the same again; at least 64KB is used";
     log_level: LogFilter, Value("info"), Live,
-        "what is logged";
+        "the log filter";
     log_format: LogFormat, Value("text"), Restart,
-        "how a line of the log looks";
+        "the format of log lines";
 }
 
 impl Default for Settings {
