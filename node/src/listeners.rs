@@ -111,10 +111,10 @@ pub fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
 pub fn cannot_listen(flag: &str, address: SocketAddr, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::AddrNotAvailable => format!(
-            "no interface of this machine has it: listen by {flag} on one that it has (`ip address`), and tell \
-             others by an --advertise flag where they reach it"
+            "no interface of this machine has that address: set {flag} to a local one (`ip address`), and use an \
+             --advertise flag for the public one"
         ),
-        _ => format!("another process may have it: choose another address by {flag}"),
+        _ => format!("another process may be using it: set a different address with {flag}"),
     };
     let error = format!("cannot listen on {address}: {error}");
     Failure::new(Exit::Failed, error, hint)

@@ -149,7 +149,8 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
         isolation.providing(told.images.clone())
     });
     let isolation = isolation.map_err(|why| {
-        let hint = "leave it out of isolation, or isolation out altogether: then an agent uses what it can";
+        let hint =
+            "remove it from isolation, or unset isolation to use the isolators that are available";
         Failure::new(Exit::Failed, why, hint)
     })?;
     let isolation = isolation.with_default_user(told.default_user.as_ref());
@@ -157,7 +158,7 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
     let isolation = isolation.map_err(|why| Failure::new(Exit::Failed, why, hint))?;
     let equipped = isolation.equipping(&told.gpus).map(Arc::new);
     equipped.map_err(|why| {
-        let hint = "name the devices that this machine has: docs/how-to/isolation.md tells how";
+        let hint = "list only devices that this machine has; see docs/how-to/isolation.md";
         Failure::new(Exit::Failed, why, hint)
     })
 }
@@ -576,8 +577,7 @@ async fn ended(
 }
 
 /// What to do with an agent that is gone.
-pub const GONE: &str = "to use the machine again as a new agent, move the folder `agent` in its data \
-                    directory away and start the node again";
+pub const GONE: &str = "to reuse the machine as a new agent, move the directory `agent` out of its data directory and restart the node";
 
 fn introduce_metrics(config: &NodeConfig) {
     shoal_telemetry::metrics::introduce(shoal_telemetry::metrics::About {

@@ -23,13 +23,13 @@ pub async fn gossip_over(
                 holder,
                 joined,
             } => {
-                let told = format!("another living node, {holder}, has the name {name}");
+                let told = format!("another live node, {holder}, has the name {name}");
                 match tokio::time::timeout(patience, standing.changed()).await {
                     Ok(Ok(())) => continue,
                     Err(_) if is_needed && (joined || was_member) => {
-                        let hint = "start one of them again with another --name";
+                        let hint = "restart one of them with a different --name";
                         let how = match joined {
-                            true => "both go on, and are told apart by their ids only",
+                            true => "both keep running, and differ only in their ids",
                             false => "this one stays outside the cluster until the name is free",
                         };
                         tracing::error!(hint, "{told}; {how}");
@@ -37,14 +37,14 @@ pub async fn gossip_over(
                         continue;
                     }
                     Ok(Err(_)) | Err(_) => {
-                        return Failure::new(Exit::Failed, told, "choose another by --name");
+                        return Failure::new(Exit::Failed, told, "choose a different --name");
                     }
                 }
             }
             Standing::Ended(End::Superseded { by }) => {
                 return Failure::new(
                     Exit::Failed,
-                    format!("another process runs as this node, in its life {by}"),
+                    format!("another process runs as this node, with generation {by}"),
                     "if this data directory is a copy or an old snapshot, `shoal reset DIR` makes it a new node",
                 );
             }

@@ -93,7 +93,7 @@ fn a_command_that_waits_says_so_on_a_terminal() {
         .read_to_string(&mut text)
         .expect("a terminal can be read");
     assert!(
-        text.ends_with("\r\u{1b}[Kthe node leaves and ends\r\n"),
+        text.ends_with("\r\u{1b}[Kthe node is leaving the cluster and shutting down\r\n"),
         "{text:?}"
     );
     assert!(script.wait().expect("it ends").success());

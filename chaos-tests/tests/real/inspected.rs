@@ -85,7 +85,7 @@ fn files_are_read_and_left_alone() {
     );
     let output = nodes.output("m1", &["inspect", "/proc/version"]);
     assert!(
-        said(&output).contains("nothing of Shoal's"),
+        said(&output).contains("not a Shoal file"),
         "{}",
         said(&output)
     );

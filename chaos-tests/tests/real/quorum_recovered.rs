@@ -43,7 +43,11 @@ fn a_survivor_goes_on_and_finds_its_tasks() {
     );
     nodes.stop("m1", Signal::TERM);
     let output = nodes.output("m2", &["quorum", "recover", &data, "--yes-i-lose-data"]);
-    assert!(said(&output).contains("lives"), "{}", said(&output));
+    assert!(
+        said(&output).contains("is running: master"),
+        "{}",
+        said(&output)
+    );
 
     nodes.lose("m2");
     nodes.stop("m3", Signal::KILL);
@@ -51,7 +55,7 @@ fn a_survivor_goes_on_and_finds_its_tasks() {
     let text = said(&output);
     assert_eq!(output.status.code(), Some(2), "nobody confirmed it: {text}");
     assert!(
-        text.contains("last entry") && text.contains("gives up    m3"),
+        text.contains("last entry") && text.contains("removes     m3"),
         "{text}"
     );
     nodes.run("m1", &["quorum", "recover", &data, "--yes-i-lose-data"]);

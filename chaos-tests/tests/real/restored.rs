@@ -108,15 +108,16 @@ fn a_backup_begins_a_new_life() {
     let size = fs::metadata(&backup).expect("the backup is there").len();
     assert_eq!(told["bytes"].as_u64(), Some(size), "{told}");
     let again = nodes.output("m1", &["backup", &file]);
-    assert!(
-        said(&again).contains("is there already"),
-        "{}",
-        said(&again)
-    );
+    assert!(said(&again).contains("already exists"), "{}", said(&again));
     start_task(&nodes, "newer");
     deploy(&nodes, 2);
 
-    refused(&nodes, &backup, &nodes.path("elsewhere"), "lives");
+    refused(
+        &nodes,
+        &backup,
+        &nodes.path("elsewhere"),
+        "is running: master",
+    );
     nodes.lose("m1");
     nodes.lose("m2");
     nodes.stop("m3", Signal::KILL);

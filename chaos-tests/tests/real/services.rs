@@ -345,7 +345,7 @@ fn a_service_that_scales_itself_goes_on_with_the_next_leader() {
     load.store(0, Ordering::Relaxed);
     becomes(1);
     let why = cluster.run(&["why", "/web"]);
-    assert!(why.contains("it scales itself, from 1 to 4"), "{why}");
+    assert!(why.contains("autoscaling from 1 to 4"), "{why}");
     who_goes_first_has_a_place(&cluster);
     cluster.end();
 }

@@ -87,7 +87,7 @@ pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), 
     }
     let document = order(client, &flags.agent, "gone", &json!({}))?;
     let (agent, tasks) = (text_at(&document, "/agent"), text_at(&document, "/tasks"));
-    let line = format!("agent {agent} is gone for ever, with {tasks} tasks\n");
+    let line = format!("agent {agent} is marked gone, with {tasks} tasks\n");
     confirm(form, &document, &line)
 }
 
@@ -98,7 +98,7 @@ pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), 
 pub fn cordon(client: &Client, form: OutputForm, agent: &str) -> Result<(), Failure> {
     let document = order(client, agent, "deactivate", &json!({}))?;
     let (id, tasks) = (text_at(&document, "/agent"), text_at(&document, "/tasks"));
-    let line = format!("agent {id} takes no new work; {tasks} tasks go on\n");
+    let line = format!("agent {id} takes no new work; {tasks} tasks keep running\n");
     confirm(form, &document, &line)
 }
 
@@ -128,8 +128,8 @@ pub(crate) fn confirmed(
     before: &str,
     after: &str,
 ) -> Result<(), Failure> {
-    let follows = "its tasks end, its volumes are lost, its id is never accepted again";
-    ask::need_terminal(&format!("that agent '{agent}' is gone"), follows)?;
+    let follows = "its tasks are killed, its volumes are lost, and its id is refused permanently";
+    ask::need_terminal(&format!("marking agent '{agent}' as gone"), follows)?;
     let document = client.get("/shoal/v1/agents")?;
     let rows = document["agents"].as_array();
     let meant = rows

@@ -12,8 +12,8 @@ pub fn need_terminal(what: &str, follows: &str) -> Result<(), Failure> {
     if io::stdin().is_terminal() {
         return Ok(());
     }
-    let error = format!("{what} is not confirmed, and standard input is no terminal");
-    let hint = format!("say --yes if you mean it: {follows}");
+    let error = format!("{what} needs confirmation, but standard input is not a terminal");
+    let hint = format!("pass --yes to confirm: {follows}");
     Err(Failure::new(Exit::Usage, error, hint))
 }
 

@@ -92,7 +92,7 @@ pub fn store(client: &Client, file: &Path) -> Result<Backup, Failure> {
     if file.exists() {
         return Err(Failure::new(
             Exit::Failed,
-            format!("{} is there already", file.display()),
+            format!("{} already exists", file.display()),
             "choose another name, or move that file away",
         ));
     }

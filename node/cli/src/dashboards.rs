@@ -28,6 +28,6 @@ fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(
         Exit::Failed,
         error,
-        "choose another --dir, or make room there",
+        "choose another --dir, or free disk space there",
     )
 }

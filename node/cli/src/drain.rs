@@ -74,8 +74,11 @@ pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), 
                 describe(status),
                 printable(agent)
             ),
-            Some(status) => format!("draining {id}, ending {tasks} tasks\n{}", instances(status)),
-            None => format!("draining {id}, ending {tasks} tasks\n"),
+            Some(status) => format!(
+                "draining {id}, stopping {tasks} tasks\n{}",
+                instances(status)
+            ),
+            None => format!("draining {id}, stopping {tasks} tasks\n"),
         };
         return confirm(form, &document, &text);
     }
@@ -283,7 +286,7 @@ fn timed_out(id: &str, tasks: &str, migration: Option<&DrainStatus>) -> Failure 
         }
     };
     let error = format!(
-        "agent {id} is not empty: {tasks} tasks have not ended, or their ends are not acknowledged"
+        "agent {id} is not empty: {tasks} tasks have not ended, or their final status is unacknowledged"
     );
     Failure::new(Exit::Failed, error, hint)
 }

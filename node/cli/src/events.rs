@@ -50,15 +50,15 @@ pub fn events(client: &Client, form: OutputForm, flags: &EventsFlags) -> Result<
                 Ok(None) if !flags.follow => return Ok(()),
                 Ok(None) => break,
                 Err(error) if !flags.follow => {
-                    let error = format!("the stream of events broke: {error}");
-                    return Err(Failure::new(Exit::Failed, error, "ask again"));
+                    let error = format!("the event stream was interrupted: {error}");
+                    return Err(Failure::new(Exit::Failed, error, "run the command again"));
                 }
                 Err(_) => break,
             }
         }
         seen = stream.seen.or(seen);
         if !bears(&mut broken) {
-            let error = "the stream of events broke again and again";
+            let error = "the event stream was interrupted repeatedly";
             return Err(Failure::new(
                 Exit::NoMaster,
                 error,
@@ -80,8 +80,8 @@ fn gap(sent: &Sent) -> Failure {
     let oldest = data["oldest"].as_str().unwrap_or("oldest");
     Failure::new(
         Exit::Failed,
-        "events were missed: the master does not keep them for so long",
-        format!("go on with --from {oldest}"),
+        "events were missed: the master no longer retains them",
+        format!("continue with --from {oldest}"),
     )
 }
 

@@ -51,8 +51,8 @@ fn read_key() -> Result<String, Failure> {
     let wrong = |why: String| {
         Failure::new(
             Exit::Usage,
-            format!("standard input holds no key: {why}"),
-            "`shoal keyring install < FILE`, with what `shoal keyring generate` printed",
+            format!("standard input does not contain a key: {why}"),
+            "run `shoal keyring install < FILE` with the output of `shoal keyring generate`",
         )
     };
     let content = shoal_host::text::read(std::io::stdin(), KEY_FILE_BYTES);
@@ -87,16 +87,16 @@ fn show(form: OutputForm, document: &Value) -> Result<ExitCode, Failure> {
         why.push(format!("{}: {}", of(row, "/name"), of(row, "/error")));
     }
     for row in document["silent"].as_array().into_iter().flatten() {
-        why.push(format!("{}: no answer", of(row, "/name")));
+        why.push(format!("{}: no response", of(row, "/name")));
     }
     Err(Failure::new(
         Exit::Failed,
         format!(
-            "{} of {} members did not do it: {}",
+            "{} of {} members did not apply the change: {}",
             why.len(),
             of(document, "/members"),
             some_of(&why)
         ),
-        "ask again: what a member has done already stays done",
+        "run the command again; the other members keep the change",
     ))
 }

@@ -65,7 +65,7 @@ pub fn run(
             let body = json!({ "start": start, "duration": duration });
             let document = order(client, &flags.machine, "schedule", &body)?;
             let line = format!(
-                "machine {} is planned to be away from {}\n",
+                "machine {} is scheduled for maintenance from {}\n",
                 machine(&document),
                 calendar(Some(start))
             );
@@ -73,7 +73,10 @@ pub fn run(
         }
         Some(MaintenanceCommand::Cancel(flags)) => {
             let document = order(client, &flags.machine, "cancel", &json!({}))?;
-            let line = format!("machine {} stays\n", machine(&document));
+            let line = format!(
+                "cancelled the maintenance of machine {}\n",
+                machine(&document)
+            );
             confirm(form, &document, &line)
         }
         Some(MaintenanceCommand::Down(flags)) => {
@@ -85,7 +88,7 @@ pub fn run(
         Some(MaintenanceCommand::Up(flags)) => {
             let document = order(client, &flags.machine, "up", &json!({}))?;
             let line = format!(
-                "machine {} is up: its agents may come back\n",
+                "machine {} is up: its agents can register again\n",
                 machine(&document)
             );
             confirm(form, &document, &line)

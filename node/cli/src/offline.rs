@@ -37,7 +37,7 @@ pub fn settle(life: Incarnation) {
     let left = |now: Timestamp| end.as_nanos().saturating_sub(now.as_nanos());
     let wait = Duration::from_nanos(u64::try_from(left(clock::calendar())).unwrap_or(0));
     let seconds = wait.as_secs() + 1;
-    say(format_args!("life {} begins in {seconds} s", life.0));
+    say(format_args!("incarnation {} starts in {seconds} s", life.0));
     std::thread::sleep(wait);
 }
 
@@ -52,7 +52,7 @@ impl AtRest {
         let recovered = recover(&directory.master()).map_err(|error| failed(&error))?;
         let nothing = || {
             let error = format!(
-                "{} holds no ledger: this node was never a master that had one",
+                "{} holds no ledger: this node was never a master of a cluster",
                 folder.display()
             );
             Failure::new(
@@ -140,8 +140,8 @@ pub fn refuse_living(
             Life::Led => {
                 return Err(Failure::new(
                     Exit::Failed,
-                    format!("cluster {cluster} lives: master {name} at {http} has a leader"),
-                    "nothing was changed; stop those masters first if they must not go on",
+                    format!("cluster {cluster} is running: master {name} at {http} has a leader"),
+                    "nothing was changed; to replace those masters, stop them first",
                 ));
             }
             life @ (Life::Leaderless | Life::Silent) => asked.push((name, http, life)),
@@ -154,7 +154,7 @@ pub fn refuse_living(
 pub fn ago(then: Timestamp, now: Timestamp) -> String {
     let seconds = now.as_nanos().saturating_sub(then.as_nanos()) / 1_000_000_000;
     match seconds {
-        i64::MIN..0 => "in the future, by this machine's calendar".to_owned(),
+        i64::MIN..0 => "in the future, by this machine's clock".to_owned(),
         0..120 => format!("{seconds} s ago"),
         120..7_200 => format!("{} min ago", seconds / 60),
         7_200..172_800 => format!("{} h ago", seconds / 3_600),

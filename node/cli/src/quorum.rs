@@ -90,8 +90,8 @@ fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Fai
         && let Ok(stale) = client.get("/shoal/v1/quorum?stale=ok")
     {
         print_list(form, &stale, "masters", columns)?;
-        let why = "no leader answers: this is what one master knew last";
-        let hint = "start the missing masters; if most are lost for good, see `shoal quorum recover --help`";
+        let why = "no leader responded: this is one master's last known state";
+        let hint = "start the missing masters; if a majority is permanently lost, see `shoal quorum recover --help`";
         return Err(Failure::new(Exit::NoMaster, why, hint));
     }
     Err(failure)
@@ -122,7 +122,7 @@ fn leader_to_ask(document: &Value) -> Option<String> {
 
 /// Asks whoever sits at the terminal.
 fn confirmed(client: &Client, master: &str) -> Result<(), Failure> {
-    let follows = "it never votes again, and comes back only as a new master";
+    let follows = "it loses its vote permanently, and can return only as a new master";
     ask::need_terminal(&format!("removing master '{master}'"), follows)?;
     let document = client.get("/shoal/v1/quorum")?;
     let mut rows = document["masters"].as_array().into_iter().flatten();
@@ -149,7 +149,7 @@ fn reset(form: OutputForm, data: &Path) -> Result<(), Failure> {
         format!("; its old ledger is in {aside}")
     });
     let document = serde_json::json!({ "data": data.display().to_string(), "aside": aside });
-    let line = format!("{} is a new master when it starts{kept}\n", data.display());
+    let line = format!("{} will start as a new master{kept}\n", data.display());
     confirm(form, &document, &line)
 }
 

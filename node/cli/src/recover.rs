@@ -63,8 +63,8 @@ impl Plan {
         if membership.removed.contains(&id) || !membership.contains(id) {
             return Err(Failure::new(
                 Exit::Failed,
-                "this master was taken out of the quorum: its ledger must not go on",
-                "choose the data directory of a master that was in the quorum to the end",
+                "this master was removed from the quorum, so its ledger cannot be used",
+                "choose the data directory of a master that was still in the quorum",
             ));
         }
         if membership.voters == [id] && !membership.is_joint() {
@@ -95,14 +95,13 @@ impl Plan {
         let replayed = &self.rest.replayed;
         let survey = &replayed.survey;
         let written = replayed.written.map_or_else(
-            || "at a time that is only in the snapshot".to_owned(),
+            || "at an unknown time before the last snapshot".to_owned(),
             |written| ago(written, clock::calendar()),
         );
         let mut text = format!(
-            "This forces a quorum of one out of what master {} has on this disk.\n\n\
-             cluster     {}, life {}, then life {}\n\
-             last entry  {} of term {}, written {written}; known to be committed up to {}\n\
-             ledger      {}\n",
+            "This forces a quorum of one from the ledger of master {} on this disk.\n\ncluster     {}, \
+             incarnation {}, then incarnation {}\nlast entry  {} of term {}, written {written}; known to be \
+             committed up to {}\nledger      {}\n",
             self.name,
             self.identity.cluster,
             self.identity.incarnation.0,
@@ -119,10 +118,10 @@ impl Plan {
                 Life::Led => "has a leader",
             };
             // Writing into a text never fails.
-            let _ = writeln!(text, "gives up    {name} at {http}, which {is}");
+            let _ = writeln!(text, "removes     {name} at {http}, which {is}");
         }
         if self.nameless > 0 {
-            let _ = writeln!(text, "gives up    {} more without a name", self.nameless);
+            let _ = writeln!(text, "removes     {} more without a name", self.nameless);
         }
         if self
             .others
@@ -130,26 +129,24 @@ impl Plan {
             .any(|(_, _, life)| *life == Life::Leaderless)
         {
             text.push_str(
-                "\nSome of them run: if their disks are good, start the others instead, and nothing is \
-                 lost.\n",
+                "\nSome of them are running. If the missing masters' disks are intact, start those masters \
+                 instead, and nothing is lost.\n",
             );
         }
         text.push_str(
-            "\nWhat the others acknowledged after the last entry here is lost. Their ledgers must never \
-             be used again: should they come back, they are told so and halt. Tasks keep running, and \
-             are found when their agents come back; what was accepted and never launched is dropped.\n",
+            "\nWrites that the other masters acknowledged after this last entry are lost. Their ledgers must \
+             never be used again: a master that returns with one halts. Tasks keep running, and are recovered \
+             when their agents reconnect. Tasks that were accepted but never launched are dropped.\n",
         );
         text
     }
 
     fn next_steps(&self, data: &Path) -> String {
         format!(
-            "\n{} is a quorum of one, in life {}.\n\
-             1. Start this node as before, with --data {}.\n\
-             2. On each other master: `shoal quorum reset DIR`, or an empty directory; then start it with \
-             --join.\n\
-             3. `shoal quorum list` shows them as learners; `shoal quorum promote NAME` gives each its \
-             vote.\n",
+            "\n{} is a quorum of one, in incarnation {}.\n1. Start this node as before, with --data {}.\n2. On \
+             each other master, run `shoal quorum reset DIR` or use an empty directory; then start it with \
+             --join.\n3. `shoal quorum list` shows them as learners; `shoal quorum promote NAME` makes each a \
+             voter.\n",
             self.name,
             self.life.0,
             data.display()
@@ -178,13 +175,13 @@ fn ask(name: &str) -> Result<(), Failure> {
         Failure::new(
             Exit::Usage,
             "not confirmed: nothing was changed",
-            "type the master's name when asked, or give --yes-i-lose-data",
+            "type the master's name at the prompt, or pass --yes-i-lose-data",
         )
     };
     if !io::stdin().is_terminal() {
         return Err(unsure());
     }
-    let question = format!("\nType the name of this master, {name}, to go on: ");
+    let question = format!("\nType the name of this master, {name}, to continue:");
     let mut line = String::new();
     // Who sees no question gives no answer.
     let read = io::stderr()

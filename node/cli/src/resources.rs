@@ -34,7 +34,7 @@ pub fn reserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Resul
             // The API's words begin with all that the agent has.
             true => Failure {
                 error: format!(
-                    "agent {} has not that much free: {}",
+                    "agent {} does not have enough free resources: {}",
                     agent.name, flags.resources
                 ),
                 ..failure
@@ -73,12 +73,12 @@ pub fn unreserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Res
             return Err(Failure::new(
                 Exit::NotFound,
                 format!(
-                    "agent {} has not that much {} dynamically reserved for {}, volumes apart",
+                    "agent {} does not have {} dynamically reserved for {}, excluding volumes",
                     agent.name,
                     text_at(resource, "/name"),
                     flags.role
                 ),
-                "`shoal volumes` lists volumes; their disk is free to unreserve once they are destroyed",
+                "destroy a volume before you unreserve its disk; `shoal volumes` lists them",
             ));
         };
         for field in ["reservations", "disk"] {
@@ -140,10 +140,10 @@ fn create(client: &Client, form: OutputForm, flags: &CreateVolumeFlags) -> Resul
         return Err(Failure::new(
             Exit::NotFound,
             format!(
-                "agent {} has no {} MiB of disk in one piece that are reserved for {}",
+                "agent {} has no single disk with {} MiB reserved for {}",
                 agent.name, flags.size, flags.role
             ),
-            "`shoal reserve --role ROLE AGENT disk:MIB` first",
+            "run `shoal reserve --role ROLE AGENT disk:MIB` first",
         ));
     };
     let mut persistence = json!({ "id": flags.volume });
@@ -178,12 +178,12 @@ fn destroy(client: &Client, form: OutputForm, flags: &DestroyVolumeFlags) -> Res
     });
     let [volume] = &volumes[..] else {
         let (exit, hint) = match volumes.is_empty() {
-            true => (Exit::NotFound, "`shoal volumes list` shows what there is"),
-            false => (Exit::Usage, "say whose it is with --role"),
+            true => (Exit::NotFound, "`shoal volumes list` lists the volumes"),
+            false => (Exit::Usage, "select the volume with --role"),
         };
         let (count, name) = (volumes.len(), &agent.name);
         let id = printable(&flags.volume);
-        let why = format!("agent {name} has {count} volumes of the id '{id}'");
+        let why = format!("agent {name} has {count} volumes with the id '{id}'");
         return Err(Failure::new(exit, why, hint));
     };
     let volumes = std::slice::from_ref(volume);
@@ -210,15 +210,14 @@ fn read(text: &str) -> Result<Vec<Value>, Failure> {
     let wrong = |why: String| {
         Failure::new(
             Exit::Usage,
-            format!("'{text}' is no list of resources: {why}"),
-            "such as 'cpus:2;mem:512;ports:[31000-31005]'",
+            format!("'{text}' is not a list of resources: {why}"),
+            "for example: 'cpus:2;mem:512;ports:[31000-31005]'",
         )
     };
     let resources = Resources::parse(text).map_err(|error| wrong(error.to_string()))?;
     if resources.is_empty() || !resources.is_plain() {
         return Err(wrong(
-            "names and amounts are expected, and at least one; amounts have three decimals"
-                .to_owned(),
+            "expected at least one NAME:AMOUNT, with at most three decimals".to_owned(),
         ));
     }
     Ok(to_json(&resources))
@@ -250,7 +249,7 @@ impl Agent {
             Some(one) if count == 1 => Ok(one),
             _ => Err(Failure::new(
                 Exit::NotFound,
-                format!("{count} agents are called '{}'", printable(name)),
+                format!("{count} agents are named '{}'", printable(name)),
                 "`shoal agents` lists them with their ids",
             )),
         }
@@ -263,10 +262,10 @@ impl Agent {
             return Err(Failure::new(
                 Exit::Failed,
                 format!(
-                    "agent {} is away: what it has can be changed once it is back",
+                    "agent {} is disconnected: its reservations and volumes cannot change until it reconnects",
                     self.name
                 ),
-                "`shoal gone AGENT` says that it never will be; then all of that is forgotten",
+                "if it is permanently lost, `shoal gone AGENT` removes them",
             ));
         }
         let roles = document.pointer("/slaves/0/reserved_resources_full");
@@ -305,8 +304,9 @@ impl Agent {
         let changed = client.post("/api/v1", &call).map(|_| ());
         changed.map_err(|mut failure| {
             // Mesos' API gives no hints.
-            if failure.error.starts_with("the API answered 409") {
-                failure.hint = "`shoal tasks` and `shoal volumes` list what uses it".to_owned();
+            if failure.error.starts_with("the API returned 409") {
+                failure.hint =
+                    "`shoal tasks` and `shoal volumes` show what uses the resources".to_owned();
             }
             failure
         })

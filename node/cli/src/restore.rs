@@ -33,8 +33,8 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
     for (name, http, life) in asked {
         if life == Life::Leaderless {
             say(format_args!(
-                "master {name} at {http} runs without a leader: once this node leads, it is told that \
-                 its ledger is over, and halts"
+                "master {name} at {http} is running without a leader: it will halt when this node becomes the \
+                 leader"
             ));
         }
     }
@@ -133,7 +133,7 @@ fn fill(
         Some(_) | None => Err(unreadable(
             file,
             header,
-            &"its header is not of the ledger in it",
+            &"its header does not match its ledger",
         )),
     }
 }
@@ -143,7 +143,7 @@ fn unreadable(file: &Path, header: &BackupHeader, why: &dyn std::fmt::Display) -
         Exit::Failed,
         format!("{} cannot be restored: {why}", file.display()),
         format!(
-            "it was taken by version {}, this is {}; nothing was made",
+            "the backup is from version {}, and this is {}; nothing was written",
             header.version,
             env!("CARGO_PKG_VERSION")
         ),
@@ -167,15 +167,13 @@ fn tell(
     });
     let taken = ago(header.taken, clock::calendar());
     let text = format!(
-        "{data} holds cluster {} as of index {}, taken {taken}, and begins life {life}:\n\
-         {}\n\
-         1. Start its first master: `shoal node --roles master --data {data} --gossip-key-file FILE`, the key \
-         being that of the cluster, with --join to nodes that still run.\n\
-         2. Start the other masters in empty directories with --join; `shoal quorum promote NAME` gives \
-         each its vote.\n\
-         Agents come back by themselves. Tasks newer than the backup keep running and are shown as \
-         orphans; those that the backup knows and that do not run any more are given up, not run again.\n\
-         Services wait up to 60 s for the agents, then replace their orphans by a rolling update.\n",
+        "{data} holds cluster {} as of index {}, taken {taken}, and starts incarnation {life}:\n{}\n1. Start the \
+         first master with the cluster's gossip key: `shoal node --roles master --data {data} --gossip-key-file \
+         FILE`. Add --join with nodes that are still running.\n2. Start the other masters in empty directories \
+         with --join; `shoal quorum promote NAME` makes each a voter.\nAgents reconnect automatically. Tasks \
+         newer than the backup keep running and are shown as orphans. Tasks in the backup that no longer run are \
+         not launched again.\nServices wait up to 60 s for the agents, then replace their orphans by a rolling \
+         update.\n",
         header.cluster,
         header.index,
         contents(&replayed.state),

@@ -226,8 +226,8 @@ async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
                 None => early = Some(wish),
                 Some(_) => return Err(Failure::new(
                     Exit::RunFailed,
-                    "gave up before the cluster answered: the run may exist",
-                    "`shoal ps` lists its tasks, `shoal kill TASK` ends one",
+                    "interrupted before the cluster responded: the run may exist",
+                    "`shoal ps` lists its tasks, and `shoal kill TASK` stops one",
                 )),
             },
         }
@@ -271,12 +271,15 @@ async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
 fn given_up(tasks: &[String]) -> Failure {
     let (error, hint) = match tasks {
         [task] => (
-            format!("gave up on task {task}, which may still run"),
-            format!("`shoal kill {task}` ends it"),
+            format!("stopped waiting for task {task}, which may still run"),
+            format!("`shoal kill {task}` stops it"),
         ),
         _ => (
-            format!("gave up on {} tasks, which may still run", tasks.len()),
-            "`shoal ps` lists them, `shoal kill TASK` ends one".to_owned(),
+            format!(
+                "stopped waiting for {} tasks, which may still run",
+                tasks.len()
+            ),
+            "`shoal ps` lists them, and `shoal kill TASK` stops one".to_owned(),
         ),
     };
     Failure::new(Exit::RunFailed, error, hint)
@@ -318,7 +321,7 @@ fn follow_run(
                 _ => Err(Failure::new(
                     Exit::RunFailed,
                     format!("cannot write the output: {error}"),
-                    "the run is being ended",
+                    "the run is being stopped",
                 )),
             };
         }
@@ -358,7 +361,7 @@ impl Word {
         if let Some(first) = tasks.iter().find(waits) {
             let (all, task) = (tasks.len(), &first.task);
             say(format_args!(
-                "shoal: {waiting} of {all} tasks wait; `shoal explain {task}` says for what"
+                "shoal: {waiting} of {all} tasks are waiting; `shoal explain {task}` shows why"
             ));
         }
     }

@@ -27,13 +27,13 @@ pub fn teardown(client: &Client, form: OutputForm, flags: &TeardownFlags) -> Res
     confirm(
         form,
         &document,
-        &format!("removed {framework}, ending {tasks} tasks\n"),
+        &format!("removed {framework}, stopping {tasks} tasks\n"),
     )
 }
 
 /// Asks whoever sits at the terminal.
 fn confirmed(client: &Client, framework: &str) -> Result<(), Failure> {
-    let follows = "its tasks end, its id is never accepted again";
+    let follows = "its tasks are killed, and its id is refused permanently";
     ask::need_terminal(&format!("removing framework '{framework}'"), follows)?;
     let document = client.get("/shoal/v1/frameworks")?;
     let rows = document["frameworks"].as_array();

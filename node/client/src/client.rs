@@ -102,7 +102,7 @@ pub(crate) fn endpoints(list: &str) -> Result<Vec<Endpoint>, Failure> {
         return Err(Failure::new(
             Exit::Usage,
             "--addr is empty",
-            "name the API of a master as HOST:PORT, or leave --addr and SHOAL_ADDR unset",
+            "pass a master's address as HOST:PORT, or unset --addr and SHOAL_ADDR",
         ));
     }
     Ok(addresses)
@@ -395,8 +395,7 @@ impl Client {
         let context = self.access.context.as_ref();
         let hint = known.unwrap_or_else(|| match context.filter(|it| it.endpoints == self.addresses) {
             Some(context) => format!("these addresses are from context {}; --addr or --context selects another cluster", context.label()),
-            None => "name the API of a running master by --addr HOST:PORT or SHOAL_ADDR; \
-                     `shoal dev` starts a cluster".to_owned(),
+            None => "set --addr HOST:PORT or SHOAL_ADDR to a running master; `shoal dev` starts a cluster".to_owned(),
         });
         Failure::new(Exit::NoMaster, format!("{UNREACHABLE} ({causes})"), hint)
     }
@@ -446,7 +445,7 @@ fn unsure(address: &Endpoint, why: &str) -> Failure {
     Failure::new(
         Exit::Failed,
         format!("{address} took the request and did not answer: {why}"),
-        "it may have been carried out: look before you try again",
+        "the request may have been applied: check before you retry",
     )
 }
 

@@ -98,7 +98,7 @@ mod tests {
         assert!(problems(&[wildcard]).starts_with("http 0.0.0.0:2 can be reached"));
         assert_eq!(problems(&[wildcard, "--insecure"]), "");
         let first = problems(&["--http=0.0.0.0:2,127.0.0.1:1", "--insecure"]);
-        assert_eq!(first, "http is 0.0.0.0:2, which others cannot reach");
+        assert_eq!(first, "http is 0.0.0.0:2, which other nodes cannot reach");
         let twice = problems(&["--http=127.0.0.1:1,127.0.0.1:1"]);
         assert_eq!(twice, "http is 127.0.0.1:1, and so is http (127.0.0.1:1)");
     }

@@ -42,8 +42,7 @@ impl fmt::Display for Attributes {
 fn attribute(part: &str) -> Result<Attribute, String> {
     let bad = |why: &str| {
         format!(
-            "attribute '{part}' cannot be read: {why}; attributes look like \
-             rack:a;weight:1.5;bays:[1-4]"
+            "cannot parse attribute '{part}': {why}; attributes look like rack:a;weight:1.5;bays:[1-4]"
         )
     };
     let (name, value) = part.split_once(':').ok_or_else(|| bad("it has no ':'"))?;

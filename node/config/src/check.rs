@@ -37,24 +37,24 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     if let Err(error) = crate::node::tuning(settings).fits(profile) {
         found.push((
             "gossip_probe_interval",
-            format!("the gossip's times make no sense together: {error}"),
-            "leave gossip_probe_interval and gossip_probe_timeout to gossip_profile, or choose a timeout of at \
-             most a third of the interval"
+            format!("the gossip timing settings conflict: {error}"),
+            "unset gossip_probe_interval and gossip_probe_timeout, or choose a timeout of at most a third of the \
+             interval"
                 .to_owned(),
         ));
     }
     if settings.bootstrap_expect.is_some() && !NodeRoles::of(&settings.roles).master {
         found.push((
             "bootstrap_expect",
-            "bootstrap_expect is for masters only, and this node is none".to_owned(),
-            "add master to roles, or leave bootstrap_expect out".to_owned(),
+            "bootstrap_expect is for masters only, and this node is not a master".to_owned(),
+            "add master to roles, or remove bootstrap_expect".to_owned(),
         ));
     }
     if !settings.authenticate.is_empty() && settings.credentials.is_none() {
         found.push((
             "authenticate",
-            "authenticate is set, and nobody is known who could prove anything".to_owned(),
-            "name a file with principals and their secrets as credentials".to_owned(),
+            "authenticate is set, but credentials is not".to_owned(),
+            "set credentials to a file with principals and their secrets".to_owned(),
         ));
     }
     found.extend(capabilities(settings));
@@ -64,7 +64,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
         found.push((
             "gossip_key",
             "gossip_key and gossip_key_file are both set".to_owned(),
-            "leave one of them out".to_owned(),
+            "remove one of them".to_owned(),
         ));
     }
     let problem = |(key, error, hint)| Problem {
@@ -100,11 +100,11 @@ fn capabilities(settings: &Settings) -> Option<Found> {
         (Some(own), Some(most)) if !own.is_within(most) => (
             "effective_capabilities",
             format!("effective_capabilities '{own}' are not among bounding_capabilities '{most}'"),
-            "give tasks none by default that they may not have",
+            "add them to bounding_capabilities, or remove them from effective_capabilities",
         ),
         (own, _) if !isolators.contains(&Isolator::Capabilities) => (
             own.map_or("bounding_capabilities", |_| "effective_capabilities"),
-            "tasks are to have certain capabilities, and isolation does not say linux/capabilities"
+            "task capabilities are set, but isolation does not include linux/capabilities"
                 .to_owned(),
             "add linux/capabilities to isolation",
         ),
@@ -122,8 +122,8 @@ fn open(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
         (
             *key,
             format!("{key} {address} can be reached by other machines, and nothing authenticates them"),
-            "anybody who reaches these ports can run commands here as this user: listen on \
-             loopback, or add --insecure (insecure = true) if the network itself keeps strangers out"
+            "any host that reaches these ports can run commands as this user: listen on loopback, or add \
+             --insecure (insecure = true) if the network is trusted"
                 .to_owned(),
         )
     });
@@ -164,8 +164,8 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
         if unset && address.ip().is_unspecified() {
             found.push((
                 *key,
-                format!("{key} is {address}, which others cannot reach"),
-                format!("say by {advertise} how they reach this node"),
+                format!("{key} is {address}, which other nodes cannot reach"),
+                format!("set {advertise} to an address at which they can reach this node"),
             ));
         }
     }
@@ -173,8 +173,8 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
     if let Some(address) = gossip.filter(|address| address.ip().is_unspecified()) {
         found.push((
             "advertise_gossip",
-            format!("advertise_gossip is {address}, which others cannot reach"),
-            "name the address that other nodes send to".to_owned(),
+            format!("advertise_gossip is {address}, which other nodes cannot reach"),
+            "set it to an address at which they can reach this node".to_owned(),
         ));
     }
     found

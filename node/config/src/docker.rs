@@ -6,13 +6,13 @@ use crate::key::{Setting, Shape};
 
 impl Setting for DockerClient {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "an absolute path, or a name that is looked for in `PATH`";
+    const RANGE: &'static str = "an absolute path, or a program name in `PATH`";
     const PLACEHOLDER: &'static str = "PROGRAM";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         match texts {
             [text] if is_path(text) || is_name(text) => Ok(DockerClient(text.clone())),
-            _ => Err("that is neither an absolute path nor the name of a program".to_owned()),
+            _ => Err("expected an absolute path or a program name".to_owned()),
         }
     }
 
@@ -29,7 +29,7 @@ impl Setting for DockerSocket {
     fn read(texts: &[String]) -> Result<Self, String> {
         match texts {
             [text] if is_path(text) => Ok(DockerSocket(text.clone())),
-            _ => Err("that is no absolute path".to_owned()),
+            _ => Err("expected an absolute path".to_owned()),
         }
     }
 

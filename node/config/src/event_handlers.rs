@@ -8,7 +8,7 @@ use crate::limits;
 impl Setting for Vec<HandlerSpec> {
     const SHAPE: Shape = Shape::List;
     const RANGE: &'static str =
-        "at most 32 times `[TYPE[:NAME]=]SCRIPT`, as Serf reads it; a script has no comma";
+        "up to 32 entries `[TYPE[:NAME]=]SCRIPT`, as in Serf; a script cannot contain a comma";
     const PLACEHOLDER: &'static str = "SPEC";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -29,7 +29,10 @@ impl Setting for Vec<HandlerSpec> {
         }
         if specs.len() > limits::HANDLERS {
             let most = limits::HANDLERS;
-            return Err(format!("{} handlers, at most {most} are run", specs.len()));
+            return Err(format!(
+                "{} handlers exceed the limit of {most}",
+                specs.len()
+            ));
         }
         Ok(specs)
     }

@@ -22,17 +22,17 @@ impl GivenTags {
 impl Setting for GivenTags {
     const SHAPE: Shape = Shape::List;
     const RANGE: &'static str =
-        "`KEY=VALUE`, at most 64 with 1024 bytes in all, those of the node's own included";
+        "up to 64 `KEY=VALUE` pairs, 1024 bytes in total, including the built-in tags";
     const PLACEHOLDER: &'static str = "KEY=VALUE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         let mut tags = Tags::new();
         for text in texts {
             let Some((key, value)) = text.split_once('=') else {
-                return Err(format!("'{text}' is no tag, expected KEY=VALUE"));
+                return Err(format!("'{text}' is not a tag, expected KEY=VALUE"));
             };
             if OWN.contains(&key) {
-                return Err(format!("tag '{key}' is the node's own: choose another key"));
+                return Err(format!("tag '{key}' is built in: choose another key"));
             }
             tags.insert(Arc::from(key), Arc::from(value));
         }

@@ -20,7 +20,7 @@ impl GossipProfile {
             "wan" => Ok(GossipProfile(Profile::Wan)),
             "local" => Ok(GossipProfile(Profile::Local)),
             _ => Err(format!(
-                "'{text}' is no profile, expected lan, wan or local"
+                "'{text}' is not a profile, expected lan, wan or local"
             )),
         }
     }
@@ -51,7 +51,7 @@ impl Millis {
         match text.parse() {
             Ok(number) if (10..=Millis::MOST).contains(&number) => Ok(Millis(number)),
             Ok(_) | Err(_) => Err(format!(
-                "'{text}' is no number of milliseconds from 10 to {}",
+                "'{text}' is not a number of milliseconds from 10 to {}",
                 Millis::MOST
             )),
         }
@@ -81,7 +81,7 @@ impl Few {
     pub fn parse(text: &str) -> Result<Few, String> {
         match text.parse() {
             Ok(number) if (1..=20).contains(&number) => Ok(Few(number)),
-            Ok(_) | Err(_) => Err(format!("'{text}' is no number from 1 to 20")),
+            Ok(_) | Err(_) => Err(format!("'{text}' is not a number from 1 to 20")),
         }
     }
 }

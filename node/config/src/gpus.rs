@@ -9,7 +9,7 @@ use crate::key::{Setting, Shape};
 impl Setting for Vec<Gpu> {
     const SHAPE: Shape = Shape::List;
     const RANGE: &'static str =
-        "the path of a device, or those of all that a GPU needs, joined by `+`";
+        "a device path, or the paths of all devices of one GPU joined by `+`";
     const PLACEHOLDER: &'static str = "DEVICE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -39,7 +39,7 @@ pub fn offered(mut resources: Resources, gpus: &[Gpu]) -> Result<Resources, Fail
         has => Err(Failure::new(
             Exit::Usage,
             format!("resources has {has} gpus, and gpu_devices {all}"),
-            "leave gpus out of resources: the agent offers what gpu_devices names",
+            "remove gpus from resources: the agent offers the GPUs in gpu_devices",
         )),
     }
 }

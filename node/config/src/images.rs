@@ -15,7 +15,7 @@ pub enum Providers {
 
 impl Setting for Providers {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "`docker`, which is for images of OCI, too, or `none`";
+    const RANGE: &'static str = "`docker`, which includes OCI images, or `none`";
     const PLACEHOLDER: &'static str = "PROVIDER";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -25,10 +25,7 @@ impl Setting for Providers {
             some if !some.is_empty() && some.iter().all(|one| one == "docker") => {
                 Ok(Providers::Docker)
             }
-            _ => Err(
-                "there are images of `docker`, or `none`; those of appc are not supported"
-                    .to_owned(),
-            ),
+            _ => Err("expected `docker` or `none`; appc images are not supported".to_owned()),
         }
     }
 
@@ -43,7 +40,7 @@ impl Setting for Providers {
 
 impl Setting for Vec<Place> {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "`https://HOST[:PORT][/PATH]`, or the absolute path of a folder";
+    const RANGE: &'static str = "`https://HOST[:PORT][/PATH]`, or the absolute path of a directory";
     const PLACEHOLDER: &'static str = "URL";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -70,7 +67,7 @@ impl Setting for PlainRegistries {
             .iter()
             .find(|text| text.is_empty() || !text.chars().all(plain))
         {
-            Some(wrong) => Err(format!("'{}' is no HOST:PORT", wrong.escape_debug())),
+            Some(wrong) => Err(format!("'{}' is not HOST:PORT", wrong.escape_debug())),
             None => Ok(PlainRegistries(texts.to_vec())),
         }
     }

@@ -24,7 +24,7 @@ impl Setting for Vec<Isolator> {
             .collect::<Result<_, _>>()?;
         let plain = |isolator: &Isolator| *isolator == Isolator::Posix;
         if found.iter().any(plain) && !found.iter().all(plain) {
-            return Err("`posix` means that there is nothing else".to_owned());
+            return Err("`posix` cannot be combined with other isolators".to_owned());
         }
         Ok(found)
     }
@@ -36,7 +36,7 @@ impl Setting for Vec<Isolator> {
 
 impl Setting for Vec<HostPath> {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "absolute paths; with `:ro` tasks can only read there";
+    const RANGE: &'static str = "absolute paths; `:ro` makes one read-only";
     const PLACEHOLDER: &'static str = "PATH";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -50,7 +50,7 @@ impl Setting for Vec<HostPath> {
                     path: PathBuf::from(path),
                     read_only,
                 }),
-                false => Err(format!("'{text}' is no absolute path")),
+                false => Err(format!("'{text}' is not an absolute path")),
             }
         };
         texts.iter().map(path).collect()
@@ -114,8 +114,7 @@ impl Setting for SandboxAccess {
 
 impl Setting for CapabilitySet {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str =
-        "names of capabilities, as `NET_RAW` or `CAP_NET_RAW`, or `none` for not a single one";
+    const RANGE: &'static str = "capability names such as `NET_RAW` or `CAP_NET_RAW`, or `none`";
     const PLACEHOLDER: &'static str = "CAPABILITY";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -126,7 +125,9 @@ impl Setting for CapabilitySet {
         for text in texts {
             let name = text.to_uppercase();
             let one = CapabilitySet::named(name.strip_prefix("CAP_").unwrap_or(&name));
-            set.0 |= one.ok_or_else(|| format!("'{text}' is no capability"))?.0;
+            set.0 |= one
+                .ok_or_else(|| format!("'{text}' is not a capability"))?
+                .0;
         }
         Ok(set)
     }

@@ -97,10 +97,10 @@ pub enum Shape {
 impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Shape::Text => "a text in quotes",
+            Shape::Text => "a string",
             Shape::Number => "a whole number",
             Shape::Switch => "true or false",
-            Shape::List => "a list of texts",
+            Shape::List => "a list of strings",
             Shape::OneOrMore => "a string or a list of strings",
         })
     }
@@ -198,7 +198,7 @@ pub fn node_name(text: &str) -> Result<Name, String> {
     match text.chars().find(|c| !good(*c)) {
         None => Ok(name),
         Some(bad) => Err(format!(
-            "{bad:?} cannot be in a node's name, only letters from a to z, digits, -, _ and ."
+            "a node's name cannot contain {bad:?}, only letters from a to z, digits, -, _ and ."
         )),
     }
 }
@@ -225,7 +225,7 @@ texts! {
         Percent::parse;
     Seconds: Number, "SECONDS", "seconds, 1 to 31536000",
         Seconds::parse;
-    RemovalLimit: Text, "AGENTS/TIME", "a number of agents, `/`, and a time as Mesos writes it: `1/10mins`, `2/3hrs`",
+    RemovalLimit: Text, "AGENTS/TIME", "a number of agents, `/`, and a Mesos duration: `1/10mins`, `2/3hrs`",
         RemovalLimit::parse;
     Resources: Text, "RESOURCES", "`cpus:N;mem:MB;disk:MB;ports:[BEGIN-END]`, three decimals; `NAME(ROLE):…` is reserved for a role; or a JSON list of Mesos' Resource messages",
         parse_resources;
@@ -241,9 +241,9 @@ texts! {
         Millis::parse;
     Few: Number, "N", "1 to 20",
         Few::parse;
-    LogFilter: Text, "FILTER", "a level, then `TARGET=LEVEL` by comma; levels are off, error, warn, info, debug, trace",
+    LogFilter: Text, "FILTER", "a level, then comma-separated `TARGET=LEVEL` pairs; levels are off, error, warn, info, debug, trace",
         LogFilter::parse;
-    Encryption: Text, "MODE", "`required`, `outgoing` (takes plain gossip, too), `incoming` (sends plain gossip, takes both) or `off`",
+    Encryption: Text, "MODE", "`required`, `outgoing` (also accepts plaintext), `incoming` (sends plaintext, accepts both) or `off`",
         |text| key_text::parse_policy(text).map(Encryption);
     KeyFile: Text, "FILE", "a path; the file has a key in base64 on each line",
         KeyFile::parse;
@@ -257,7 +257,7 @@ texts! {
         AclsSource::parse;
     NotifyFile: Text, "FILE", "a path; the file is JSON: `{\"channels\": [{\"name\": \"ops\", \"webhook\": \"https://…\"}]}`",
         NotifyFile::parse;
-    ServerUrl: Text, "URL", "`http://HOST:PORT` or `https://HOST`, and a path if it has one",
+    ServerUrl: Text, "URL", "`http://HOST:PORT` or `https://HOST`, with an optional path",
         ServerUrl::parse;
     LogFormat: Text, "FORMAT", "`text` or `json`",
         LogFormat::parse;
@@ -280,7 +280,7 @@ pub struct KeyFile(pub PathBuf);
 impl KeyFile {
     fn parse(text: &str) -> Result<KeyFile, String> {
         match text.is_empty() || text.contains('\0') {
-            true => Err("that is no name of a file".to_owned()),
+            true => Err("expected a file name".to_owned()),
             false => Ok(KeyFile(PathBuf::from(text))),
         }
     }
@@ -378,15 +378,15 @@ impl ServerUrl {
     pub fn parse(text: &str) -> Result<ServerUrl, String> {
         let uri: Uri = text
             .parse()
-            .map_err(|_| "that is no URL such as http://HOST:PORT".to_owned())?;
+            .map_err(|_| "expected a URL such as http://HOST:PORT".to_owned())?;
         let authority = uri.authority().map_or("", |whole| whole.as_str());
         if authority.contains('@') {
             // Whoever sees the configuration would see it.
-            return Err("a URL here has no user and no password in it".to_owned());
+            return Err("the URL must not contain a user or a password".to_owned());
         }
         match uri.scheme_str() {
             Some("http" | "https") if uri.query().is_none() => Ok(ServerUrl(uri)),
-            _ => Err("that is no URL such as http://HOST:PORT".to_owned()),
+            _ => Err("expected a URL such as http://HOST:PORT".to_owned()),
         }
     }
 }
@@ -406,7 +406,7 @@ impl Setting for Vec<Realm> {
         let realm = |text: &String| {
             let named = Realm::ALL.into_iter().find(|realm| realm.as_str() == text);
             named.ok_or_else(|| {
-                format!("'{text}' is none of frameworks, readonly, readwrite and executors")
+                format!("'{text}' is not one of frameworks, readonly, readwrite and executors")
             })
         };
         texts.iter().map(realm).collect()
@@ -439,20 +439,23 @@ pub struct Interfaces(pub Vec<String>);
 
 impl Setting for Interfaces {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "at most 16 names of interfaces, such as `eth0`";
+    const RANGE: &'static str = "up to 16 interface names, such as `eth0`";
     const PLACEHOLDER: &'static str = "INTERFACE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         if texts.len() > limits::INTERFACES {
             let (count, limit) = (texts.len(), limits::INTERFACES);
-            return Err(format!("{count} interfaces, at most {limit} are used"));
+            return Err(format!("{count} interfaces exceed the limit of {limit}"));
         }
         let fits = |text: &String| {
             let plain = |c: char| c.is_ascii_graphic() && c != '/';
             (1..=15).contains(&text.len()) && text.chars().all(plain)
         };
         match texts.iter().find(|text| !fits(text)) {
-            Some(wrong) => Err(format!("'{}' names no interface", wrong.escape_debug())),
+            Some(wrong) => Err(format!(
+                "'{}' is not an interface name",
+                wrong.escape_debug()
+            )),
             None => Ok(Interfaces(texts.to_vec())),
         }
     }
@@ -484,13 +487,13 @@ impl Setting for GossipKey {
 
 impl Setting for PathBuf {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "a folder, from the working directory if relative";
+    const RANGE: &'static str = "a directory, absolute or relative to the working directory";
     const PLACEHOLDER: &'static str = "DIR";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         match single(texts)? {
-            "" => Err("an empty text is no folder".to_owned()),
-            text if text.contains('\0') => Err("a folder has no NUL in its name".to_owned()),
+            "" => Err("the path is empty".to_owned()),
+            text if text.contains('\0') => Err("a path cannot contain NUL".to_owned()),
             text => Ok(PathBuf::from(text)),
         }
     }
@@ -516,14 +519,14 @@ impl Setting for Label {
 
 impl Setting for Vec<HostPort> {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "at most 64 times HOST:PORT, names or addresses";
+    const RANGE: &'static str = "up to 64 HOST:PORT entries, with names or addresses";
     const PLACEHOLDER: &'static str = "HOST:PORT";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         let limit = shoal_membership::limits::SEEDS;
         if texts.len() > limit {
             return Err(format!(
-                "{} addresses, at most {limit} are used",
+                "{} addresses exceed the limit of {limit}",
                 texts.len()
             ));
         }
@@ -544,7 +547,7 @@ impl Setting for Vec<NodeRole> {
         let role = |text: &String| match text.as_str() {
             "master" => Ok(NodeRole::Master),
             "agent" => Ok(NodeRole::Agent),
-            other => Err(format!("'{other}' is no role, expected master or agent")),
+            other => Err(format!("'{other}' is not a role, expected master or agent")),
         };
         texts.iter().map(role).collect()
     }
@@ -594,7 +597,7 @@ impl Seconds {
         match text.parse() {
             Ok(number) if (1..=Seconds::MOST).contains(&number) => Ok(Seconds(number)),
             Ok(_) | Err(_) => Err(format!(
-                "'{text}' is no number of seconds from 1 to {}",
+                "'{text}' is not a number of seconds from 1 to {}",
                 Seconds::MOST
             )),
         }
@@ -619,7 +622,7 @@ pub struct Percent(pub Share);
 impl Percent {
     fn parse(text: &str) -> Result<Percent, String> {
         let share = text.parse().ok().and_then(Share::new);
-        let share = share.ok_or_else(|| format!("'{text}' is no whole number from 1 to 100"));
+        let share = share.ok_or_else(|| format!("'{text}' is not a whole number from 1 to 100"));
         share.map(Percent)
     }
 }
@@ -645,16 +648,18 @@ impl RemovalLimit {
     /// What is wrong with it.
     pub fn parse(text: &str) -> Result<RemovalLimit, String> {
         let (agents, per) = text.split_once('/').ok_or_else(|| {
-            format!("'{text}' is no rate: expected AGENTS/TIME, such as 1/10mins")
+            format!("'{text}' is not a rate: expected AGENTS/TIME, such as 1/10mins")
         })?;
         let agents = agents
             .parse()
             .ok()
             .filter(|agents| *agents > 0)
-            .ok_or_else(|| format!("'{agents}' is no number of agents from 1 on"))?;
+            .ok_or_else(|| format!("'{agents}' is not a positive number of agents"))?;
         let per = shoal_mesos::duration::parse(per)?;
         if per.is_zero() {
-            return Err(format!("'{text}' leaves no time"));
+            return Err(format!(
+                "the duration in '{text}' must be greater than zero"
+            ));
         }
         Ok(RemovalLimit {
             text: text.to_owned(),
@@ -681,7 +686,7 @@ fn switch(text: &str) -> Result<bool, String> {
 fn socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| match parse_host_port(text) {
         Ok(named) => format!(
-            "'{}' is no IP address, and a node listens on an address: expected IP:PORT",
+            "'{}' is not an IP address: expected IP:PORT to listen on",
             named.host
         ),
         Err(why) => why,
@@ -718,7 +723,7 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_refused_by_name() {
         let bad = SocketAddr::read(&texts(&["localhost:5050"])).unwrap_err();
-        assert!(bad.contains("'localhost' is no IP address"), "{bad}");
+        assert!(bad.contains("'localhost' is not an IP address"), "{bad}");
         let bad = SocketAddr::read(&texts(&["127.0.0.1"])).unwrap_err();
         assert!(bad.contains("no port"), "{bad}");
         let bad = SocketAddr::read(&texts(&["127.0.0.1:99999"])).unwrap_err();
@@ -739,7 +744,7 @@ mod tests {
             assert!(Name::read(&texts(&[bad])).is_err(), "{bad}");
         }
         let bad = Name::read(&texts(&["a b"])).unwrap_err();
-        assert!(bad.starts_with("' ' cannot be in a node's name"), "{bad}");
+        assert!(bad.starts_with("a node's name cannot contain ' '"), "{bad}");
         assert!(Vec::<NodeRole>::read(&texts(&["maste"])).is_err());
         assert!(bool::read(&texts(&["yes"])).is_err());
         assert!(bool::read(&texts(&["true", "false"])).is_err());

@@ -18,7 +18,7 @@ impl Setting for NetworkName {
             [name] if !name.is_empty() && name.chars().all(plain) && name != "none" => {
                 Ok(NetworkName(name.clone()))
             }
-            _ => Err("that names no network".to_owned()),
+            _ => Err("expected a network name".to_owned()),
         }
     }
 
@@ -30,12 +30,12 @@ impl Setting for NetworkName {
 impl Setting for Subnet {
     const SHAPE: Shape = Shape::Text;
     const RANGE: &'static str =
-        "the first address and how many bits are the same, 8 to 29: `10.7.0.0/16`";
+        "a subnet in CIDR notation, with a prefix length of 8 to 29: `10.7.0.0/16`";
     const PLACEHOLDER: &'static str = "SUBNET";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         let [text] = texts else {
-            return Err("one subnet is expected".to_owned());
+            return Err("expected one subnet".to_owned());
         };
         let parts = text.split_once('/');
         let parts = parts.and_then(|(first, prefix)| {
@@ -50,7 +50,7 @@ impl Setting for Subnet {
                     false => Err(format!("{text} begins at {subnet}")),
                 }
             }
-            Some(_) | None => Err(format!("'{text}' is no subnet such as 10.7.0.0/16")),
+            Some(_) | None => Err(format!("'{text}' is not a subnet such as 10.7.0.0/16")),
         }
     }
 
@@ -61,18 +61,21 @@ impl Setting for Subnet {
 
 impl Setting for Folders {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "absolute paths with `:` between them";
+    const RANGE: &'static str = "absolute paths separated by `:`";
     const PLACEHOLDER: &'static str = "DIRS";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         let [text] = texts else {
-            return Err("one text is expected".to_owned());
+            return Err("expected one string".to_owned());
         };
         match text
             .split(':')
             .find(|path| !path.starts_with('/') || path.contains('\0'))
         {
-            Some(wrong) => Err(format!("'{}' is no absolute path", wrong.escape_debug())),
+            Some(wrong) => Err(format!(
+                "'{}' is not an absolute path",
+                wrong.escape_debug()
+            )),
             None => Ok(Folders(text.split(':').map(PathBuf::from).collect())),
         }
     }

@@ -211,7 +211,7 @@ impl NodeConfig {
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
         let roles = NodeRoles::of(&settings.roles);
         let data = std::path::absolute(&settings.data).map_err(|error| {
-            let why = format!("data {} is no path: {error}", settings.data.display());
+            let why = format!("invalid data {}: {error}", settings.data.display());
             Failure::new(Exit::Usage, why, "")
         })?;
         let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
@@ -398,8 +398,8 @@ pub fn detect(data: &Path) -> Result<Machine, Failure> {
     Machine::detect(data).map_err(|error| {
         Failure::new(
             Exit::Failed,
-            format!("cannot find out what this machine has: {error}"),
-            "say what to offer by --resources",
+            format!("cannot detect this machine's resources: {error}"),
+            "set them with --resources",
         )
     })
 }
@@ -429,8 +429,8 @@ pub fn host_name() -> Result<Name, Failure> {
     key::node_name(&text).map_err(|error| {
         Failure::new(
             Exit::Usage,
-            format!("the host name is no node name: {error}"),
-            "name the node by --name",
+            format!("the host name is not a valid node name: {error}"),
+            "set a name with --name",
         )
     })
 }

@@ -130,7 +130,7 @@ impl From<Problems> for Failure {
             Err(many) => Failure::new(
                 Exit::Usage,
                 format!(
-                    "{} things are wrong with the configuration\n{}",
+                    "the configuration has {} problems\n{}",
                     many.len(),
                     Problems(many)
                 ),

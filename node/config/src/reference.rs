@@ -9,8 +9,8 @@ use crate::settings::KEYS;
 pub fn page() -> String {
     let mut page = String::from(include_str!("reference.md"));
     page.push_str(
-        "| key | flag | variable | value | default | a running node takes it | what it is |\n\
-         | --- | --- | --- | --- | --- | --- | --- |\n",
+        "| Key | Flag | Variable | Value | Default | A change applies | Description |\n| --- | --- | --- | --- | \
+         --- | --- | --- |\n",
     );
     for key in KEYS {
         let default = match key.default {
@@ -19,7 +19,7 @@ pub fn page() -> String {
         };
         let reload = match key.reload {
             Reload::Live => "at once",
-            Reload::Restart => "at its next start",
+            Reload::Restart => "after a restart",
         };
         let value = match key.shape {
             Shape::Switch => key.range.to_owned(),

@@ -11,20 +11,20 @@ pub struct ResourceNames(pub Vec<Arc<str>>);
 
 impl Setting for ResourceNames {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "at most 16 names of resources";
+    const RANGE: &'static str = "up to 16 resource names";
     const PLACEHOLDER: &'static str = "NAME";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         if texts.len() > limits::RESOURCE_NAMES {
             let (count, limit) = (texts.len(), limits::RESOURCE_NAMES);
-            return Err(format!("{count} names, at most {limit} are used"));
+            return Err(format!("{count} names exceed the limit of {limit}"));
         }
         let is_name = |text: &String| {
             let plain = |c: char| c.is_ascii_graphic() && !":;()".contains(c);
             !text.is_empty() && text.chars().all(plain)
         };
         match texts.iter().find(|text| !is_name(text)) {
-            Some(wrong) => Err(format!("'{}' names no resource", wrong.escape_debug())),
+            Some(wrong) => Err(format!("'{}' is not a resource name", wrong.escape_debug())),
             None => Ok(ResourceNames(
                 texts.iter().map(|text| Arc::from(text.as_str())).collect(),
             )),

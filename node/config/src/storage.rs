@@ -7,7 +7,7 @@ use crate::key::{Setting, Shape};
 
 impl Setting for Size {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "a whole number and B, KB, MB, GB or TB; `0B` for nothing";
+    const RANGE: &'static str = "a whole number and B, KB, MB, GB or TB; `0B` for zero";
     const PLACEHOLDER: &'static str = "SIZE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -21,8 +21,7 @@ impl Setting for Size {
 
 impl Setting for MachineLog {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str =
-        "`journald` or `syslog`, with `:PATH` if its socket is not where it is as a rule";
+    const RANGE: &'static str = "`journald` or `syslog`, with `:PATH` for a non-standard socket";
     const PLACEHOLDER: &'static str = "LOG";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -38,14 +37,14 @@ impl Setting for MachineLog {
 fn single<T>(texts: &[String], read: fn(&str) -> Result<T, String>) -> Result<T, String> {
     match texts {
         [text] => read(text),
-        _ => Err("there must be one value".to_owned()),
+        _ => Err("expected one value".to_owned()),
     }
 }
 
 impl Setting for LogSize {
     const SHAPE: Shape = Shape::Text;
     const RANGE: &'static str =
-        "a whole number and KB, MB, GB or TB, from `4KB` on, or `unlimited`";
+        "a whole number and KB, MB, GB or TB, at least `4KB`, or `unlimited`";
     const PLACEHOLDER: &'static str = "SIZE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -59,7 +58,7 @@ impl Setting for LogSize {
 
 impl Setting for Span {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "a time as Mesos writes it: `90secs`, `12hrs`, `1weeks`";
+    const RANGE: &'static str = "a Mesos duration: `90secs`, `12hrs`, `1weeks`";
     const PLACEHOLDER: &'static str = "TIME";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -73,7 +72,7 @@ impl Setting for Span {
 
 impl Setting for Fraction {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "a part of the whole, 0 to 1";
+    const RANGE: &'static str = "a fraction from 0 to 1";
     const PLACEHOLDER: &'static str = "PART";
 
     fn read(texts: &[String]) -> Result<Self, String> {

@@ -11,7 +11,7 @@ impl Setting for Zone {
 
     fn read(texts: &[String]) -> Result<Self, String> {
         let [text] = texts else {
-            return Err("one domain is expected".to_owned());
+            return Err("expected one domain".to_owned());
         };
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
         let is_label = |label: &str| {
@@ -25,9 +25,7 @@ impl Setting for Zone {
                 let labels = text.split('.').map(str::to_ascii_lowercase);
                 Ok(Zone(labels.collect()))
             }
-            false => {
-                Err("labels of letters, digits and '-' are expected, with dots between".to_owned())
-            }
+            false => Err("expected dot-separated labels of letters, digits and '-'".to_owned()),
         }
     }
 

@@ -27,7 +27,7 @@ pub fn run(form: OutputForm, command: &ConfigCommand) -> Result<ExitCode, Failur
             let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
             for (name, near) in layers::misspelt(variables) {
                 say(format_args!(
-                    "shoal: the variable {name} means nothing; did you mean {near}?"
+                    "shoal: unknown environment variable {name}; did you mean {near}?"
                 ));
             }
             show(form, &shoal_config::load(&flags.node())?)?;
@@ -85,8 +85,8 @@ fn standard_file() -> Result<PathBuf, Failure> {
         true => Ok(file),
         false => Err(Failure::new(
             Exit::Usage,
-            format!("{} is not there", file.display()),
-            "name the file to check",
+            format!("{} does not exist", file.display()),
+            "pass the file to check",
         )),
     }
 }

@@ -64,9 +64,9 @@ fn advice(findings: &[Finding]) -> String {
         .filter(|f| f.status == Status::Wrong)
         .count();
     text.push_str(&match wrong {
-        0 => "\nnothing is wrong\n".to_owned(),
-        1 => "\n1 thing is wrong\n".to_owned(),
-        many => format!("\n{many} things are wrong\n"),
+        0 => "\nno problems found\n".to_owned(),
+        1 => "\n1 problem found\n".to_owned(),
+        many => format!("\n{many} problems found\n"),
     });
     text
 }

@@ -27,7 +27,11 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     let log = log::start(&loaded.settings.log_level, format);
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for (name, near) in layers::misspelt(variables) {
-        tracing::warn!(name, near, "this variable means nothing, a near one does");
+        tracing::warn!(
+            name,
+            near,
+            "unknown environment variable, similar to a known one"
+        );
     }
     let root = warnings::root_by_default(&loaded, rustix::process::getuid().is_root());
     for warning in warnings::advertised_loopback(&loaded)

@@ -27,7 +27,7 @@ pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
             findings.push(note(
                 "cgroups",
                 "none are mounted",
-                "mount cgroup2 at /sys/fs/cgroup: without it nothing can hold a task to its limits",
+                "mount cgroup2 at /sys/fs/cgroup: without it, task limits cannot be enforced",
             ));
             return;
         }
@@ -49,7 +49,7 @@ pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
         .collect();
     let disks = Sharing::ALL.map(|way| way.disks(&mounts, Path::new(DISKS)));
     let what = format!(
-        "{version}; writable: {}; not: {}; disks shared by weight: {}",
+        "{version}; writable: {}; not writable: {}; disks with weights: {}",
         list(&writable),
         list(&closed),
         list(&disks.concat())
@@ -60,7 +60,7 @@ pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
             "cgroups",
             what,
             format!(
-                "an agent holds its tasks to their limits by {}: run it as root",
+                "run the agent as root: it needs {} to enforce task limits",
                 missing.join(", ")
             ),
         ),

@@ -81,15 +81,15 @@ fn unanswered(client: &Client, running: Option<Running>, failures: Vec<Failure>)
         Some(_) => wrong(
             "api",
             format!(
-                "the node runs and its API does not answer: {}",
+                "the node is running, but its API does not respond: {}",
                 why.join("; ")
             ),
-            "its log says what it waits for; restart it if it says nothing",
+            "its log shows what it is waiting for; restart it if the log shows nothing",
         ),
         None => note(
             "cluster",
-            "no master was reached: names, clocks and quorum were not looked at",
-            "name one by --addr HOST:PORT",
+            "no master was reached: names, clocks and quorum were not checked",
+            "pass a master's address with --addr HOST:PORT",
         ),
     }
 }
@@ -154,10 +154,10 @@ fn names(
     findings.push(match refused.or(twin.map(|twin| twin.id.as_str())) {
         Some(twin) => wrong(
             "name",
-            format!("another living node, {twin}, has the name {name}"),
-            "choose another by --name",
+            format!("another live node, {twin}, has the name {name}"),
+            "choose a different --name",
         ),
-        None => ok("name", format!("{name} is this node's alone")),
+        None => ok("name", format!("{name} is unique")),
     });
 }
 
@@ -177,10 +177,10 @@ fn gossip(
         findings.push(wrong(
             "gossip",
             format!(
-                "this node sees no other, and none of {} answers",
+                "this node sees no other member, and none of {} responds",
                 some(&seeds)
             ),
-            "do nodes gossip there, with the same cluster label, and does UDP pass both ways?",
+            "check that nodes with the same cluster label gossip there, and that UDP is open in both directions",
         ));
         return;
     }
@@ -191,7 +191,7 @@ fn gossip(
         false => note(
             "gossip",
             format!("{alive} members are alive, failed: {}", some(&gone)),
-            "start those again; nobody has to act if they are gone for good",
+            "restart them; no action is needed if they are permanently gone",
         ),
     });
 }
@@ -223,16 +223,19 @@ fn streams(id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
         told.collect()
     });
     findings.push(match mute.is_empty() {
-        true => ok("gossip tcp", format!("{} members are reached", asked.len())),
+        true => ok(
+            "gossip tcp",
+            format!("{} members are reachable", asked.len()),
+        ),
         false => wrong(
             "gossip tcp",
             format!(
-                "{} of {} members are not reached: {}",
+                "{} of {} members are unreachable: {}",
                 mute.len(),
                 asked.len(),
                 some(&mute)
             ),
-            "let TCP pass to their gossip ports, too: what is too much for datagrams goes there",
+            "also open their gossip ports for TCP, which carries messages too large for UDP",
         ),
     });
 }
@@ -274,13 +277,13 @@ fn quorum(
         findings.push(match masters.is_empty() {
             true => wrong(
                 "quorum",
-                "no living member is a master",
+                "no live member is a master",
                 "start the masters, or join them",
             ),
             false => wrong(
                 "quorum",
-                format!("none of {} masters leads: {}", masters.len(), some(&why)),
-                "most voters must live and reach each other at their peer ports",
+                format!("none of {} masters is the leader: {}", masters.len(), some(&why)),
+                "a majority of the voters must be running and able to reach each other's peer ports",
             ),
         });
         return;
@@ -293,7 +296,7 @@ fn quorum(
     for voter in voters {
         count += 1;
         if voter["status"] != "alive" {
-            away.push(voter["name"].as_str().unwrap_or("a nameless one"));
+            away.push(voter["name"].as_str().unwrap_or("an unnamed master"));
         }
     }
     let leads = leader["name"].as_str().unwrap_or_default();
@@ -305,10 +308,10 @@ fn quorum(
         false => wrong(
             "quorum",
             format!(
-                "{leads} leads, of {count} voters these are away: {}",
+                "{leads} leads; of {count} voters, these are absent: {}",
                 some(&away)
             ),
-            "start them again, or take one that is gone for good out by `shoal quorum remove`",
+            "restart them, or remove a permanently lost one with `shoal quorum remove`",
         ),
     });
 }
@@ -319,9 +322,9 @@ fn stranger(own: Option<ClusterId>, quorum: &Value) -> Option<Finding> {
     (own != theirs).then(|| {
         wrong(
             "cluster",
-            format!("this node's data are of cluster {own}, and the masters here are of cluster {theirs}"),
-            "let it --join members of its own cluster; or stop it and move the data away, and it comes as a new \
-             node, without the tasks that it had",
+            format!("this node's data belongs to cluster {own}, but these masters belong to cluster {theirs}"),
+            "set --join to members of its own cluster; or stop it and move its data away, so that it starts as a \
+             new node without its tasks",
         )
     })
 }
@@ -354,7 +357,7 @@ fn clocks(client: &Client, id: Option<&str>, members: &[Member], findings: &mut 
     let worst = told.iter().map(|(_, offset)| offset.seconds.abs());
     let worst = worst.fold(0.0, f64::max);
     findings.push(match (told.len(), off.is_empty()) {
-        (0, _) => note("clock", "no other member told its time", ""),
+        (0, _) => note("clock", "no other member reported its time", ""),
         (count, true) => ok("clock", format!("within {worst:.3} s of {count} members")),
         (count, false) if off.len() * 2 > count => wrong(
             "clock",
@@ -363,12 +366,12 @@ fn clocks(client: &Client, id: Option<&str>, members: &[Member], findings: &mut 
                 off.len(),
                 some(&off)
             ),
-            "most differ, so it is this clock: let chrony or systemd-timesyncd keep it",
+            "this clock differs from most: synchronize it with chrony or systemd-timesyncd",
         ),
         (_, false) => note(
             "clock",
             format!("agrees with most, but {}", some(&off)),
-            "let chrony or systemd-timesyncd keep those clocks",
+            "synchronize those clocks with chrony or systemd-timesyncd",
         ),
     });
 }

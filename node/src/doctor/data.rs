@@ -27,8 +27,8 @@ pub fn look(folder: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
     if !about.is_dir() {
         findings.push(wrong(
             "data",
-            format!("{shown} is no folder"),
-            "choose another one by --data",
+            format!("{shown} is not a directory"),
+            "choose a different --data",
         ));
         return None;
     }
@@ -43,7 +43,7 @@ pub fn look(folder: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
             );
             findings.push(ok("data", what));
         }
-        Ok(None) => findings.push(ok("data", format!("{shown} is of no node yet"))),
+        Ok(None) => findings.push(ok("data", format!("{shown} has no node identity yet"))),
         Err(error) => findings.push(wrong("data", error.to_string(), "")),
     }
     let running = holder(folder).map(|pid| Running { pid });
@@ -83,7 +83,7 @@ fn missing(folder: &Path) -> Finding {
         Ok(()) => note(
             "data",
             format!(
-                "{} is not there; the first start makes it",
+                "{} does not exist; the first start creates it",
                 folder.display()
             ),
             "",
@@ -91,11 +91,11 @@ fn missing(folder: &Path) -> Finding {
         Err(error) => wrong(
             "data",
             format!(
-                "{} is not there, and this user cannot make it in {}: {error}",
+                "{} does not exist, and this user cannot create it in {}: {error}",
                 folder.display(),
                 above.display()
             ),
-            "make the folder and give it to the user of the node",
+            "create the directory, owned by the node's user",
         ),
     }
 }
@@ -123,8 +123,8 @@ fn owner(
     } else if mode & 0o002 != 0 {
         findings.push(wrong(
             "data owner",
-            format!("everybody may write to {shown} (mode {mode:04o})"),
-            format!("chmod o-w {shown}: who writes there owns the node"),
+            format!("{shown} is world-writable (mode {mode:04o})"),
+            format!("chmod o-w {shown}: write access gives control of the node"),
         ));
     } else {
         findings.push(ok("data owner", format!("user {owner}, mode {mode:04o}")));
@@ -157,8 +157,8 @@ fn closed(folder: &Path, user: u32) -> Option<Finding> {
         wrong(
             "data folders",
             format!("the node cannot write to {}", some(&refused)),
-            "mount the disk for writing, and take off what protects the folders (`lsattr -d` shows it); an \
-             agent takes no new task before",
+            "mount the disk read-write, and clear protective attributes (`lsattr -d` shows them); until then an \
+             agent accepts no new tasks",
         )
     })
 }

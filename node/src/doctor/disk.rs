@@ -17,7 +17,7 @@ const ROUNDS: usize = 16;
 /// What is written each time.
 const PIECE: [u8; 4096] = [0; 4096];
 /// What to do about a full disk.
-const FULL: &str = "make room: a node on a full disk takes no new work";
+const FULL: &str = "free disk space: a node on a full disk takes no new work";
 /// Share of room or of files, in percent, below which a disk counts as full.
 const SHARE: u64 = 5;
 
@@ -39,7 +39,7 @@ fn room(folder: &Path) -> Vec<Finding> {
         return vec![wrong(
             "disk space",
             format!("the file system of {} is read-only", folder.display()),
-            "mount it for writing, or choose another folder by --data",
+            "mount it read-write, or choose a different --data",
         )];
     }
     let free = about.f_bavail.saturating_mul(about.f_frsize);
@@ -54,11 +54,8 @@ fn room(folder: &Path) -> Vec<Finding> {
     if about.f_files > 0 && about.f_favail / SHARE < about.f_files / 100 {
         found.push(wrong(
             "disk files",
-            format!(
-                "{} of {} files can still be made",
-                about.f_favail, about.f_files
-            ),
-            "remove files: the disk takes no new ones soon",
+            format!("{} of {} inodes are free", about.f_favail, about.f_files),
+            "remove files: the disk is running out of inodes",
         ));
     }
     found
@@ -69,23 +66,23 @@ fn kind(folder: &Path) -> Finding {
     let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let folder = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
     let Some((place, kind)) = mount_of(&table, &folder) else {
-        return note("disk kind", "the kernel does not tell", "");
+        return note("disk kind", "unknown file system type", "");
     };
     let what = format!("{kind} at {}", place.display());
     match kind.as_str() {
         "tmpfs" | "ramfs" => wrong(
             "disk kind",
             format!("{what} is lost when the machine restarts"),
-            "keep the data on a disk: choose another folder by --data",
+            "choose a --data directory on a persistent disk",
         ),
         "nfs" | "nfs4" | "cifs" | "smb3" | "9p" | "ceph" | "fuse.sshfs" => note(
             "disk kind",
-            format!("{what} is another machine's disk"),
-            "a master's log belongs on a disk of its own machine: every commit waits for it",
+            format!("{what} is a network file system"),
+            "put a master's log on a local disk: every commit waits for it",
         ),
         "overlay" => note(
             "disk kind",
-            format!("{what} is the layer of a container, lost with it"),
+            format!("{what} is a container's writable layer, which is lost with the container"),
             "mount a volume for the data",
         ),
         _ => ok("disk kind", what),
@@ -114,7 +111,7 @@ fn sync(folder: &Path) -> Finding {
     let (middle, worst) = (times[ROUNDS / 2], times[ROUNDS - 1]);
     let millis = |time: Duration| time.as_secs_f64() * 1000.0;
     let what = format!(
-        "{:.2} ms in the middle, {:.2} ms at worst, of {ROUNDS}",
+        "median {:.2} ms, maximum {:.2} ms, in {ROUNDS} syncs",
         millis(middle),
         millis(worst)
     );
@@ -144,7 +141,7 @@ fn unmeasured(folder: &Path, error: &io::Error) -> Finding {
     }
     let refused = error.kind() == io::ErrorKind::PermissionDenied;
     let remedy = match refused && !rustix::process::geteuid().is_root() {
-        true => "run it as the user of the node",
+        true => "run `shoal doctor` as the node's user",
         false => "",
     };
     note("disk sync", why, remedy)
@@ -188,7 +185,7 @@ mod tests {
         for full in [Errno::NOSPC, Errno::DQUOT] {
             let finding = told(full);
             assert_eq!(finding.status, Status::Wrong, "{finding:?}");
-            assert!(finding.remedy.contains("make room"), "{finding:?}");
+            assert!(finding.remedy.contains("free disk space"), "{finding:?}");
         }
         assert_eq!(told(Errno::OPNOTSUPP).remedy, "");
         let root = rustix::process::geteuid().is_root();

@@ -95,8 +95,8 @@ fn feature(check: &str, there: bool, option: &str) -> Finding {
         true => ok(check, "there"),
         false => note(
             check,
-            "not there",
-            format!("isolation of tasks will want a kernel with {option}"),
+            "not available",
+            format!("task isolation needs a kernel with {option}"),
         ),
     }
 }
@@ -118,15 +118,15 @@ fn namespaces() -> Finding {
         (false, _) => note(
             "kernel namespaces",
             format!("missing: {}", missing.join(", ")),
-            "isolation of tasks will want them",
+            "task isolation needs them",
         ),
         (true, Some((file, _))) => note(
             "kernel namespaces",
             format!(
-                "{}; user namespaces are switched off by {file}",
+                "{}; user namespaces are disabled by {file}",
                 NAMESPACES.join(", ")
             ),
-            "an agent that is not root will want them",
+            "an agent that is not root needs them for isolation",
         ),
         (true, None) => ok("kernel namespaces", NAMESPACES.join(", ")),
     }
@@ -147,7 +147,7 @@ fn landlock() -> Finding {
     match symbols.windows(wanted.len()).any(|window| window == wanted) {
         true => ok(
             "kernel landlock",
-            "built in; whether it is active is not told",
+            "built in; cannot determine whether it is active",
         ),
         false => feature(
             "kernel landlock",

@@ -25,17 +25,17 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
         (Policy::Required, Some(ring)) => {
             let count = ring.keys().len();
             let primary = ring.primary().id();
-            ok(CHECK, format!("{count} keys, seals with {primary}"))
+            ok(CHECK, format!("{count} keys, primary key {primary}"))
         }
         (Policy::Incoming | Policy::Outgoing, _) => note(
             CHECK,
-            format!("gossip_encryption is {mode}: strangers are heard, too"),
-            "take the next step once every node has taken this one",
+            format!("gossip_encryption is {mode}: unencrypted gossip is still accepted"),
+            "move to the next step when every node is on this one",
         ),
         (Policy::Off | Policy::Required, _) => note(
             CHECK,
-            "gossip is not encrypted: whoever reaches its port is a member",
-            "give every node a key and take the steps of gossip_encryption",
+            "gossip is not encrypted: any host that reaches its port can join",
+            "give every node a key, then step gossip_encryption up to `required`",
         ),
     });
     let kept = config.data.join(FILE);

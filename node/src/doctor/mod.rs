@@ -138,7 +138,7 @@ fn configuration(
     for (name, near) in layers::misspelt(variables) {
         findings.push(wrong(
             "configuration",
-            format!("the variable {name} means nothing"),
+            format!("unknown environment variable {name}"),
             format!("did you mean {near}?"),
         ));
     }
@@ -174,8 +174,8 @@ fn configuration(
             }
             findings.push(note(
                 "configuration",
-                "data, disk, ports and cluster were not looked at",
-                "make the configuration valid first",
+                "data, disk, ports and cluster were not checked",
+                "fix the configuration first",
             ));
             None
         }

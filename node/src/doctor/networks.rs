@@ -12,7 +12,7 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
     }
     let missing = network::missing();
     findings.push(match missing.is_empty() {
-        true => ok("networks of tasks", "ip and nft are there"),
+        true => ok("networks of tasks", "ip and nft are installed"),
         false => {
             let packages: Vec<&str> = missing.iter().map(|(_, package)| *package).collect();
             let programs: Vec<&str> = missing.iter().map(|(program, _)| *program).collect();
@@ -20,7 +20,7 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
                 "networks of tasks",
                 format!("missing: {}", programs.join(", ")),
                 format!(
-                    "tasks that ask for a network of their own are refused: install {}",
+                    "tasks that request a container network are refused: install {}",
                     packages.join(" and ")
                 ),
             )
@@ -33,7 +33,7 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
     if told.configs.is_some() && !absent.is_empty() {
         findings.push(note(
             "networks of plugins",
-            format!("no such folder: {}", absent.join(", ")),
+            format!("no such directory: {}", absent.join(", ")),
             "see network_cni_config_dir and network_cni_plugins_dir",
         ));
     }

@@ -59,7 +59,7 @@ pub fn look(
         if let Err(error) = resolve(seed) {
             findings.push(wrong(
                 "join",
-                format!("{seed} has no address: {error}"),
+                format!("cannot resolve {seed}: {error}"),
                 "correct the name, or the machine's resolver",
             ));
         }
@@ -88,7 +88,9 @@ fn held(
         Some((advertise, Err(error))) => wrong(
             check,
             format!("{address} is held by the node, but {advertise} does not answer: {error}"),
-            format!("others use that address: correct advertise_{key}, or open the way to it"),
+            format!(
+                "other nodes use that address: correct advertise_{key}, or open it in the firewall"
+            ),
         ),
         Some((advertise, Ok(()))) => ok(check, format!("{address}, reached as {advertise}")),
         None => ok(check, format!("{address}, held by the node")),
@@ -117,8 +119,8 @@ fn free(
     if let Err(error) = try_bind(address, protocol) {
         let (found, remedy) = match error.kind() {
             io::ErrorKind::AddrInUse => (
-                format!("{address} is taken{}", taker(protocol, address)),
-                format!("end that process, or choose another port by {key}"),
+                format!("{address} is in use{}", taker(protocol, address)),
+                format!("stop that process, or set a different port in {key}"),
             ),
             io::ErrorKind::AddrNotAvailable => (
                 format!(
@@ -129,7 +131,7 @@ fn free(
             ),
             io::ErrorKind::PermissionDenied => (
                 format!("this user may not listen on {address}"),
-                format!("choose a port from 1024 on by {key}"),
+                format!("set a port of 1024 or higher in {key}"),
             ),
             _ => (
                 format!("cannot listen on {address}: {error}"),
@@ -141,7 +143,7 @@ fn free(
     match advertise.map(|advertise| (advertise, resolve(advertise))) {
         Some((advertise, Err(error))) => wrong(
             check,
-            format!("others are told {advertise}, which has no address: {error}"),
+            format!("cannot resolve the advertised address {advertise}: {error}"),
             format!("correct advertise_{key}, or the machine's resolver"),
         ),
         Some((_, Ok(_))) | None => ok(check, format!("{address} is free")),

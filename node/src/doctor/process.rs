@@ -35,7 +35,7 @@ pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
         Some(processes) if processes < DOCTOR_PROCESSES => note(
             "limit processes",
             what,
-            "raise it on an agent, whose tasks count too: LimitNPROC= in a unit, or ulimit -u",
+            "raise it on an agent, where tasks also count: LimitNPROC= in a unit, or ulimit -u",
         ),
         Some(_) | None => ok("limit processes", what),
     });

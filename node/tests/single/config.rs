@@ -21,20 +21,20 @@ fn what_is_wrong_is_told_before_anything_is_opened() {
         ),
         (
             "advertise_gossip = \"0.0.0.0:7946\"\n",
-            &["shoal.toml:7:1", "others cannot reach"],
+            &["shoal.toml:7:1", "other nodes cannot reach"],
         ),
         (
             "bootstrap_expect = 3\n",
             &["shoal.toml:7:1", "for masters only", "roles"],
         ),
-        ("roles = [\"master\"\n", &["shoal.toml:", "no TOML"]),
+        ("roles = [\"master\"\n", &["shoal.toml:", "invalid TOML"]),
         (
             "acls = \"/no/such/file\"\n",
             &["acls: cannot read", "/no/such/file"],
         ),
         (
             "log_level = \"loud\"\nbootstrap_expect = 2\n",
-            &["2 things", ":7:1: log_level", ":8:1: bootstrap_expect"],
+            &["2 problems", ":7:1: log_level", ":8:1: bootstrap_expect"],
         ),
     ] {
         let place = Place::new("n", more);
@@ -240,7 +240,7 @@ fn a_name_that_a_living_node_has_is_refused() {
     assert_eq!(second.ended().code(), Some(1));
     let last = second.seen.join("\n");
     assert!(
-        last.contains("has the name twin") && last.contains("choose another by --name"),
+        last.contains("has the name twin") && last.contains("choose a different --name"),
         "{last}"
     );
     assert!(first.lives());

@@ -67,7 +67,7 @@ fn a_second_node_of_a_name_is_refused() {
     assert!(!process.ended().success());
     let answered = |line: &String| !line.contains("none of those to join answers");
     assert!(process.seen.iter().all(answered), "{:#?}", process.seen);
-    for words in ["has the name one", "choose another by --name"] {
+    for words in ["has the name one", "choose a different --name"] {
         let told = process.seen.iter().any(|line| line.contains(words));
         assert!(told, "{words}: {:#?}", process.seen);
     }

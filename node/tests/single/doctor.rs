@@ -134,7 +134,7 @@ fn a_node_that_is_well_is_called_so() {
     let (well, found) = examine(&place, &[]);
     node.signal(Signal::CONT);
     assert!(!well);
-    is(&found, "api", "wrong", &["does not answer"]);
+    is(&found, "api", "wrong", &["does not respond"]);
     node.end();
 }
 
@@ -149,11 +149,11 @@ fn what_would_keep_a_node_from_starting_is_told() {
         &found,
         "port gossip",
         "wrong",
-        &["is taken by", &me, "another port by gossip"],
+        &["is in use by", &me, "a different port in gossip"],
     );
     is(&found, "port peer", "wrong", &["no interface", "192.0.2.1"]);
     is(&found, "port http", "ok", &["is free"]);
-    is(&found, "data", "note", &["the first start makes it"]);
+    is(&found, "data", "note", &["the first start creates it"]);
     is(&found, "cluster", "note", &["--addr"]);
     assert!(!place.data().exists(), "it makes nothing");
     is(&found, "port gossip tcp", "ok", &["is free"]);
@@ -161,7 +161,7 @@ fn what_would_keep_a_node_from_starting_is_told() {
     let taken = TcpListener::bind((place.ip, 7946)).expect("nobody has this address");
     let (_, found) = examine(&place, &[]);
     is(&found, "port gossip", "ok", &["is free"]);
-    is(&found, "port gossip tcp", "wrong", &["is taken by", &me]);
+    is(&found, "port gossip tcp", "wrong", &["is in use by", &me]);
     drop(taken);
 
     let (well, found) = examine(&place, &["--roles", "nonsense"]);
@@ -211,7 +211,7 @@ fn a_seed_that_is_not_there_is_told() {
         "wrong",
         &["sees no other", "127.0.0.1:1", "UDP"],
     );
-    is(&found, "quorum", "wrong", &["no living member is a master"]);
+    is(&found, "quorum", "wrong", &["no live member is a master"]);
     node.end();
 }
 

@@ -182,9 +182,9 @@ fn come_back(one: &Member, two: &Member, process: &mut crate::process::Node) {
     *process = two.place.start();
     process.until(&["left for good"]);
     process.until(&["node started"]);
-    two.refused(&["join", "127.0.0.1:1"], "nobody to join through answers");
+    two.refused(&["join", "127.0.0.1:1"], "no join address responded");
     let said = two.shoal(&["join", &one.gossip(), "127.0.0.1:1"]);
-    assert!(said.contains("1 of 2 answer"), "{said}");
+    assert!(said.contains("1 of 2 responded"), "{said}");
     one.sees("two", "alive");
     process.signal(Signal::KILL);
     process.ended();

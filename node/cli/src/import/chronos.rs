@@ -42,7 +42,7 @@ pub fn import(client: &Client, form: OutputForm, flags: &ChronosFlags) -> Result
         };
         let (later, ready): (Vec<Value>, Vec<Value>) = open.into_iter().partition(waits);
         if ready.is_empty() {
-            let why = "it waits for a job that waits for it";
+            let why = "it is part of a dependency cycle";
             let later = later.iter();
             done.extend(later.map(|job| row(job, "refused", vec![why.to_owned()])));
             break;
@@ -76,7 +76,7 @@ fn read(from: &str) -> Result<Vec<Value>, Failure> {
     match jobs.iter().all(|job| job.get("name").is_some()) && !jobs.is_empty() {
         true => Ok(jobs),
         false => {
-            let why = format!("{from}: there are no jobs in it, as Chronos lists them");
+            let why = format!("{from}: found no list of Chronos jobs");
             Err(Failure::new(Exit::Usage, why, ""))
         }
     }
@@ -102,7 +102,7 @@ fn take(client: &Client, flags: &ChronosFlags, job: &Value) -> Result<Value, Fai
         Err(failure) => return Err(failure),
     };
     if is_there && !flags.replace {
-        return refused("there is a job of that name: --replace writes over it".to_owned());
+        return refused("a job with this name exists: pass --replace to overwrite it".to_owned());
     }
     if !flags.dry_run
         && let Err(failure) = client.post(path, &Value::Object(given.clone()))
@@ -132,7 +132,7 @@ fn adapt(job: &mut Map<String, Value>) -> Vec<String> {
         let before = rules.len();
         rules.retain(known);
         if rules.len() < before {
-            notes.push("constraints that Chronos ignores are left out".to_owned());
+            notes.push("constraints that Chronos ignores are omitted".to_owned());
         }
     }
     let command = job

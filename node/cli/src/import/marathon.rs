@@ -49,8 +49,8 @@ pub fn import(client: &Client, form: OutputForm, flags: &MarathonFlags) -> Resul
     let mut found = Found::default();
     gather("", &source(&flags.source, &[GROUPS])?, &mut found);
     if found.services.is_empty() {
-        let why = format!("{}: there is no app in it", flags.source);
-        let hint = "what Marathon answers at /v2/groups is expected";
+        let why = format!("{}: found no apps", flags.source);
+        let hint = "expected the response of Marathon's /v2/groups";
         return Err(Failure::new(Exit::Usage, why, hint));
     }
     let there = client.get("/v2/apps")?;
@@ -60,7 +60,7 @@ pub fn import(client: &Client, form: OutputForm, flags: &MarathonFlags) -> Resul
     let (mut done, mut taken) = (Vec::new(), Vec::new());
     for (id, app) in found.services {
         if there.contains(&id) && !flags.replace {
-            let why = "there is a service of that name: --replace writes over it";
+            let why = "a service with this name exists: pass --replace to overwrite it";
             done.push(row(&id, "refused", vec![why.to_owned()]));
             continue;
         }
@@ -172,10 +172,10 @@ fn adapted(id: &str, app: Map<String, Value>) -> Result<(Map<String, Value>, Vec
 fn adapt(app: &mut Map<String, Value>) -> Vec<String> {
     let mut notes = Vec::new();
     let left_out = [
-        ("check", "its check, which only informs, is left out"),
+        ("check", "its informational check is omitted"),
         (
             "residency",
-            "residency is left out: who has persistent volumes waits for them",
+            "residency is omitted: an instance with persistent volumes always waits for them",
         ),
     ];
     for (key, note) in left_out {
@@ -196,7 +196,7 @@ fn adapt_roles(place: &mut Map<String, Value>) -> Option<String> {
         return None;
     }
     place.remove("acceptedResourceRoles");
-    Some("it uses only what is reserved for nobody".to_owned())
+    Some("it uses only unreserved resources".to_owned())
 }
 
 /// The same of a pod.
@@ -219,7 +219,7 @@ fn adapt_pod(pod: &mut Map<String, Value>) -> Vec<String> {
         if shared.contains(&name) && mount["readOnly"] == true {
             mount["readOnly"] = json!(false);
             notes.push(format!(
-                "all containers may write to '{name}', which they share"
+                "all containers may write to the shared volume '{name}'"
             ));
         }
     }

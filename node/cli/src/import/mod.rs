@@ -63,7 +63,7 @@ fn unanswered(source: &str, failure: Failure) -> Failure {
     let Some(why) = failure.error.strip_prefix(UNREACHABLE) else {
         return failure;
     };
-    let hint = "name a scheduler that runs as http://HOST:PORT, or a file with what it answered";
+    let hint = "pass the URL of a running scheduler, http://HOST:PORT, or a file with its response";
     Failure::new(Exit::Failed, format!("{source} does not answer{why}"), hint)
 }
 
@@ -92,8 +92,8 @@ pub fn report(form: OutputForm, list: &str, name: Column, pieces: &[Value]) -> R
     match refused.count() {
         0 => Ok(()),
         some => {
-            let why = format!("{some} of {} {list} were not taken over", pieces.len());
-            let hint = "the report says why, one by one";
+            let why = format!("{some} of {} {list} were not imported", pieces.len());
+            let hint = "the report gives the reason for each";
             Err(Failure::new(Exit::Failed, why, hint))
         }
     }

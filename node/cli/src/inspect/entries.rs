@@ -90,11 +90,7 @@ impl Wanted {
         }
         match &self.range {
             Some(range) if self.found.is_empty() => {
-                format!(
-                    "no entry from {} to {} is there\n",
-                    range.start(),
-                    range.end()
-                )
+                format!("no entries from {} to {}\n", range.start(), range.end())
             }
             Some(_) | None => text,
         }

@@ -52,7 +52,7 @@ impl Seen {
         let (state, offset) = match &ending {
             Ok(Ending::Whole(end)) => ("whole".to_owned(), Some(*end)),
             Ok(Ending::Torn(end)) => (
-                "its end was never durable, or is being written".to_owned(),
+                "its tail was never synced, or is being written".to_owned(),
                 Some(*end),
             ),
             Ok(Ending::Damaged { offset, why }) => (format!("DAMAGED: {why}"), Some(*offset)),
@@ -185,7 +185,7 @@ impl Chunks {
             }
             Ok(ChunkSeen::Trailer(hash)) => self.hash = Some(hash.to_string()),
             Err(_) => {
-                let why = "a chunk of the ledger is none that this version reads";
+                let why = "this version cannot read a chunk of the ledger";
                 self.wrong.get_or_insert((offset, why));
             }
         }

@@ -41,9 +41,8 @@ pub fn run(form: OutputForm, flags: &InspectFlags) -> Result<(), Failure> {
         Kind::Foreign => {
             return Err(Failure::new(
                 Exit::Failed,
-                format!("{} is nothing of Shoal's", path.display()),
-                "name a data directory, the folder `master` in one, a log segment, a snapshot or a \
-                 backup",
+                format!("{} is not a Shoal file or directory", path.display()),
+                "pass a data directory, its `master` directory, a log segment, a snapshot or a backup",
             ));
         }
     }

@@ -95,27 +95,27 @@ fn join(client: &Client, form: OutputForm, flags: &JoinFlags) -> Result<(), Fail
     let silent: Vec<&str> = silent.filter_map(Value::as_str).collect();
     let silent = silent.join(", ");
     let contacted = text_at(&document, "/contacted");
-    let mut line = format!("{contacted} of {} answer\n", flags.addresses.len());
+    let mut line = format!("{contacted} of {} responded\n", flags.addresses.len());
     if !silent.is_empty() {
-        line += &format!("no answer from {silent}, which is asked again from time to time\n");
+        line += &format!("no response from {silent}; the node keeps retrying\n");
     }
     confirm(form, &document, &line)?;
     if contacted == "0" {
         return Err(Failure::new(
             Exit::Failed,
-            format!("nobody to join through answers: {silent}"),
-            "do they run, can their gossip port be reached by UDP or TCP, and are `cluster` and the \
-             gossip key the same there?",
+            format!("no join address responded: {silent}"),
+            "check that those nodes are running, that their gossip port is open for UDP or TCP, and that they \
+             have the same `cluster` and gossip key",
         ));
     }
     if document["name_taken_by"].is_string() {
         return Err(Failure::new(
             Exit::Failed,
             format!(
-                "another living node, {}, has the name of this one",
+                "another live node, {}, has this node's name",
                 text_at(&document, "/name_taken_by")
             ),
-            "start it with another --name",
+            "restart this node with a different --name",
         ));
     }
     Ok(())
@@ -124,7 +124,11 @@ fn join(client: &Client, form: OutputForm, flags: &JoinFlags) -> Result<(), Fail
 /// `shoal leave`.
 fn leave(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let document = client.post("/shoal/v1/members/leave", &json!({}))?;
-    confirm(form, &document, "the node leaves and ends\n")
+    confirm(
+        form,
+        &document,
+        "the node is leaving the cluster and shutting down\n",
+    )
 }
 
 /// `shoal force-leave`.
@@ -132,8 +136,8 @@ fn force_leave(client: &Client, form: OutputForm, flags: &ForceLeaveFlags) -> Re
     let body = json!({ "member": flags.member, "prune": flags.prune });
     let document = client.post("/shoal/v1/members/remove", &body)?;
     let how = match flags.prune {
-        true => "is forgotten",
-        false => "counts as left",
+        true => "is removed from the list",
+        false => "is marked as left",
     };
     confirm(
         form,
@@ -178,7 +182,7 @@ fn event(client: &Client, form: OutputForm, flags: &EventFlags) -> Result<(), Fa
     confirm(
         form,
         &document,
-        &format!("told all members {}\n", printable(&flags.name)),
+        &format!("broadcast event {}\n", printable(&flags.name)),
     )
 }
 
@@ -189,7 +193,7 @@ fn query(client: &Client, form: OutputForm, flags: &QueryFlags) -> Result<(), Fa
         .collect();
     if tags.len() < flags.tag.len() {
         let why = "--tag names the same tag twice";
-        let hint = "one pattern may say both: --tag 'zone=b|c'";
+        let hint = "combine the values in one pattern: --tag 'zone=b|c'";
         return Err(Failure::new(Exit::Usage, why, hint));
     }
     let mut body = json!({
@@ -220,7 +224,7 @@ fn query(client: &Client, form: OutputForm, flags: &QueryFlags) -> Result<(), Fa
     let text: String = lines.collect();
     let acks = document["acks"].as_array().map_or(0, Vec::len);
     print_text(&format!(
-        "{text}{} answers, {acks} of {} members heard of it\n",
+        "{text}{} responses, {acks} of {} members acknowledged\n",
         answers.len(),
         text_at(&document, "/asked")
     ))
@@ -246,7 +250,7 @@ fn reachability(client: &Client, form: OutputForm, flags: &WaitFlags) -> Result<
         .collect();
     let acks = document["acks"].as_array().map_or(0, Vec::len);
     let line = format!(
-        "{acks} of {} members answer\n",
+        "{acks} of {} members responded\n",
         text_at(&document, "/asked")
     );
     confirm(form, &document, &line)?;
@@ -254,9 +258,8 @@ fn reachability(client: &Client, form: OutputForm, flags: &WaitFlags) -> Result<
         true => Ok(()),
         false => Err(Failure::new(
             Exit::Failed,
-            format!("no sign of life came from {}", some_of(&names)),
-            "they may be down, or datagrams between them and this node are lost; \
-             try again with a longer --timeout",
+            format!("no response from {}", some_of(&names)),
+            "they may be down, or the network may be losing packets; try again with a longer --timeout",
         )),
     }
 }
@@ -267,7 +270,7 @@ pub(super) fn some_of(names: &[String]) -> String {
     let first = first.join(", ");
     match rest.len() {
         0 => first,
-        more => format!("{first} and {more} more, which `-o json` names"),
+        more => format!("{first} and {more} more, listed by `-o json`"),
     }
 }
 

@@ -20,7 +20,7 @@ pub fn monitor(client: &Client, form: OutputForm, flags: &MonitorFlags) -> Resul
             Ok(Some(sent)) => sent,
             Ok(None) => return Ok(()),
             Err(error) => {
-                let error = format!("the stream broke off: {error}");
+                let error = format!("the stream was interrupted: {error}");
                 let hint = "`shoal monitor --addr HOST:PORT` follows another node";
                 return Err(Failure::new(Exit::Failed, error, hint));
             }

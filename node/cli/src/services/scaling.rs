@@ -47,7 +47,7 @@ pub fn tell(scaling: &Value) -> String {
     if !scaling.is_object() {
         return String::new();
     }
-    let mut text = format!("it scales itself, from {} to {}\n", at("/min"), at("/max"));
+    let mut text = format!("autoscaling from {} to {}\n", at("/min"), at("/max"));
     for measure in scaling["measures"].as_array().into_iter().flatten() {
         let of = |pointer: &str| printable(&text_at(measure, pointer));
         let each = measure["per_instance"].as_f64().unwrap_or_default();
@@ -56,14 +56,14 @@ pub fn tell(scaling: &Value) -> String {
             _ => format!("{} ({each} % each)", of("/of")),
         };
         text += &match (measure["needs"].as_f64(), measure["unknown"].as_str()) {
-            (Some(needs), _) => format!("  {needs:.1} instances are needed by {name}\n"),
-            (None, Some(why)) => format!("  not known by {name}: {}\n", printable(why)),
-            (None, None) => format!("  not measured so far by {name}\n"),
+            (Some(needs), _) => format!("  {name} requires {needs:.1} instances\n"),
+            (None, Some(why)) => format!("  {name} is unavailable: {}\n", printable(why)),
+            (None, None) => format!("  {name} has not been measured yet\n"),
         };
     }
     if let Some(seconds) = scaling["next"]["seconds"].as_f64() {
         let count = at("/next/instances");
-        text += &format!("  if that stays so there are {count} in {seconds:.0} s\n");
+        text += &format!("  at this load, it scales to {count} in {seconds:.0} s\n");
     }
     if scaling["changed"].is_object() {
         let time = calendar(scaling["changed"]["time"].as_f64());
@@ -89,10 +89,10 @@ mod tests {
             "changed": { "from": 2, "to": 4, "time": 0.0 },
         });
         assert_eq!(brief(&scaling), "2-20, 6 soon");
-        let expected = "it scales itself, from 2 to 20\n\
-            \x20 5.6 instances are needed by cpu (60 % each)\n\
-            \x20 not known by sum(x) (5 each): no server\n\
-            \x20 if that stays so there are 6 in 34 s\n\
+        let expected = "autoscaling from 2 to 20\n\
+            \x20 cpu (60 % each) requires 5.6 instances\n\
+            \x20 sum(x) (5 each) is unavailable: no server\n\
+            \x20 at this load, it scales to 6 in 34 s\n\
             \x20 the last change, at 1970-01-01T00:00:00.000Z: from 2 to 4\n";
         assert_eq!(tell(&scaling), expected);
         assert_eq!(tell(&Value::Null), "");

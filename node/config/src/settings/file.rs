@@ -30,7 +30,7 @@ pub fn read(file: &Path) -> (Vec<Entry>, Vec<Problem>) {
                 origin: Origin::Default,
                 key: None,
                 error: format!("cannot read {}: {why}", file.display()),
-                hint: "name another file by --config, or none by --config=''".to_owned(),
+                hint: "pass another file with --config, or --config='' for none".to_owned(),
             };
             (Vec::new(), vec![problem])
         }
@@ -46,7 +46,7 @@ pub fn parse(file: &Path, text: &str) -> (Vec<Entry>, Vec<Problem>) {
         let problems = errors.iter().take(CONFIG_PROBLEMS).map(|error| Problem {
             origin: Origin::File(place(error.span().map_or(0, |span| span.start))),
             key: None,
-            error: format!("this is no TOML: {}", error.message().trim_end()),
+            error: format!("invalid TOML: {}", error.message().trim_end()),
             hint: "a line looks like http = \"127.0.0.1:5050\"".to_owned(),
         });
         return (Vec::new(), problems.collect());
@@ -78,7 +78,11 @@ fn entry(
     let texts = texts(key.shape, value.get_ref()).ok_or_else(|| Problem {
         origin: Origin::File(place(value.span().start)),
         key: Some(key.name),
-        error: format!("{name} is {}, not {}", key.shape, kind(value.get_ref())),
+        error: format!(
+            "{name} must be {}, not {}",
+            key.shape,
+            kind(value.get_ref())
+        ),
         hint: example(key),
     })?;
     Ok(Entry {
@@ -94,7 +98,7 @@ fn unknown(name: &str, value: &DeValue<'_>, at: Place) -> Problem {
     let hint = match near {
         Some(near) => format!("did you mean {near}?"),
         None if value.is_table() => {
-            "all keys stand at the top level, in no [table]; `shoal config reference` lists them"
+            "all keys belong at the top level, outside any [table]; `shoal config reference` lists them"
                 .to_owned()
         }
         None => "`shoal config reference` lists all keys".to_owned(),
@@ -102,7 +106,7 @@ fn unknown(name: &str, value: &DeValue<'_>, at: Place) -> Problem {
     Problem {
         origin: Origin::File(at),
         key: None,
-        error: format!("'{shown}' is no key of the configuration"),
+        error: format!("unknown configuration key '{shown}'"),
         hint,
     }
 }
@@ -136,12 +140,12 @@ pub fn split(text: &str) -> Vec<String> {
 
 fn kind(value: &DeValue<'_>) -> &'static str {
     match value {
-        DeValue::String(_) => "a text",
+        DeValue::String(_) => "a string",
         DeValue::Integer(_) => "a whole number",
-        DeValue::Float(_) => "a number with a point",
+        DeValue::Float(_) => "a decimal number",
         DeValue::Boolean(_) => "true or false",
         DeValue::Datetime(_) => "a date",
-        DeValue::Array(_) => "a list that holds more than texts",
+        DeValue::Array(_) => "a list with values other than strings",
         DeValue::Table(_) => "a table",
     }
 }
@@ -195,7 +199,7 @@ mod tests {
         assert_eq!(list.len(), 2);
         let text = list[0].to_string();
         assert!(
-            text.starts_with("shoal.toml:3:3: 'gosip' is no key"),
+            text.starts_with("shoal.toml:3:3: unknown configuration key 'gosip'"),
             "{text}"
         );
         assert!(text.ends_with("did you mean gossip?"), "{text}");
@@ -210,10 +214,14 @@ mod tests {
     #[test]
     fn a_wrong_type_is_refused_where_it_stands() {
         for (text, column, word) in [
-            ("insecure = \"yes\"", 12, "true or false, not a text"),
-            ("bootstrap_expect = \"3\"", 20, "a whole number, not a text"),
-            ("peer = 7947", 8, "a text in quotes, not a whole number"),
-            ("join = [1]", 8, "list of texts"),
+            ("insecure = \"yes\"", 12, "true or false, not a string"),
+            (
+                "bootstrap_expect = \"3\"",
+                20,
+                "a whole number, not a string",
+            ),
+            ("peer = 7947", 8, "a string, not a whole number"),
+            ("join = [1]", 8, "list of strings"),
             ("name = 1979-05-27", 8, "not a date"),
         ] {
             let list = problems(text);
@@ -236,10 +244,14 @@ mod tests {
             "\u{0}",
         ] {
             let list = problems(text);
-            assert!(list[0].error.contains("no TOML"), "{text:?}: {}", list[0]);
+            assert!(
+                list[0].error.contains("invalid TOML"),
+                "{text:?}: {}",
+                list[0]
+            );
         }
         let deep = format!("join = {}", "[".repeat(100_000));
-        assert!(problems(&deep)[0].error.contains("no TOML"));
+        assert!(problems(&deep)[0].error.contains("invalid TOML"));
     }
 
     #[test]

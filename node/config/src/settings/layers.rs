@@ -143,7 +143,7 @@ impl Layers {
                     origin: self.origin(name),
                     key: Some(key.name),
                     error: match T::SECRET {
-                        true => format!("{name} cannot be that: {why}"),
+                        true => format!("invalid value for {name}: {why}"),
                         false => format!("{name} cannot be '{}': {why}", texts.join(",")),
                     },
                     hint: format!("{name} is {}", key.range),
