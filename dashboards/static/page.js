@@ -184,11 +184,11 @@ const COLUMNS = {
 };
 
 const NOTHING = {
-  masters: "No master has been founded.",
+  masters: "The cluster has not been bootstrapped.",
   agents: "No agents: nothing can run. Nodes with the role agent join through any member.",
   frameworks: "No frameworks.",
   services: "No services. `shoal apply FILE` deploys one.",
-  jobs: "No jobs. `shoal apply FILE` writes one.",
+  jobs: "No jobs. `shoal apply FILE` creates one.",
   tasks: "No tasks. `shoal run -- CMD` starts one.",
   members: "No members.",
 };
@@ -211,7 +211,7 @@ function show(id, rows) {
   const columns = COLUMNS[id];
   let content;
   if (!rows) {
-    content = make("p", { className: "none" }, "This node cannot tell at the moment.");
+    content = make("p", { className: "none" }, "This data is currently unavailable on this node.");
   } else if (rows.length === 0) {
     content = make("p", { className: "none" }, NOTHING[id]);
   } else {
@@ -285,7 +285,7 @@ async function look() {
   const leader = await ask("/shoal/v1/leader");
   if (!leader.ok && (leader.status === 404 || leader.content.unchanged)) {
     found.elsewhere = true;
-    found.trouble = "This node is no master. The masters among the members below tell the rest.";
+    found.trouble = "This node is not a master. Open a master from the members below to see the cluster.";
     return found;
   }
   const query = leader.ok ? "" : "?stale=ok";
@@ -309,8 +309,8 @@ async function look() {
   }
   count(found.agents ?? [], found.tasks ?? []);
   if (!leader.ok && !found.trouble) {
-    found.trouble = "No master leads: nothing can be changed, and tasks run on. "
-      + `What stands here is ${Math.round(found.age)} s old.`;
+    found.trouble = "The cluster has no leader: changes are refused, and tasks keep running. "
+      + `This data is ${Math.round(found.age)} s old.`;
   }
   return found;
 }
@@ -334,8 +334,8 @@ async function refresh() {
     shown = new Date();
     document.getElementById("when").textContent = `at ${shown.toLocaleTimeString()}`;
   } catch (error) {
-    const old = shown ? ` What stands here is of ${shown.toLocaleTimeString()}.` : "";
-    trouble(`This node does not answer (${error.message}).${old}`);
+    const old = shown ? ` This data is from ${shown.toLocaleTimeString()}.` : "";
+    trouble(`This node does not respond (${error.message}).${old}`);
   }
   const rest = Math.max(REST_MS, REST_FACTOR * (performance.now() - began));
   setTimeout(next, rest);

@@ -90,7 +90,7 @@ fn shows_names_as_text(cluster: &Cluster) {
 fn shows_troubles(cluster: &Cluster) {
     let agent = &cluster.having("agent")[0];
     let page = shown(cluster, &agent.http);
-    assert!(page.contains("This node is no master."), "{page}");
+    assert!(page.contains("This node is not a master."), "{page}");
     let masters = cluster.having("master");
     for master in &masters[1..] {
         master.pid.signal(Signal::STOP);
@@ -100,7 +100,7 @@ fn shows_troubles(cluster: &Cluster) {
         check(told.status == 503, || told.text())
     });
     let page = shown(cluster, cluster.api());
-    assert!(page.contains("No master leads"), "{page}");
+    assert!(page.contains("The cluster has no leader"), "{page}");
     assert!(page.contains("<span>never."), "{page}");
     for master in &masters[1..] {
         master.pid.signal(Signal::CONT);
