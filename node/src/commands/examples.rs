@@ -548,12 +548,12 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
 ];
 
 /// What the exit codes mean, below the examples.
-const CODES: &str = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 no master can be reached, \
-                     4 not found.";
-const RUN_CODES: &str = "Exit codes: the first task's code that is not 0; 128 and the signal's \
-                         number if a signal ended it; 125 if Shoal failed; 2 wrong usage.";
-const EXEC_CODES: &str = "Exit codes: the command's own; 128 and the signal's number if a signal ended \
-                          it; 125 if Shoal failed; 2 wrong usage.";
+const CODES: &str =
+    "Exit codes: 0 success, 1 failure, 2 invalid usage, 3 no master is reachable, 4 not found.";
+const RUN_CODES: &str = "Exit codes: the first non-zero exit code of a task; 128 plus the signal number if a signal killed it; 125 if \
+ Shoal failed; 2 invalid usage.";
+const EXEC_CODES: &str = "Exit codes: the command's exit code; 128 plus the signal number if a signal killed it; 125 if Shoal failed; 2 \
+ invalid usage.";
 
 /// The command line with its examples.
 pub fn command() -> Command {
