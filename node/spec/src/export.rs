@@ -1,6 +1,7 @@
 //! Converts stored services and jobs to the native format, without the keys that have their default.
 //!
-//! Each field is taken out of the stored JSON as it is converted. Whatever remains has no native key and is reported.
+//! Each field of a service is taken out of the stored JSON as it is converted. Whatever remains has no native key and
+//! is reported. A job is converted from its parsed form, because Chronos' JSON has loose types.
 
 mod checks;
 mod container;
@@ -19,6 +20,7 @@ use shoal_api::{ServiceId, ServiceSpec};
 use shoal_marathon::{App, replaces_instances, stored};
 
 use crate::model::{Document, Job, Service};
+use crate::translate::{self, KeyError};
 
 /// The route that returns [`Specs`]: everything, or with `/NAME` the services and jobs of that name.
 pub const PATH: &str = "/shoal/v1/specs";
@@ -42,11 +44,14 @@ pub struct Specs {
 }
 
 impl Specs {
+    /// How the error for an unknown name starts. It tells that error from the one for an unknown route.
+    pub const UNKNOWN: &str = "no service or job is named";
+
     /// Adds a service.
     pub fn add_service(&mut self, id: &ServiceId, spec: &ServiceSpec) {
         let Exported { native, warnings } = service(spec);
-        let warnings = warnings.iter().map(|why| format!("service {id}: {why}"));
-        self.warnings.extend(warnings);
+        let errors = translate::service(id.as_str(), &native).err();
+        self.warn(&format!("service {id}"), warnings, errors);
         let name = id.as_str().trim_start_matches('/');
         self.document.service.insert(name.to_owned(), native);
     }
@@ -54,10 +59,40 @@ impl Specs {
     /// Adds a job.
     pub fn add_job(&mut self, name: &str, spec: &JobSpec) {
         let Exported { native, warnings } = job(spec);
-        let warnings = warnings.iter().map(|why| format!("job {name}: {why}"));
-        self.warnings.extend(warnings);
+        let errors = translate::job(name, &native).err();
+        self.warn(&format!("job {name}"), warnings, errors);
         self.document.job.insert(name.to_owned(), native);
     }
+
+    /// The document as a TOML file.
+    pub fn to_toml(&self) -> String {
+        escape(
+            &toml::to_string(&self.document)
+                .expect("a document has no null and only strings as keys"),
+        )
+    }
+
+    /// The document as a JSON file.
+    pub fn to_json(&self) -> String {
+        escape(
+            &serde_json::to_string_pretty(&self.document)
+                .expect("a document has only strings as keys"),
+        ) + "\n"
+    }
+
+    /// `errors` are what Marathon's and Chronos' formats accept and the native one refuses.
+    fn warn(&mut self, subject: &str, warnings: Vec<String>, errors: Option<Vec<KeyError>>) {
+        let errors = errors.into_iter().flatten();
+        let errors = errors.map(|error| format!("edit it before you apply it: {error}"));
+        let all = warnings.into_iter().chain(errors);
+        self.warnings
+            .extend(all.map(|why| format!("{subject}: {why}")));
+    }
+}
+
+/// Keeps text that looks like a variable literal. Neither TOML nor JSON escapes any of these characters.
+fn escape(file: &str) -> String {
+    file.replace("${var.", "$${var.")
 }
 
 /// Converts an app or a pod.
@@ -78,7 +113,7 @@ pub fn job(spec: &JobSpec) -> Exported<Job> {
 /// `new` becomes `old` with those changes. Otherwise `new` is left alone.
 pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec) {
     let wanted = service(new).native;
-    if service(old).native == wanted {
+    if service(old).native == wanted && (old.instances == 0) == (new.instances == 0) {
         return new.clone_from(old);
     }
     let (mut kept, mut given) = (stored(old), stored(new));
@@ -114,3 +149,6 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
 pub fn is_same_job(old: &JobSpec, new: &JobSpec) -> bool {
     job(old).native == job(new).native
 }
+
+#[cfg(test)]
+mod tests;

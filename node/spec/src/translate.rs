@@ -1,7 +1,7 @@
 //! Translates the native format to the Marathon and Chronos JSON that is stored.
 //!
-//! The result is checked by the same parsers as any other definition, and their errors are given native keys. Every
-//! native default is written out, so the stored definition does not depend on Marathon's or Chronos' defaults.
+//! The result is checked by the same parsers as any other definition, and their errors are given native keys. A
+//! native default is written out where it differs from Marathon's or Chronos'.
 
 mod checks;
 mod container;
@@ -64,3 +64,6 @@ pub fn service(name: &str, service: &Service) -> Result<Translated, Vec<KeyError
 pub fn job(name: &str, job: &Job) -> Result<Translated, Vec<KeyError>> {
     job::translate(name, job)
 }
+
+#[cfg(test)]
+mod tests;

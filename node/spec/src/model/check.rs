@@ -66,6 +66,28 @@ check! {
     }
 }
 
+/// Copies the keys that another kind of check shares with [`Check`].
+macro_rules! shared_keys {
+    ($name:ident: $($key:ident)*) => {
+        impl From<&$name> for Check {
+            fn from(own: &$name) -> Check {
+                let mut check = Check::default();
+                $(check.$key.clone_from(&own.$key);)*
+                check
+            }
+        }
+
+        impl From<Check> for $name {
+            fn from(check: Check) -> $name {
+                $name { $($key: check.$key,)* ..$name::default() }
+            }
+        }
+    };
+}
+
+shared_keys!(Health: http tls port interval timeout delay tcp command);
+shared_keys!(Ready: http tls port interval timeout delay);
+
 /// The port that a check connects to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]

@@ -43,6 +43,11 @@ impl Constraint {
         Some(Constraint::new(&words[0], operator, value))
     }
 
+    /// Whether it looks at one agent only, and not at where other instances run.
+    pub(crate) fn is_comparison(&self) -> bool {
+        matches!(self.operator, "IS" | "LIKE" | "UNLIKE")
+    }
+
     fn new(field: &str, operator: &'static str, value: Option<&str>) -> Constraint {
         Constraint {
             field: field.to_owned(),

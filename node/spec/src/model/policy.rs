@@ -53,11 +53,11 @@ table! {
         pub query: Option<String>,
         /// How much of the query's value one instance handles.
         pub per_instance: Option<f64>,
-        /// How long the load must stay low before the service is scaled down. Default: `"1m"`.
+        /// How long the load must need more instances before they are added. Default: `"1m"`.
         pub window: Option<Duration>,
         /// A deviation from the target up to this share is ignored. Default: `"10%"`.
         pub tolerance: Option<Percent>,
-        /// The most that one step adds, as a share of the current instances. Default: `"100%"`.
+        /// The most that one step adds or removes, as a share of the current instances. Default: `"100%"`.
         pub max_step: Option<Percent>,
     }
 }

@@ -216,7 +216,7 @@ table! {
         pub content: Option<String>,
         /// A file that holds the text, relative to the file that names it.
         pub source: Option<String>,
-        /// The permissions of the rendered file.
+        /// The permissions of the rendered file. Default: `"0644"`. A file with a secret always has `"0400"`.
         pub mode: Option<Mode>,
     }
 }

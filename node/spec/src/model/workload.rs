@@ -10,7 +10,7 @@ use super::job::{
 };
 use super::network::{Network, Port, PortMapping};
 use super::policy::{Autoscale, Backoff, KillFirst, Pod, Priority, Restart, Unreachable, Update};
-use super::scalar::{Cpus, Duration, Instances, Size};
+use super::scalar::{Cpus, Duration, Instances, Percent, Size};
 use super::task::{Command, EnvValue, Fetch, Image, Ipc, Limits, Template, Volume};
 
 /// Adds the keys of everything that runs a command.
@@ -201,6 +201,28 @@ workload! {
         pub owner_name: Option<String>,
         /// What the job is for.
         pub description: Option<String>,
+    }
+}
+
+impl Service {
+    /// Whether any of its containers has a persistent volume.
+    pub(crate) fn is_persistent(&self) -> bool {
+        let of_sidecars = self.sidecars.values().flat_map(|one| &one.volumes);
+        let mut volumes = self.volumes.iter().chain(of_sidecars);
+        volumes.any(|volume| volume.size.is_some())
+    }
+
+    /// The defaults of `update.min_healthy` and `update.surge`.
+    pub(crate) fn default_capacities(&self) -> (Percent, Percent) {
+        let single = self.labels.get("MARATHON_SINGLE_INSTANCE_APP");
+        let is_app = self.pod.is_none() && self.sidecars.is_empty();
+        if is_app && single.is_some_and(|value| value == "true") {
+            (Percent(0.0), Percent(0.0))
+        } else if self.is_persistent() {
+            (Percent(50.0), Percent(0.0))
+        } else {
+            (Percent(100.0), Percent(100.0))
+        }
     }
 }
 
