@@ -4,6 +4,7 @@
 //! answer offers for them. What deliberately does not: agents, other frameworks and the offers' own ledger
 //! module; a built-in scheduler sees offers and answers with accepts, as any framework does.
 
+pub mod extension;
 mod fleet;
 pub mod jobs;
 pub mod limits;

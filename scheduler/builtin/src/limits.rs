@@ -90,6 +90,24 @@ pub const PREEMPTION_WAIT: Duration = Duration::from_secs(10);
 pub const PREEMPTION_HOLD: Duration = Duration::from_secs(120);
 /// Services that room is looked for at once, which is done every second. Ours.
 pub const PREEMPTION_LOOKS: usize = 20;
+/// Templates of one task.
+pub const TEMPLATES: usize = 32;
+/// Bytes of all templates of one task, before they are rendered.
+pub const TEMPLATE_BYTES: usize = 256 * 1024;
+/// Init steps of one task.
+pub const INIT_STEPS: usize = 32;
+/// Bytes of all init steps of a task, and of its pre-stop hook. Quoted, they must fit into one argument of a shell.
+pub const HOOK_BYTES: usize = 16 * 1024;
+/// The longest `shutdown_delay` and the longest `pre_stop_timeout`.
+pub const HOOK_WAIT: Duration = Duration::from_secs(3600);
+/// The default of `pre_stop_timeout`.
+pub const PRE_STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The default of `shutdown_delay` for a service with a published port or a host name.
+pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
+/// Parameters of one job.
+pub const PARAMETERS: usize = 64;
+/// Bytes of the values of all parameters of one run.
+pub const PARAMETER_BYTES: usize = 64 * 1024;
 
 // What the oldest of them needs of a service is the oldest that is remembered of it.
 const _: () = assert!(ROOT_VERSIONS <= SERVICE_VERSIONS);
