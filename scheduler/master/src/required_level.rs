@@ -142,7 +142,7 @@ fn of_jobs(command: &JobsCommand) -> FormatLevel {
         JobsCommand::Start {
             arguments: Some(stored),
             ..
-        } if arguments::is_list(stored) => FormatLevel(2),
+        } if arguments::needs_level_2(stored) => FormatLevel(2),
         JobsCommand::Set { .. }
         | JobsCommand::Remove(..)
         | JobsCommand::Fire { .. }

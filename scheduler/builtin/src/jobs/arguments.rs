@@ -2,8 +2,10 @@
 //!
 //! A run stores them as one string. Usually that is text: it is appended to a shell command, and split at whitespace
 //! for any other command. From format level 2 it can be a list instead, in which a NUL precedes each argument.
+//! The parameters of a run come first, as a JSON object that a NUL terminates.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::Command;
@@ -45,6 +47,29 @@ pub fn encode(command: &Command, words: &[String]) -> String {
 /// Whether `stored` is a list, which release 0.1 cannot run.
 pub fn is_list(stored: &str) -> bool {
     stored.starts_with(LIST_MARK)
+}
+
+/// Whether release 0.1 cannot run `stored`.
+pub fn needs_level_2(stored: &str) -> bool {
+    is_list(stored) || !split(Some(stored)).0.is_empty()
+}
+
+/// Adds the values of parameters to the stored arguments of a run.
+pub fn with_parameters(parameters: &BTreeMap<String, String>, stored: String) -> String {
+    match parameters.is_empty() {
+        true => stored,
+        false => format!("{}{LIST_MARK}{stored}", serde_json::json!(parameters)),
+    }
+}
+
+/// Separates the parameters of a run from its arguments.
+pub(super) fn split(stored: Option<&str>) -> (BTreeMap<String, String>, Option<&str>) {
+    let parts = stored.and_then(|stored| stored.split_once(LIST_MARK));
+    let parsed = parts.and_then(|(json, rest)| Some((serde_json::from_str(json).ok()?, rest)));
+    match parsed {
+        Some((parameters, rest)) => (parameters, Some(rest).filter(|rest| !rest.is_empty())),
+        None => (BTreeMap::new(), stored),
+    }
 }
 
 /// `command` with the stored arguments of a run.
@@ -109,6 +134,17 @@ mod tests {
             assert_eq!(with(&image(&["own"]), words), expected);
         }
         assert!(!is_list(&encode(&image(&[]), &["*".to_owned()])));
+    }
+
+    #[test]
+    fn parameters_are_stored_beside_any_arguments() {
+        let parameters = BTreeMap::from([("a".to_owned(), "\"$x\n".to_owned())]);
+        for arguments in [None, Some(r#"{"a":"b"}"#), Some("\0\0two words")] {
+            let stored = with_parameters(&parameters, arguments.unwrap_or_default().to_owned());
+            assert_eq!(split(Some(&stored)), (parameters.clone(), arguments));
+            assert!(needs_level_2(&stored));
+            assert_eq!(split(arguments), (BTreeMap::new(), arguments));
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use shoal_api::task::Demand;
 use shoal_api::{AgentId, AgentInfo, FormatLevel, Resources, TaskSpec};
 
 use super::{Jobs, RunRow, arguments};
+use crate::extension::parameters;
 use crate::limits::PLACEMENTS_PER_PLAN;
 use crate::plan::{Excess, Placement, Plan};
 use crate::spread::Spread;
@@ -44,9 +45,10 @@ pub fn place<'a>(
         };
         let wanted = &job.spec.task.resources;
         let spread = Spread::new(&job.spec.task.constraints, []).in_region(home_region);
+        let level = task_level(&job.spec, jobs.demands_of(id.job));
         let fits = |at: &usize| {
             let (_, agent, free, _) = &open[*at];
-            free.contains(wanted) && spread.allows(agent)
+            free.contains(wanted) && spread.allows(agent) && level_of(agent) >= level
         };
         let fit = match run.pin {
             Some(pin) => {
@@ -68,9 +70,7 @@ pub fn place<'a>(
         let Some(mut spec) = task_spec(name, &job.spec, *id, run, &agent.http.host) else {
             continue;
         };
-        if let Some(demands) = jobs.demands.get(&id.job) {
-            spec.demands.extend_from_slice(&demands.0);
-        }
+        spec.demands.extend_from_slice(jobs.demands_of(id.job));
         let local = jobs.local_job(*id, level_of(agent));
         spec.demands.extend(local.map(Demand::Pin));
         if free.subtract(wanted).is_err() {
@@ -87,6 +87,13 @@ pub fn place<'a>(
         plan.push(placement);
     }
     plan
+}
+
+/// The lowest format level at which an agent can decode the tasks of a job.
+fn task_level(spec: &JobSpec, demands: &[Demand]) -> FormatLevel {
+    let secrets = Demand::Secrets(spec.secrets.clone());
+    let levels = demands.iter().chain([&secrets]).map(Demand::required_level);
+    levels.max().unwrap_or_default()
 }
 
 /// The positions in `open` of each agent's offers, so that a pin looks at no other offers. Empty without local jobs.
@@ -125,6 +132,10 @@ pub(super) fn task_spec(
     // Source: Chronos, facts 8: nobody overrides what it says.
     let mut environment = task.environment.clone();
     environment.extend(task.context.iter().cloned());
+    let (values, extra) = arguments::split(run.arguments.as_deref());
+    for (name, value) in values {
+        environment.push(variable(&parameters::variable(&name), value));
+    }
     let millis = run.due.as_nanos().div_euclid(1_000_000);
     environment.push(variable("CHRONOS_JOB_NAME", name.to_string()));
     environment.push(variable("CHRONOS_JOB_RUN_TIME", millis.to_string()));
@@ -136,7 +147,7 @@ pub(super) fn task_spec(
         id,
         name: Arc::from(format!("ChronosTask:{name}")),
         resources: task.resources.clone(),
-        command: Some(arguments::append(&task.command, run.arguments.as_deref())),
+        command: Some(arguments::append(&task.command, extra)),
         environment,
         user: task.user.clone(),
         kill_grace: task.kill_grace,
