@@ -18,7 +18,7 @@ use shoal_api::{Amount, Command, Resources, Timestamp};
 use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
 
 use crate::limits::{ARGUMENT_BYTES, URIS};
-use crate::{container, image, interval, secret};
+use crate::{container, extension, image, interval, secret};
 
 /// Which Chronos a client expects, by the path that it calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,8 +127,8 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
     };
     let lateness = lateness(given, dialect)?;
     let limit = number(given, "maxCompletionTime", 0.0);
-    let demands = container::demands(given)?;
-    let spec = JobSpec {
+    let mut demands = container::demands(given)?;
+    let mut spec = JobSpec {
         task: task(given, &name, dialect, container::host_ports(&demands))?,
         trigger,
         retries: match given.get("retries") {
@@ -172,6 +172,7 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         secrets: secret::secrets(given)?,
         untrusted_clock: one_of(given, "untrustedClock", &UNTRUSTED_CLOCKS)?.unwrap_or_default(),
     };
+    extension::apply(given, &mut spec, &mut demands)?;
     if spec.delivery == Delivery::Local {
         local::check(&spec)?;
     }

@@ -6,6 +6,7 @@
 //! Source: facts of Chronos; the numbers in this crate are of their sections.
 
 mod container;
+mod extension;
 mod idle;
 mod image;
 mod interval;
@@ -15,6 +16,7 @@ mod schema;
 mod secret;
 pub mod show;
 
+pub use extension::{extension, keep_extension};
 pub use idle::idle;
 pub use job::{Dialect, Job, read};
 pub use schema::schema;

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value, json};
+use shoal_api::extension::Extension;
 use shoal_api::job::{
     Failure, JobName, JobRunId, RepeatedHour, Schedule, SkippedHour, Switch, Trigger,
 };
@@ -17,6 +18,7 @@ pub fn job(name: &JobName, row: &JobRow) -> Value {
     let kept: Map<String, Value> = serde_json::from_slice(&row.spec.definition).unwrap_or_default();
     let kept_zone = kept.get("scheduleTimeZone").cloned().unwrap_or_default();
     let mut job = kept;
+    job.remove(Extension::KEY);
     let mut put = |key: &str, value: Value| drop(job.insert(key.to_owned(), value));
     let time = |at: Option<Timestamp>| at.map(|at| at.to_string()).unwrap_or_default();
     put("name", json!(name.as_str()));

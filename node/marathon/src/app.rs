@@ -15,6 +15,7 @@ use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
 
 use crate::enums::{OF_APPS, canonical};
+use crate::extension::strip_routing;
 use crate::fields::{Fields, Mistakes, number};
 use crate::limits::{INSTANCES, PORTS, URIS};
 use crate::mappings::leave_networks;
@@ -206,9 +207,7 @@ impl Reader<'_> {
         let (grace, user) = (self.kill_grace(), self.user());
         let dependencies = self.dependencies();
         self.put("executor", json!(""));
-        let config = config_of(&self.out);
-        let definition = Value::Object(self.out).to_string();
-        ServiceSpec {
+        self.finish(ServiceSpec {
             instances: instances.unwrap_or(1) as u32,
             task: TaskTemplate {
                 command,
@@ -232,15 +231,15 @@ impl Reader<'_> {
             unreachable,
             victim,
             dependencies,
-            config,
-            definition: Bytes::from(definition),
+            config: 0,
+            definition: Bytes::new(),
             pod: None,
             networks,
             holding,
             demands: [all([mounts(mounted), limits, demand(secrets)]), linux].concat(),
             priority,
             restarts,
-        }
+        })
     }
 
     fn kill_grace(&mut self) -> Option<Duration> {
@@ -590,6 +589,7 @@ pub(crate) fn config_of(definition: &Map<String, Value>) -> u64 {
             config.remove("labels");
         }
     }
+    strip_routing(&mut config);
     xxhash_rust::xxh3::xxh3_64(Value::Object(config).to_string().as_bytes())
 }
 

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use shoal_api::ServiceSpec;
+use shoal_api::extension::Extension;
 use shoal_builtin::services::PORTS;
 
 use crate::app::{config_of, stored};
@@ -24,7 +25,8 @@ pub fn with_defaults(mut definition: Object) -> Object {
 }
 
 /// Keeps the stored definition and its hash if `new` differs from `old` only in spelling: in defaults that are written
-/// out, or in service ports that were assigned. The instance count and the `SHOAL_` labels of `new` still apply.
+/// out, or in service ports that were assigned. The instance count, the `SHOAL_` labels and the routing of `new`
+/// still apply.
 pub fn keep_equivalent(old: &ServiceSpec, new: &mut ServiceSpec) {
     if old.config == new.config || old.is_pod() != new.is_pod() || !same_ports(old, new) {
         return;
@@ -33,10 +35,12 @@ pub fn keep_equivalent(old: &ServiceSpec, new: &mut ServiceSpec) {
     if canonical(kept.clone(), old) != canonical(given.clone(), old) {
         return;
     }
-    match given.get("labels") {
-        Some(labels) => kept.insert("labels".to_owned(), labels.clone()),
-        None => kept.remove("labels"),
-    };
+    for key in ["labels", Extension::KEY] {
+        match given.get(key) {
+            Some(value) => kept.insert(key.to_owned(), value.clone()),
+            None => kept.remove(key),
+        };
+    }
     new.config = old.config;
     new.definition = Bytes::from(Value::Object(kept).to_string());
     new.ports.clone_from(&old.ports);

@@ -92,6 +92,11 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.object.get(name).filter(|value| !value.is_null())
     }
 
+    /// The same for a key that no file may set, which therefore stays out of the schema.
+    pub fn internal(&self, name: &str) -> Option<&'a Value> {
+        self.object.get(name).filter(|value| !value.is_null())
+    }
+
     fn typed<T>(
         &self,
         name: &str,

@@ -12,7 +12,7 @@ use shoal_api::service::{
 };
 use shoal_api::{Command, Resources, Role, ServiceId, ServiceSpec};
 
-use crate::app::{App, Reader, config_of, constraint, own_id};
+use crate::app::{App, Reader, constraint, own_id};
 use crate::container::{Around, Volume, name_of};
 use crate::endpoints::has_twins;
 use crate::enums::{OF_PODS, canonical};
@@ -107,7 +107,7 @@ impl Reader<'_> {
         );
         let scheduling = self.part("scheduling", |own| own.scheduling(&role, &kept));
         let together = together(&containers, user, &overhead);
-        ServiceSpec {
+        self.finish(ServiceSpec {
             instances: instances as u32,
             task: TaskTemplate {
                 constraints: scheduling.constraints,
@@ -124,8 +124,8 @@ impl Reader<'_> {
             unreachable: scheduling.unreachable,
             victim: scheduling.victim,
             dependencies: Vec::new(),
-            config: config_of(&self.out),
-            definition: Bytes::from(Value::Object(self.out).to_string()),
+            config: 0,
+            definition: Bytes::new(),
             pod: Some(Box::new(Pod {
                 containers,
                 overhead,
@@ -139,7 +139,7 @@ impl Reader<'_> {
             demands: Vec::new(),
             priority,
             restarts,
-        }
+        })
     }
 
     /// Reads an object by a reader of its own, and writes what that keeps.

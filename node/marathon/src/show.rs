@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 use shoal_api::check::Found;
+use shoal_api::extension::Extension;
 use shoal_api::network::Joined;
 use shoal_api::service::{DeploymentId, uuid};
 use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, Timestamp};
@@ -61,6 +62,7 @@ impl Embed {
 /// A definition, with the ports that others find it by.
 pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map<String, Value> {
     let mut app = stored(spec);
+    app.remove(Extension::KEY);
     app.insert("id".to_owned(), json!(id.as_str()));
     app.insert("instances".to_owned(), json!(spec.instances));
     app.insert("version".to_owned(), json!(version.to_string()));

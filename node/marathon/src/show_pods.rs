@@ -1,6 +1,7 @@
 //! Pods as clients of Marathon read them: definitions, and how their instances and containers are. Source: 5.
 
 use serde_json::{Map, Value, json};
+use shoal_api::extension::Extension;
 use shoal_api::pod::Container;
 use shoal_api::service::{ProbePort, ServiceProbe};
 use shoal_api::{InstanceId, Resources, ServiceId, ServiceSpec, TaskState, Timestamp};
@@ -17,6 +18,7 @@ use crate::show::local_volumes;
 /// A definition, as it was written and with what it did not say.
 pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map<String, Value> {
     let mut pod = stored(spec);
+    pod.remove(Extension::KEY);
     pod.insert("id".to_owned(), json!(id.as_str()));
     pod.insert("version".to_owned(), json!(version.to_string()));
     let scaling = json!({ "kind": "fixed", "instances": spec.instances });

@@ -3,7 +3,7 @@
 //! What deliberately does not live here: Chronos' JSON (`shoal-chronos`), and what becomes of a job (the ledger).
 //! Source: facts of Chronos.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::{Method, Request, StatusCode};
@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Trigger};
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
 use shoal_auth::prefix::Prefix;
+use shoal_builtin::extension::parameters;
 use shoal_builtin::jobs::{JobRow, RunOrder, WriteMode};
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::{Dialect, show};
@@ -309,11 +310,12 @@ impl Call<'_> {
     }
 
     async fn write(&self) -> Outcome {
-        let given: Value = serde_json::from_slice(self.body)
+        let mut given: Value = serde_json::from_slice(self.body)
             .map_err(|error| self.bad(&format!("the body is no JSON: {error}")))?;
         let given = given
-            .as_object()
+            .as_object_mut()
             .ok_or_else(|| self.bad("a job is expected"))?;
+        shoal_chronos::keep_extension(given, None);
         let now = clock::calendar();
         let job = shoal_chronos::read(given, self.dialect, now);
         let mut job = job.map_err(|why| self.bad(&why))?;
@@ -329,6 +331,8 @@ impl Call<'_> {
         self.may_follow(&job.spec, jobs.job(&job.name))?;
         if let Some(old) = jobs.job(&job.name) {
             self.may(jobs, &job.name, old)?;
+            shoal_chronos::keep_extension(given, Some(&old.spec));
+            job = shoal_chronos::read(given, self.dialect, now).map_err(|why| self.bad(&why))?;
             job.keep_listed_schedule(given, old);
         }
         let write = job.into_write(mode, now);
@@ -341,8 +345,13 @@ impl Call<'_> {
     async fn start(&self, job: &str) -> Outcome {
         let arguments = query(self.query, "arguments").map(|text| text.replace([';', '\0'], ""));
         let arguments = arguments.filter(|text| !text.is_empty()).map(Arc::from);
-        let ask = |job| JobsCommand::Runs(RunOrder::Ask { job, arguments });
-        self.change(job, ask).await
+        let view = self.view().await?;
+        let (job, row) = self.find(&view, job)?;
+        self.may(&view.state.jobs, &job, row)?;
+        let extension = shoal_chronos::extension(&row.spec);
+        parameters::check_run(&extension, &BTreeMap::new()).map_err(|why| self.bad(&why))?;
+        let order = RunOrder::Ask { job, arguments };
+        self.order(JobsCommand::Runs(order)).await
     }
 
     async fn succeed(&self, job: &str) -> Outcome {

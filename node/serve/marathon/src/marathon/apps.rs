@@ -12,7 +12,9 @@ use shoal_host::clock;
 use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::show::{self, Deploying, Embed};
-use shoal_marathon::{App, Detail, Problem, Selector, Unparsed, merge, resolve, stored};
+use shoal_marathon::{
+    App, Detail, Problem, Selector, Unparsed, keep_extension, merge, resolve, stored,
+};
 use shoal_master::View;
 
 use super::change::Change;
@@ -125,7 +127,9 @@ impl Call<'_> {
     }
 
     pub(super) async fn create(&self) -> Outcome {
-        let app = App::read_named(&self.object()?).map_err(|problem| refused(&problem))?;
+        let mut given = self.object()?;
+        keep_extension(&mut given, None);
+        let app = App::read_named(&given).map_err(|problem| refused(&problem))?;
         self.may_define(&app.id, &app.spec, None)?;
         let command = ServicesCommand::Change {
             changes: vec![ServiceChange {
@@ -259,10 +263,11 @@ impl Call<'_> {
             });
         }
         let part = row.filter(|_| self.flag("partialUpdate", Flag::Yes) == Flag::Yes);
-        let whole = match part {
+        let mut whole = match part {
             Some(row) => merge(&row.spec, given),
             None => given.clone(),
         };
+        keep_extension(&mut whole, row.map(|row| &*row.spec));
         let app = App::read(id.clone(), &whole, "").map_err(|problem| refused(&problem))?;
         let spec = Box::new(app.spec);
         // A file says a number each time that it is applied, and who sends nothing else means it.

@@ -13,7 +13,8 @@ use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::show::{self, Deploying, Embed};
 use shoal_marathon::{
-    App, Outline, Problem, Tree, Unparsed, absolute, check_single, read_group, show_pods,
+    App, Outline, Problem, Tree, Unparsed, absolute, check_single, keep_extension, read_group,
+    show_pods,
 };
 use shoal_master::View;
 
@@ -190,7 +191,8 @@ fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<R
     let (mut changes, mut wrong) = (BTreeMap::new(), None::<Problem>);
     let mut size = Size::default();
     for (number, one) in update.apps.iter().chain(&update.pods).enumerate() {
-        let given = size::object(&format!("'{}'", one.id), one.given.as_bytes())?;
+        let mut given = size::object(&format!("'{}'", one.id), one.given.as_bytes())?;
+        keep_extension(&mut given, services.service(&one.id).map(|row| &*row.spec));
         let read = match number < update.apps.len() {
             true => App::read(one.id.clone(), &given, &one.at),
             false => App::read_pod(one.id.clone(), &given, &one.at),

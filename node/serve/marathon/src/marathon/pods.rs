@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use http::header::LOCATION;
 use http::{HeaderValue, Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use shoal_api::service::Deployed;
-use shoal_api::{InstanceId, ServiceId, ServiceRefusal, Timestamp};
+use shoal_api::{InstanceId, ServiceId, ServiceRefusal, ServiceSpec, Timestamp};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Scale, ServiceChange, ServiceRow, Wanted};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
-use shoal_marathon::{App, Detail, Problem, resolve, show_pods};
+use shoal_marathon::{App, Detail, Problem, keep_extension, resolve, show_pods};
 use shoal_master::View;
 use shoal_serve_core::route::marathon::Pods;
 
@@ -111,7 +111,7 @@ impl Call<'_> {
     }
 
     async fn create_pod(&self) -> Outcome {
-        let pod = App::read_named_pod(&self.object()?).map_err(|problem| refused(&problem))?;
+        let pod = read_pod(self.object()?, None)?;
         self.may_define(&pod.id, &pod.spec, None)?;
         let command = ServicesCommand::Change {
             changes: vec![ServiceChange {
@@ -135,19 +135,20 @@ impl Call<'_> {
     }
 
     async fn update_pod(&self, path: &str) -> Outcome {
-        let pod = App::read_named_pod(&self.object()?).map_err(|problem| refused(&problem))?;
+        let given = self.object()?;
+        let pod = read_pod(given.clone(), None)?;
         let id = pod_id(path)?;
         if pod.id != id {
             let why = format!("'{id}' does not match definition's id ('{}')", pod.id);
             return Err(Box::new(told(StatusCode::BAD_REQUEST, &why)));
         }
-        let wanted = Wanted::Kept(Box::new(pod.spec));
         let plan = |view: &View| {
+            let pod = read_pod(given.clone(), predecessor(view, &id, &given))?;
             let known = view.state.services.service(&id);
             let change = ServiceChange {
                 service: id.clone(),
                 known: known.map(|row| row.version),
-                wanted: wanted.clone(),
+                wanted: Wanted::Kept(Box::new(pod.spec)),
             };
             Ok(Change {
                 services: vec![change],
@@ -204,7 +205,7 @@ impl Call<'_> {
         let scaled = |row: &ServiceRow| -> Result<Wanted, Box<Reply>> {
             let mut pod = show_pods::definition(&id, &row.spec, row.version);
             pod.insert("scaling".to_owned(), json!({ "instances": count }));
-            let pod = App::read_pod(id.clone(), &pod, "").map_err(|problem| refused(&problem))?;
+            let pod = read_pod(pod, Some(&row.spec))?;
             Ok(Wanted::Spec(Box::new(pod.spec)))
         };
         let made = self.alter_pod(path, scaled).await?;
@@ -268,6 +269,29 @@ impl Call<'_> {
         }
         Ok(shown)
     }
+}
+
+/// Reads a client's pod, which gets the native-only fields of `old`.
+fn read_pod(mut given: Map<String, Value>, old: Option<&ServiceSpec>) -> Result<App, Box<Reply>> {
+    keep_extension(&mut given, old);
+    App::read_named_pod(&given).map_err(|problem| refused(&problem))
+}
+
+/// The definition whose native-only fields an update keeps. A client rolls a pod back by sending a past version
+/// exactly as it was shown; any other update keeps the fields of the current one.
+fn predecessor<'a>(
+    view: &'a View,
+    id: &ServiceId,
+    given: &Map<String, Value>,
+) -> Option<&'a ServiceSpec> {
+    let services = &view.state.services;
+    let version = given.get("version").and_then(Value::as_str);
+    let version = version.and_then(|version| version.parse::<Timestamp>().ok());
+    let past = services.versions(id).find(|(at, row)| {
+        Some(*at) == version && show_pods::definition(id, &row.spec, *at) == *given
+    });
+    let current = services.service(id).map(|row| &*row.spec);
+    past.map(|(_, row)| &*row.spec).or(current)
 }
 
 fn pod_id(path: &str) -> Result<ServiceId, Box<Reply>> {
