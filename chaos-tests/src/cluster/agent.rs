@@ -481,6 +481,7 @@ impl Cluster {
                     },
                 );
             }
+            Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
             Output::TrashVolume(volume) => {
                 if let Some(key) = volume.terms.volume().map(shoal_api::trash::VolumeKey::of) {
                     self.step_agent(host, Input::VolumeTrashed(key));

@@ -180,5 +180,8 @@ pub const EXEC_LOOK: Duration = Duration::from_millis(2);
 /// Pieces of output that are still sent once a command has ended. Ours: more than its pipes or its terminal hold.
 pub const EXEC_LAST: usize = 64;
 
+/// Bytes of all rendered templates of one task.
+pub const RENDERED_BYTES: usize = 1024 * 1024;
+
 /// Names of tasks whose use `/metrics` of an agent shows. More: they are summed up as others. Ours.
 pub const TASK_NAMES: usize = 100;

@@ -28,6 +28,7 @@ mod local;
 mod machine;
 mod networks;
 mod port;
+mod pre_stop;
 mod process;
 mod quota;
 mod record;

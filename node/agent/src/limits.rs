@@ -107,6 +107,8 @@ pub const HELD: Duration = Duration::from_secs(5);
 pub const TIMES_AT_ONCE: u32 = 100;
 /// The pause after that, in which others have their turn. Ours.
 pub const TIMES_AGAIN: Duration = Duration::from_millis(1);
+/// How long after the timeout of a pre-stop hook the agent stops waiting for its result.
+pub const HOOK_SLACK: Duration = Duration::from_secs(1);
 /// Layers of one image; one with more is refused. Source: Docker, which makes one fewer.
 pub const IMAGE_LAYERS: usize = 128;
 

@@ -204,6 +204,7 @@ impl Agent {
                 why,
             } => self.probed(&task, kind, found, &why),
             Input::NotProbed { task, kind } => self.not_probed(&task, kind),
+            Input::PreStopped { task } => self.pre_stopped(&task),
             Input::FileRead {
                 connection,
                 request,
@@ -424,6 +425,7 @@ impl Agent {
                 Timer::Silence => self.master_silent(),
                 Timer::Resend(task) => self.resend(&task),
                 Timer::Kill(task) => self.kill_due(&task),
+                Timer::PreStop(task) => self.advance_process(&task),
                 Timer::Check(task, kind) => self.check_due(&task, kind),
                 Timer::Completion(task) => self.completion_due(&task),
                 Timer::Executor(executor) => self.executor_late(&executor),

@@ -127,6 +127,11 @@ pub enum Input {
         /// The check.
         kind: CheckKind,
     },
+    /// The answer to [`Output::PreStop`], whether or not the hook succeeded.
+    PreStopped {
+        /// The task.
+        task: TaskKey,
+    },
     /// The answer to [`Output::ReadFile`].
     FileRead {
         /// On which connection it was asked.
@@ -306,6 +311,15 @@ pub enum Output {
         assignment: Arc<Assignment>,
         /// By which check.
         kind: CheckKind,
+    },
+    /// Run the pre-stop hook of a running task; answer `PreStopped`. [`Output::GiveUp`] kills the hook.
+    PreStop {
+        /// The task.
+        task: TaskKey,
+        /// Its sandbox.
+        container: ContainerId,
+        /// Its assignment, which has such a hook.
+        assignment: Arc<Assignment>,
     },
     /// Move the data of a destroyed volume to the trash.
     TrashVolume(Box<OwnedVolume>),

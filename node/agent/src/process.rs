@@ -17,6 +17,7 @@ use crate::health::Watch;
 use crate::limits;
 use crate::machine::Agent;
 use crate::port::{End, Failure, KeeperTask, Output, Process, Signal, Spawn, Start};
+use crate::pre_stop::PreStop;
 use crate::record::{Record, Ticket};
 use crate::restart::{Held, Tries};
 use crate::text;
@@ -76,6 +77,8 @@ pub(crate) struct Kill {
     pub given: Option<Duration>,
     /// When KILL follows.
     pub deadline: Instant,
+    /// The steps before TERM.
+    pub pre_stop: PreStop,
     /// TERM was sent.
     pub asked: bool,
     /// KILL was sent.
@@ -90,6 +93,7 @@ impl Kill {
             saying: Saying::Nothing,
             given: None,
             deadline,
+            pre_stop: PreStop::Pending,
             asked: false,
             forced: false,
         }
@@ -293,9 +297,7 @@ impl Agent {
                     recorded,
                     saying,
                     given,
-                    deadline,
-                    asked: false,
-                    forced: false,
+                    ..Kill::quiet(deadline)
                 });
             }
         }
@@ -412,24 +414,16 @@ impl Agent {
             self.end_pin(task);
             return;
         }
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-        let kill = runtime.kill.as_mut().expect("it was seen");
-        let Kill {
-            deadline,
-            saying,
-            asked,
-            ..
-        } = std::mem::replace(
-            kill,
-            Kill {
-                asked: true,
-                ..*kill
-            },
-        );
+        let saying = self.kill_mut(task).saying;
         if saying == Saying::Killing && self.book.tasks[task].state() == TaskState::Running {
             let minted = Minted::of(TaskState::Killing, Source::Executor, self.timestamp());
             self.mint(task, minted);
         }
+        if !self.advance_pre_stop(task) {
+            return;
+        }
+        let kill = self.kill_mut(task);
+        let (deadline, asked) = (kill.deadline, std::mem::replace(&mut kill.asked, true));
         if !asked && !self.dismiss(task) {
             self.output(Output::Signal {
                 task: task.clone(),
@@ -742,6 +736,7 @@ impl Agent {
                 .subtract(&standing.assignment.spec.resources.taken())
                 .expect("a task that has not ended holds its resources");
         }
+        self.cancel_pre_stop(task);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.stage = Stage::Ended;
         runtime.kill = None;

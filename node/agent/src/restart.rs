@@ -97,6 +97,7 @@ impl Agent {
             return;
         };
         self.timers.stop(&Timer::Kill(task.clone()));
+        self.cancel_pre_stop(task);
         self.end_watch(task);
         let message = format!("its process has ended: {}", end.message());
         let told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());

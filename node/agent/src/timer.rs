@@ -18,6 +18,8 @@ pub(crate) enum Timer {
     Resend(TaskKey),
     /// A task gets its next signal.
     Kill(TaskKey),
+    /// The shutdown delay of a task is over, or its pre-stop hook takes too long.
+    PreStop(TaskKey),
     /// A task is to be looked at.
     Check(TaskKey, CheckKind),
     /// A task has run for as long as it may.

@@ -22,6 +22,9 @@ pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
     let strays = counter(&catalogue::AGENT_STRAYS, &[]);
     let restarted = counter(&catalogue::AGENT_RESTARTED, &[]);
     let untrusted = gauge(&catalogue::AGENT_CLOCK_UNTRUSTED, &[]);
+    for result in ["ok", "failed", "timeout"] {
+        counter(&catalogue::TASK_HOOKS, &[result]).increment(0);
+    }
     loop {
         let now = *status.borrow_and_update();
         connected.set(f64::from(u8::from(now.connected)));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use shoal_agent::Input;
@@ -25,6 +26,8 @@ use crate::limits;
 pub struct Checks {
     /// The latest run of each check.
     runs: BTreeMap<(TaskKey, CheckKind), (AbortHandle, Arc<Warnings>)>,
+    /// The pre-stop hooks, which are cancelled like checks.
+    pub(super) hooks: BTreeMap<TaskKey, AbortHandle>,
     slots: Arc<Semaphore>,
     /// The address that the agent advertises.
     host: Option<Arc<Host>>,
@@ -44,17 +47,21 @@ impl Checks {
         let slots = slots.unwrap_or(usize::MAX).clamp(1, limits::PROBES);
         Checks {
             runs: BTreeMap::new(),
+            hooks: BTreeMap::new(),
             slots: Arc::new(Semaphore::new(slots)),
             host: None,
         }
     }
 
-    /// Aborts and forgets the checks of a task.
+    /// Aborts and forgets the checks and the hook of a task.
     pub fn cancel(&mut self, task: &TaskKey) {
         let all = (task.clone(), CheckKind::Health(0))..=(task.clone(), CheckKind::State);
         let keys: Vec<_> = self.runs.range(all).map(|(key, _)| key.clone()).collect();
         for (run, _) in keys.iter().filter_map(|key| self.runs.remove(key)) {
             run.abort();
+        }
+        if let Some(hook) = self.hooks.remove(task) {
+            hook.abort();
         }
     }
 }
@@ -89,7 +96,15 @@ impl Driver {
         let run = tokio::spawn(async move {
             let pid = workshop.around.first(&assignment, pid).await;
             let _slot = slots.acquire().await;
-            let result = run(&workshop, (&assignment, kind), sandbox, pid, &host).await;
+            let (probe, pace) = assignment.spec.probe(kind).expect("it has such a check");
+            let result = run(
+                &workshop,
+                (&assignment, probe, pace.timeout),
+                sandbox,
+                pid,
+                &host,
+            )
+            .await;
             // An error means that the agent has stopped.
             let _stopped = (workshop.events.send(logged.report(task, kind, result))).await;
         });
@@ -97,14 +112,14 @@ impl Driver {
     }
 }
 
-async fn run(
+/// Runs a probe once, within a timeout.
+pub(super) async fn run(
     workshop: &Workshop,
-    (assignment, kind): (&Arc<Assignment>, CheckKind),
+    (assignment, probe, timeout): (&Arc<Assignment>, &Probe, Duration),
     sandbox: PathBuf,
     pid: Option<u32>,
     host: &Host,
 ) -> Result<Report, AgentFault> {
-    let (probe, pace) = assignment.spec.probe(kind).expect("it has such a check");
     let (mut identity, mut way) = (None, None);
     if matches!(probe, Probe::Command { .. }) {
         let (workshop, task, sandbox) = (workshop.clone(), Arc::clone(assignment), sandbox.clone());
@@ -127,7 +142,7 @@ async fn run(
         pid,
         way: way.as_ref().map(|(program, entry)| (&**program, entry)),
     };
-    probe::look(subject, probe, pace.timeout).await
+    probe::look(subject, probe, timeout).await
 }
 
 impl Warnings {

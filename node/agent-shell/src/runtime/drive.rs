@@ -410,6 +410,11 @@ impl Driver {
                     assignment,
                     kind,
                 } => self.probe(task, container, assignment, kind),
+                Output::PreStop {
+                    task,
+                    container,
+                    assignment,
+                } => self.pre_stop(task, container, assignment),
                 Output::TrashVolume(volume) => self.trash_volume(*volume),
                 Output::RemoveVolume { terms } => self.remove_volume(&terms),
                 Output::ReadFile {

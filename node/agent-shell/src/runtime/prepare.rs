@@ -36,7 +36,8 @@ use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
 use super::{
-    ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, name_files, weigh,
+    ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, init, name_files,
+    weigh,
 };
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -579,7 +580,7 @@ impl Workshop {
         let (assignment, around) = (&spawn.assignment, &self.around);
         let (key, isolation) = (keeper::key_text(&spawn.task), &around.isolation);
         let mut confinement = isolation.confinement(around.node, spawn, view, means)?;
-        let (task, secrets) = around.reveal(assignment, identity.as_ref(), cancel)?;
+        let (task, secrets) = around.reveal(assignment, view.sandbox, identity.as_ref(), cancel)?;
         let mut mounts = isolation.mounts(&task, view, identity.as_ref())?;
         if confinement.private.is_some() {
             view.check(&mounts.fixtures)?;
@@ -610,6 +611,7 @@ impl Workshop {
             };
             task.confine(means, &mut confinement, &mut seclusion);
         }
+        init::wrap_process(&assignment.spec, &mut spec);
         for (name, value) in secrets {
             spec.environment.retain(|(known, _)| *known != name);
             spec.environment.push((name, value));

@@ -3,6 +3,7 @@
 //! A task gets such a file only if its user may read it. The directory itself may be closed to all but the agent.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _};
 use std::os::fd::AsRawFd as _;
@@ -24,6 +25,7 @@ use tokio::runtime::Handle;
 use super::isolation::Isolation;
 use super::prepare::Surroundings;
 use super::volumes::inside;
+use super::{command, image, templates};
 
 /// To read a file, in the bits of its mode for everybody.
 const READ: u32 = 0o4;
@@ -34,13 +36,15 @@ const SEARCH: u32 = 0o1;
 pub type Revealed<'a> = (Cow<'a, TaskSpec>, Vec<(String, String)>);
 
 impl Surroundings {
-    /// Looks up the secrets of a task that runs as this user; as the agent's own without one. It may wait for a master.
+    /// Looks up the secrets of a task that runs as this user, or as the agent's own, and renders its templates. It may
+    /// wait for a master.
     ///
     /// # Errors
     /// For people: which of them it cannot have, and why.
     pub fn reveal<'a>(
         &self,
         task: &'a Assignment,
+        sandbox: &Path,
         owner: Option<&Identity>,
         cancel: &Cancel,
     ) -> Result<Revealed<'a>, String> {
@@ -48,6 +52,7 @@ impl Surroundings {
         let (mut mounted, mut variables) = (Vec::new(), Vec::new());
         let secrets: Vec<&Secret> = spec.secrets().filter(|one| !one.is_pull_config()).collect();
         let values = self.load_secrets(task, &secrets, owner, cancel)?;
+        let mut in_templates = BTreeMap::new();
         for (secret, bytes) in secrets.into_iter().zip(values) {
             match &secret.place {
                 SecretPlace::File(at) => mounted.push(Mounted {
@@ -55,20 +60,27 @@ impl Surroundings {
                     read_only: true,
                     what: Mount::Secret(bytes.into()),
                 }),
-                SecretPlace::PullConfig | SecretPlace::Template => {}
+                SecretPlace::PullConfig => {}
+                SecretPlace::Template => drop(in_templates.insert(&*secret.name, bytes)),
                 SecretPlace::Variable(name) => {
-                    let text = String::from_utf8(shoal_host::text::to_utf8(&bytes).into()).ok();
-                    let text = text.filter(|text| !text.contains('\0'));
-                    let why = "a variable cannot hold binary data; mount it as a file";
-                    let text = text.ok_or_else(|| cannot_load(secret, why))?;
-                    // Editors and `echo` end files with one.
-                    let text = text
-                        .strip_suffix("\r\n")
-                        .or(text.strip_suffix('\n'))
-                        .unwrap_or(&text);
-                    variables.push((name.to_string(), text.to_owned()));
+                    variables.push((name.to_string(), as_text(secret, &bytes)?))
                 }
             }
+        }
+        if let Some(lifecycle) = spec.lifecycle() {
+            let host = sandbox.display().to_string();
+            let seen = spec.image().map_or(host.as_str(), |_| image::SANDBOX);
+            let values = templates::Values {
+                environment: &command::environment(task, seen, &self.http),
+                secret_variables: &variables,
+                secrets: in_templates,
+            };
+            mounted.extend(templates::provide(
+                &lifecycle.templates,
+                &values,
+                sandbox,
+                owner,
+            )?);
         }
         if mounted.is_empty() {
             return Ok((Cow::Borrowed(spec), variables));
@@ -79,6 +91,30 @@ impl Surroundings {
         let all = spec.mounts().iter().cloned().chain(mounted);
         with.demands.push(Demand::Mounts(all.collect()));
         Ok((Cow::Owned(with), variables))
+    }
+
+    /// The environment variables of a task that are secrets.
+    ///
+    /// # Errors
+    /// Says which secret cannot be loaded, and why.
+    pub fn secret_variables(
+        &self,
+        task: &Assignment,
+        owner: Option<&Identity>,
+        cancel: &Cancel,
+    ) -> Result<Vec<(String, String)>, String> {
+        let variables = task
+            .spec
+            .secrets()
+            .filter_map(|secret| match &secret.place {
+                SecretPlace::Variable(name) => Some((name.to_string(), secret)),
+                SecretPlace::File(_) | SecretPlace::PullConfig | SecretPlace::Template => None,
+            });
+        let (names, secrets): (Vec<String>, Vec<&Secret>) = variables.unzip();
+        let values = self.load_secrets(task, &secrets, owner, cancel)?;
+        let all = names.into_iter().zip(secrets).zip(values);
+        all.map(|((name, secret), bytes)| Ok((name, as_text(secret, &bytes)?)))
+            .collect()
     }
 
     /// The value of each of these secrets of a task, in order.
@@ -120,6 +156,17 @@ impl Surroundings {
         }
         Ok(values)
     }
+}
+
+/// A secret as the value of a variable.
+fn as_text(secret: &Secret, bytes: &[u8]) -> Result<String, String> {
+    let text = String::from_utf8(shoal_host::text::to_utf8(bytes).into()).ok();
+    let text = text.filter(|text| !text.contains('\0'));
+    let why = "a variable cannot hold binary data; mount it as a file";
+    let text = text.ok_or_else(|| cannot_load(secret, why))?;
+    // Editors and `echo` end files with a newline.
+    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
+    Ok(line.unwrap_or(&text).to_owned())
 }
 
 fn cannot_load(secret: &Secret, why: &str) -> String {

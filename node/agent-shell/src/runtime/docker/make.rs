@@ -18,7 +18,7 @@ use crate::runtime::isolation::Isolation;
 use crate::runtime::isolators::Means;
 use crate::runtime::prepare::Workshop;
 use crate::runtime::private::View;
-use crate::runtime::{command, ipc, keeper};
+use crate::runtime::{command, init, ipc, keeper};
 use crate::settings::isolation::Isolator;
 
 /// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
@@ -106,13 +106,13 @@ pub fn request(
             options.add("security-opt", format!("seccomp={}", path.display()));
         }
     }
-    let (task, secrets) = around.reveal(assignment, identity, cancel)?;
+    let (task, secrets) = around.reveal(assignment, view.sandbox, identity, cancel)?;
     mount(&mut options, workshop, spawn, &task, identity, view)?;
     let variables = variables(assignment, &name, view.sandbox, &around.http);
     let variables = words::variables(&mut options, &variables, &secrets)?;
     options.parameters(&image.daemon)?;
     let command = spec.command.as_ref().expect("it has a command");
-    let words = options.finish(image, command);
+    let words = options.finish(image, &init::wrap_command(spec, command)?);
     let noted = docker.note(spawn.container, &spawn.task);
     noted.map_err(|error| format!("its container cannot be noted: {error}"))?;
     let made = docker.client.create(&name, &words, &variables, cancel);

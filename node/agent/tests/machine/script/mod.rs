@@ -13,6 +13,7 @@ use shoal_agent::{
 };
 use shoal_api::check::{Check, CheckKind, Found, HealthCheck, Pace, Probe};
 use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as Said};
+use shoal_api::lifecycle::Lifecycle;
 use shoal_api::local::Coming;
 use shoal_api::network::Joined;
 use shoal_api::service::Backoff;
@@ -234,8 +235,21 @@ fn input(command: &str, words: &Words<'_>) -> Input {
                 complete: true,
             }),
         },
+        "pre-stopped" => Input::PreStopped {
+            task: key(words.plain[0]),
+        },
         _ => message(master_message(command, words)),
     }
+}
+
+fn lifecycle(words: &Words<'_>) -> Option<Demand> {
+    let hook = words.duration("hook");
+    Some(Demand::Lifecycle(Arc::new(Lifecycle {
+        shutdown_delay: words.duration("delay")?,
+        pre_stop: hook.map(|_| Command::Shell(Arc::from("true"))),
+        pre_stop_timeout: hook.unwrap_or_default(),
+        ..Lifecycle::default()
+    })))
 }
 
 fn found(words: &Words<'_>) -> Input {
@@ -461,6 +475,7 @@ fn demands(words: &Words<'_>) -> Vec<Demand> {
     health
         .chain(check)
         .chain(most)
+        .chain(lifecycle(words))
         .chain(uris)
         .chain(image)
         .chain(host(words))

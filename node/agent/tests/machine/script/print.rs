@@ -38,6 +38,7 @@ pub fn output(output: &Output) -> String {
         } => format!("hold {} by {resources}", key(executor)),
         Output::Expect(spawn) => format!("expect {}", key(&spawn.task)),
         Output::GiveUp { task } => format!("give up {}", key(task)),
+        Output::PreStop { task, .. } => format!("run pre-stop of {}", key(task)),
         Output::Probe { task, kind, .. } => {
             let kind = match kind {
                 CheckKind::Health(0) => "Health".to_owned(),
