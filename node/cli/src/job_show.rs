@@ -34,13 +34,13 @@ fn tell(document: &Value) -> String {
     let takes = match histogram["count"].as_u64() {
         None | Some(0) => String::new(),
         Some(_) => format!(
-            "{:.1}s mostly, {:.1}s at most in 95 of 100 runs",
+            "p50 {:.1}s, p95 {:.1}s",
             seconds("median"),
             seconds("95thPercentile")
         ),
     };
     let last = match at("/last") {
-        last if last.is_empty() => "none so far".to_owned(),
+        last if last.is_empty() => "none".to_owned(),
         last => last,
     };
     let agents = document["agents"].as_array().into_iter().flatten();
@@ -82,7 +82,7 @@ fn on_agent(agent: &Value) -> String {
         (Some("TASK_RUNNING"), _) => name,
         (_, Some(problem)) => format!("{name} ({problem})"),
         (Some("TASK_UNREACHABLE"), None) => {
-            format!("{name} (cannot be reached, goes on by itself)")
+            format!("{name} (unreachable, runs the job locally)")
         }
         (state, None) => format!("{name} ({})", state.unwrap_or_default()),
     }
@@ -99,10 +99,7 @@ pub fn wrote(document: &Value) -> String {
                 continue;
             };
             let size = tail["size"].as_u64().unwrap_or_default();
-            text += &format!(
-                "\n{} to {file}, {size} bytes; all of it: ",
-                printable(&task)
-            );
+            text += &format!("\n{} to {file}, {size} bytes; full log: ", printable(&task));
             let flag = if file == "stderr" { "--stderr " } else { "" };
             text += &format!("shoal logs {flag}'{}'\n", printable(&task));
             for line in end.lines() {
@@ -144,13 +141,13 @@ mod tests {
             "  succeeded   2",
             "  failed      0",
             "  last        succeeded",
-            "  takes       0.5s mostly, 1.5s at most in 95 of 100 runs",
-            "  agents      a1, a2 (cannot be reached, goes on by itself)",
+            "  takes       p50 0.5s, p95 1.5s",
+            "  agents      a1, a2 (unreachable, runs the job locally)",
         ];
         assert_eq!(tell(&document).lines().collect::<Vec<_>>(), lines);
         let lines = [
             "",
-            "ct:1:0:a:1.1 to stderr, 2000 bytes; all of it: shoal logs --stderr 'ct:1:0:a:1.1'",
+            "ct:1:0:a:1.1 to stderr, 2000 bytes; full log: shoal logs --stderr 'ct:1:0:a:1.1'",
             "  no ?disk",
             "",
             "  bye",

@@ -8,14 +8,13 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Map, Value, json};
 use shoal_api::Timestamp;
 use shoal_api::job::{JobName, JobSpec, Schedule, Switch, Trigger};
-use shoal_builtin::jobs::arguments::is_plain;
 use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
 use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
-use shoal_client::jobs::RunJob;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
+use crate::job_run::{self, RunJobFlags};
 use crate::job_show;
 use crate::list::confirm;
 use crate::output::{
@@ -25,59 +24,47 @@ use crate::output::{
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
 pub enum JobCommand {
-    /// Say what it is, when it is due next, and how long it takes.
+    /// Show a job's definition, its next run and its run times.
     Show(JobFlags),
-    /// Run it now, whatever its schedule says.
+    /// Run a job now, regardless of its schedule.
     Run(RunJobFlags),
-    /// End its runs that are there.
+    /// Kill a job's active runs.
     Kill(JobFlags),
-    /// Remove it, with its runs.
+    /// Remove a job and kill its runs.
     Remove(JobFlags),
-    /// Say what became of its last runs, and of each of its times.
+    /// List a job's recent runs, including skipped and missed ones.
     History(HistoryFlags),
-    /// Say when it is due next.
+    /// List a job's next scheduled times.
     Next(NextFlags),
-    /// Let it run at its times.
+    /// Enable a job's schedule.
     Enable(JobFlags),
-    /// Keep it, and let it not run.
+    /// Disable a job's schedule, and keep the job.
     Disable(JobFlags),
-    /// Run it again for a time that went wrong; what waits for it follows.
+    /// Repeat a failed or missed run; the jobs that depend on it follow.
     Rerun(RerunFlags),
-    /// Run it for its times that are over, one after the other.
+    /// Run a job for past scheduled times, one at a time.
     Backfill(BackfillFlags),
-    /// Say which jobs wait for which.
+    /// Print the dependencies between jobs.
     Graph(GraphFlags),
-    /// Let no job begin.
+    /// Pause all jobs: no new run starts.
     Pause,
-    /// Let jobs begin again.
+    /// Resume all jobs after `shoal job pause`.
     Resume,
-}
-
-/// `shoal job run`.
-#[derive(Args, Clone, Debug)]
-pub struct RunJobFlags {
-    /// Its name.
-    pub job: String,
-    /// Append the arguments as shell text, without quoting, so that variables, patterns and pipes work.
-    #[arg(long)]
-    pub shell: bool,
-    /// Extra arguments for the job's command. They reach it as typed. Put `--` before one that starts with `-`.
-    pub arguments: Vec<String>,
 }
 
 /// The other commands.
 #[derive(Args, Clone, Debug)]
 pub struct JobFlags {
-    /// Its name.
+    /// The name of the job.
     pub job: String,
 }
 
 /// `shoal job history`.
 #[derive(Args, Clone, Debug)]
 pub struct HistoryFlags {
-    /// Its name.
+    /// The name of the job.
     pub job: String,
-    /// Tell also what each run wrote last.
+    /// Also print the end of each run's logs.
     #[arg(long)]
     pub tail: bool,
 }
@@ -85,9 +72,9 @@ pub struct HistoryFlags {
 /// `shoal job next`.
 #[derive(Args, Clone, Debug)]
 pub struct NextFlags {
-    /// Its name.
+    /// The name of the job.
     pub job: String,
-    /// How many times to tell, at most 1000.
+    /// The number of times to list, at most 1000.
     #[arg(default_value = "10", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub count: u16,
 }
@@ -95,9 +82,9 @@ pub struct NextFlags {
 /// `shoal job rerun`.
 #[derive(Args, Clone, Debug)]
 pub struct RerunFlags {
-    /// Its name.
+    /// The name of the job.
     pub job: String,
-    /// The time for which it runs; the last that went wrong by default.
+    /// The scheduled time to repeat. Default: that of the last failed or missed run.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub due: Option<Timestamp>,
 }
@@ -105,15 +92,15 @@ pub struct RerunFlags {
 /// `shoal job backfill`.
 #[derive(Args, Clone, Debug)]
 pub struct BackfillFlags {
-    /// Its name.
+    /// The name of the job.
     pub job: String,
-    /// From then on: 2026-01-31, 2026-01-31T13:00 or 2026-01-31T13:00:00+01:00.
+    /// The start of the range: 2026-01-31, 2026-01-31T13:00 or 2026-01-31T13:00:00+01:00.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub from: Timestamp,
-    /// Until then; until now by default.
+    /// The end of the range. Default: now.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub to: Option<Timestamp>,
-    /// Also for times that had a run which succeeded.
+    /// Include the times whose run succeeded.
     #[arg(long)]
     pub all: bool,
 }
@@ -121,7 +108,7 @@ pub struct BackfillFlags {
 /// `shoal job graph`.
 #[derive(Args, Clone, Debug)]
 pub struct GraphFlags {
-    /// How to write it.
+    /// The output format.
     #[arg(long, value_enum, default_value = "csv")]
     pub form: GraphForm,
 }
@@ -129,7 +116,7 @@ pub struct GraphFlags {
 /// How a graph is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum GraphForm {
-    /// A line for each job, then one for each that waits for another.
+    /// One line for each job, then one for each dependency.
     Csv,
     /// For Graphviz.
     Dot,
@@ -137,24 +124,24 @@ pub enum GraphForm {
 
 fn time(text: &str) -> Result<Timestamp, String> {
     let read = zones::start(text, "");
-    read.ok_or_else(|| "it is no time such as 2026-01-31 or 2026-01-31T13:00:00+01:00".to_owned())
+    read.ok_or_else(|| "expected a time such as 2026-01-31 or 2026-01-31T13:00:00+01:00".to_owned())
 }
 
-/// `shoal job`.
+/// `shoal job`. Returns the exit code.
 ///
 /// # Errors
-/// What the API says.
-pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<(), Failure> {
+/// The API refuses the request.
+pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8, Failure> {
     let path = |job: &str| format!("/v1/scheduler/job/{}", encode(job));
     let own = |job: &str, verb: &str| format!("/shoal/v1/jobs/{}/{verb}", encode(job));
     let done = |line: String| confirm(form, &json!({}), &line);
-    match command {
+    let result = match command {
         JobCommand::Show(flags) => job_show::show(client, form, &flags.job),
-        JobCommand::Run(flags) => run_now(client, form, flags),
+        JobCommand::Run(flags) => return job_run::run(client, form, flags),
         JobCommand::Kill(flags) => {
             let path = format!("/v1/scheduler/task/kill/{}", encode(&flags.job));
             client.send("DELETE", &path, None)?;
-            done(format!("the runs of job {} end\n", flags.job))
+            done(format!("killing the runs of job {}\n", flags.job))
         }
         JobCommand::Remove(flags) => {
             client.send("DELETE", &path(&flags.job), None)?;
@@ -164,17 +151,17 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<()
         JobCommand::Next(flags) => next(client, form, flags),
         JobCommand::Enable(flags) => {
             client.post(&own(&flags.job, "enable"), &json!({}))?;
-            done(format!("job {} runs at its times\n", flags.job))
+            done(format!("job {} is enabled\n", flags.job))
         }
         JobCommand::Disable(flags) => {
             client.post(&own(&flags.job, "disable"), &json!({}))?;
-            done(format!("job {} is kept, and does not run\n", flags.job))
+            done(format!("job {} is disabled\n", flags.job))
         }
         JobCommand::Rerun(flags) => {
             let body = json!({ "due": flags.due.map(Timestamp::as_seconds) });
             let made = client.post(&own(&flags.job, "rerun"), &body)?;
             let line = format!(
-                "job {} runs again for {}",
+                "job {} queued again for {}",
                 flags.job,
                 times(&made).join(" ")
             );
@@ -189,77 +176,20 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<()
             let body = json!({ "from": from, "to": to, "all": flags.all });
             let made = client.post(&own(&flags.job, "backfill"), &body)?;
             let count = times(&made).len();
-            let line = format!("job {} runs for {count} of its times\n", flags.job);
+            let line = format!("job {} queued for {count} scheduled times\n", flags.job);
             confirm(form, &made, &line)
         }
         JobCommand::Graph(flags) => graph(client, form, flags.form),
         JobCommand::Pause => {
             client.post("/shoal/v1/jobs/pause", &json!({}))?;
-            done("no job begins until `shoal job resume`\n".to_owned())
+            done("all jobs are paused until `shoal job resume`\n".to_owned())
         }
         JobCommand::Resume => {
             client.post("/shoal/v1/jobs/resume", &json!({}))?;
-            done("jobs begin again at their times\n".to_owned())
+            done("all jobs resumed\n".to_owned())
         }
-    }
-}
-
-/// `shoal job run`.
-fn run_now(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<(), Failure> {
-    let job = encode(&flags.job);
-    let runs = format!("/shoal/v1/jobs/{job}/runs?count=1");
-    let before = client.get(&runs)?;
-    let mut request = RunJob::default();
-    // Masters of release 0.1 accept only text.
-    match flags.shell || flags.arguments.iter().all(|word| is_plain(word)) {
-        true => request.arguments = Some(flags.arguments.join(" ")),
-        false => request.argv.clone_from(&flags.arguments),
-    }
-    let sent = client.post(&format!("/shoal/v1/jobs/{job}/run"), &json!(request));
-    sent.map_err(
-        |failure| match failure.error.contains("unknown field `argv`") {
-            true => Failure::new(
-                Exit::Failed,
-                "the master is too old to pass these arguments as typed",
-                "upgrade it, or pass quoted shell text with --shell",
-            ),
-            false => failure,
-        },
-    )?;
-    // The answer says only that it was heard.
-    let after = client.get(&runs).unwrap_or_default();
-    if let Some(why) = left_out(&before, &after) {
-        let why = format!("job {} does not run: {why}", flags.job);
-        let hint = "`shoal job history` tells what becomes of its runs";
-        return Err(Failure::new(Exit::Failed, why, hint));
-    }
-    let when = match after["paused"] == true {
-        true => " after `shoal job resume`: all jobs are paused",
-        false => "",
     };
-    confirm(form, &json!({}), &format!("job {} runs{when}\n", flags.job))
-}
-
-/// Whether a row of the history says why there was no run.
-fn is_left_out(run: &Value) -> bool {
-    run["state"] == "skipped" || run["state"] == "missed"
-}
-
-/// When a job ran by hand last, as far as that is remembered.
-fn by_hand(document: &Value) -> Option<f64> {
-    let runs = document["runs"].as_array().into_iter().flatten();
-    let runs = runs.filter(|run| run["cause"] == "hand" && !is_left_out(run));
-    runs.filter_map(|run| run["due"].as_f64()).reduce(f64::max)
-}
-
-/// Why there is no run of a job that was ordered between two looks at it, if there is none.
-fn left_out(before: &Value, after: &Value) -> Option<String> {
-    if by_hand(before) != by_hand(after) {
-        return None;
-    }
-    let mut runs = after["runs"].as_array()?.iter();
-    let last = runs.rfind(|run| is_left_out(run));
-    last.map(|run| text_at(run, "/message"))
+    result.map(|()| 0)
 }
 
 fn times(made: &Value) -> Vec<String> {
@@ -270,7 +200,7 @@ fn times(made: &Value) -> Vec<String> {
 /// Says so if no job begins at all.
 fn tell_pause(form: OutputForm, document: &Value) {
     if form == OutputForm::Table && document["paused"] == true {
-        say("all jobs are paused: none begins until `shoal job resume`");
+        say("all jobs are paused until `shoal job resume`");
     }
 }
 
@@ -290,8 +220,8 @@ fn next(client: &Client, form: OutputForm, flags: &NextFlags) -> Result<(), Fail
         .is_some_and(|all| !all.is_empty());
     match (lines.is_empty(), parents) {
         (false, _) => print_text(&lines),
-        (true, true) => print_text("whenever the jobs that it waits for have succeeded\n"),
-        (true, false) => print_text("never: it is off, or all its times are over\n"),
+        (true, true) => print_text("after the jobs that it depends on succeed\n"),
+        (true, false) => print_text("never: the job is disabled, or has no scheduled time left\n"),
     }
 }
 
@@ -603,27 +533,6 @@ pub fn jobs(client: &Client, form: OutputForm) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_run_that_is_left_out_is_told() {
-        let run = |due: f64, cause: &str, state: &str| {
-            let message = format!("it is {state}");
-            json!({ "due": due, "cause": cause, "state": state, "message": message })
-        };
-        let runs = |all: &[Value]| json!({ "runs": all });
-        let (old, open) = (
-            run(1.0, "hand", "succeeded"),
-            run(5.0, "schedule", "RUNNING"),
-        );
-        let before = runs(&[old.clone(), open.clone()]);
-        let skipped = runs(&[old.clone(), run(9.0, "schedule", "skipped"), open.clone()]);
-        assert_eq!(left_out(&before, &skipped).unwrap(), "it is skipped");
-        let by_hand = runs(&[old.clone(), run(9.0, "hand", "skipped"), open.clone()]);
-        assert_eq!(left_out(&before, &by_hand).unwrap(), "it is skipped");
-        let begun = runs(&[old, open, run(9.0, "hand", "waits for an offer")]);
-        assert_eq!(left_out(&before, &begun), None);
-        assert_eq!(left_out(&before, &Value::Null), None);
-    }
 
     #[test]
     fn a_plan_starts_where_apply_would() {

@@ -20,6 +20,7 @@ pub mod fs;
 pub mod import;
 pub mod inside_flags;
 pub mod inspect;
+pub mod job_run;
 pub mod job_show;
 pub mod jobs;
 pub mod keyring;

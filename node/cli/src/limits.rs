@@ -18,6 +18,8 @@ pub const CLIENT_POLL_MAX: Duration = Duration::from_millis(250);
 pub const CLIENT_WORD: Duration = Duration::from_secs(3);
 /// How long `shoal run` bears failing answers before it gives up.
 pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);
+/// How often `shoal job run --wait` reads the state and the logs of its run.
+pub const JOB_POLL: Duration = Duration::from_millis(150);
 /// `--wait` counts the crashes of a service within this time as one round of a crash loop.
 pub const CRASH_ROUND: Duration = Duration::from_millis(800);
 /// Bytes of a log that each poll reads again, to detect that the file was truncated. Ours.

@@ -262,6 +262,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["job", "run"],
         &[
             "shoal job run backup",
+            "shoal job run restore --param target=staging --wait",
             "shoal job run backup -- --only 'My Documents'",
             "shoal job run --shell backup '$HOME/*.db'",
         ],

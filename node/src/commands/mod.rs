@@ -122,7 +122,9 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Services(command) => services::run(&client()?, form, command),
         Command::Jobs => jobs::jobs(&client()?, form),
         Command::Import { command } => import::run(&client()?, form, command),
-        Command::Job { command } => jobs::run(&client()?, form, command),
+        Command::Job { command } => {
+            return jobs::run(&client()?, form, command).map(ExitCode::from);
+        }
         Command::Frameworks => list::frameworks(&client()?, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
         Command::Logs(flags) => tasks::logs(&client()?, flags),

@@ -2,6 +2,7 @@
 //!
 //! What deliberately does not live here: writing and removing jobs, which Chronos' API does.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -11,12 +12,13 @@ use shoal_api::job::{JobName, JobRunId, Switch, Trigger};
 use shoal_api::task::Exit;
 use shoal_api::{TaskState, Timestamp};
 use shoal_auth::authorize::{List, Object};
+use shoal_builtin::extension::parameters;
 use shoal_builtin::jobs::{
-    EndedRow, Fate, JobRow, OutputRow, RunRow, Stage, Tail, arguments, calendar,
+    Cause, EndedRow, Fate, JobRow, OutputRow, RunRow, Stage, Tail, arguments, calendar,
 };
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::show;
-use shoal_client::jobs::RunJob;
+use shoal_client::jobs::{Ordered, RunJob};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, View, jobs_framework};
 use shoal_serve_core::authorization;
@@ -120,7 +122,9 @@ impl Call<'_> {
         let command = match verb {
             JobVerb::Run => {
                 let arguments = run_arguments(self.json()?, row)?;
-                JobsCommand::Start { job, arguments }
+                return self
+                    .run_job(&view.state.jobs, job, row.number, arguments)
+                    .await;
             }
             JobVerb::Enable => JobsCommand::Turn {
                 job,
@@ -142,11 +146,45 @@ impl Call<'_> {
             }
         };
         let times: Vec<f64> = match &command {
-            JobsCommand::Backfill { times, .. } => times.iter().map(|at| at.as_seconds()).collect(),
+            JobsCommand::Backfill { times, .. } => {
+                let extension = shoal_chronos::extension(&row.spec);
+                parameters::check_run(&extension, &BTreeMap::new()).map_err(bad)?;
+                times.iter().map(|at| at.as_seconds()).collect()
+            }
             _ => Vec::new(),
         };
         done(&self.master.ask(Request::ChangeJobs(command)).await)?;
-        Ok(reply::json(StatusCode::OK, &json!({ "times": times })))
+        Ok(reply::json(
+            StatusCode::OK,
+            &json!(Ordered { times, run: None }),
+        ))
+    }
+
+    /// Starts a run, and identifies it unless it was skipped.
+    async fn run_job(
+        &self,
+        before: &Jobs,
+        job: JobName,
+        number: u64,
+        arguments: Option<Arc<str>>,
+    ) -> Outcome {
+        let known = before.runs_of(number).map(|(id, _)| id);
+        let newest = known.chain(before.ended_of(number).map(|(id, _)| id)).max();
+        let start = JobsCommand::Start {
+            job,
+            arguments: arguments.clone(),
+        };
+        done(&self.master.ask(Request::ChangeJobs(start)).await)?;
+        // The run is committed, so a failed read must not turn into an error that invites a second one.
+        let view = self.view().await.ok();
+        let runs = view.iter().flat_map(|view| view.state.jobs.runs_of(number));
+        let mut new = runs.filter(|(id, run)| Some(*id) > newest && run.attempt == 0);
+        let found = new.find(|(_, run)| run.cause == Cause::Hand && run.arguments == arguments);
+        let ordered = Ordered {
+            times: Vec::from_iter(found.map(|(_, run)| run.due.as_seconds())),
+            run: found.map(|(id, _)| id.number),
+        };
+        Ok(reply::json(StatusCode::OK, &json!(ordered)))
     }
 
     /// The times that are to be made up for.
@@ -208,17 +246,20 @@ fn time(seconds: f64) -> Timestamp {
     Timestamp::from_nanos((seconds * 1e9) as i64)
 }
 
-/// The extra arguments of a run, as the ledger stores them.
+/// The extra arguments and the parameters of a run, as the ledger stores them.
 fn run_arguments(request: RunJob, row: &JobRow) -> Result<Option<Arc<str>>, Box<Reply>> {
     let mut all = request.arguments.iter().chain(&request.argv);
     if all.any(|text| text.contains('\0')) {
         return Err(bad("an argument must not contain a NUL".to_owned()));
     }
+    let extension = shoal_chronos::extension(&row.spec);
+    parameters::check_run(&extension, &request.parameters).map_err(bad)?;
     let stored = match request.arguments {
         None => arguments::encode(&row.spec.task.command, &request.argv),
         Some(text) if request.argv.is_empty() => text,
         Some(_) => return Err(bad("set either `arguments` or `argv`, not both".to_owned())),
     };
+    let stored = arguments::with_parameters(&request.parameters, stored);
     Ok((!stored.is_empty()).then(|| stored.into()))
 }
 
@@ -294,6 +335,7 @@ fn ended_run(name: &JobName, id: JobRunId, run: &EndedRow) -> Value {
         .more
         .map_or((1, run.due), |(more, last)| (more + 1, last));
     json!({
+        "number": id.number,
         "task": task.map(|task| task.to_string()),
         "due": run.due.as_seconds(),
         "until": until.as_seconds(),
@@ -360,6 +402,7 @@ fn open_run(name: &JobName, id: JobRunId, run: &RunRow) -> Value {
         Stage::Waiting => (None, None, "waits for an offer"),
     };
     json!({
+        "number": id.number,
         "task": task.filter(|_| host.is_some()).map(|task| task.to_string()),
         "due": run.due.as_seconds(),
         "until": run.due.as_seconds(),
