@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 
 /// Starts the counters of rare events at zero, so that a rate includes the first event.
 pub fn register_metrics() {
+    counter(&catalogue::SECRET_ROLLOUTS, &[]).increment(0);
     for (metric, labels) in [
         (&catalogue::PEER_REVOKED, ["evicted", "plain", "hello"]),
         (

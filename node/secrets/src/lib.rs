@@ -11,4 +11,5 @@ pub mod delivery;
 pub mod limits;
 pub mod protocol;
 pub mod references;
+pub mod rollout;
 pub mod store;

@@ -11,6 +11,7 @@ mod leader;
 pub mod limits;
 pub mod master;
 pub mod offline;
+mod rollouts;
 pub mod rotation;
 mod secrets;
 mod seed;

@@ -11,6 +11,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::Request;
 use shoal_pki::ClusterKey;
 use shoal_secrets::references::{self, Reference};
+use shoal_secrets::rollout;
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
 
@@ -68,7 +69,9 @@ impl Call<'_> {
             let why = format!("the body does not contain a value for secret {name}");
             problem(StatusCode::BAD_REQUEST, why, r#"send {"value": "BASE64"}"#)
         })?;
+        let view = self.ask_for_view(Request::Read).await?;
         let stored = self.update_records(|records, transaction| {
+            rollout::request(&view.state.services, name, transaction);
             let now = clock::calendar();
             store::set(records, transaction, key, name, &value, now).map_err(rejection)
         });
