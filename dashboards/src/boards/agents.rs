@@ -109,6 +109,7 @@ fn tasks() -> Row {
                 of_agents(&rate(&catalogue::AGENT_FIREWALL_REPAIRS, &[])),
             ),
             image_pulls(),
+            pre_stop_hooks(),
             lines(
                 "Stray processes",
                 Unit::PerSecond,
@@ -136,6 +137,12 @@ fn image_pulls() -> Panel {
     )
 }
 
+fn pre_stop_hooks() -> Panel {
+    let hooks = rate(&catalogue::TASK_HOOKS, &[]);
+    let query = format!("sum by (result) ({hooks})");
+    lines("Pre-stop hooks", Unit::PerSecond, "{{result}}", query)
+}
+
 fn secrets() -> Row {
     let tasks = of_agents(&shown(&catalogue::SECRET_TASKS, &[]));
     let loads = rate(&catalogue::SECRET_LOADS, &[]);
@@ -155,6 +162,12 @@ fn secrets() -> Row {
                 Unit::PerSecond,
                 "{{result}}",
                 format!("sum by (result) ({deliveries})"),
+            ),
+            lines(
+                "Restarts for changed secrets",
+                Unit::PerSecond,
+                "services",
+                format!("sum({})", rate(&catalogue::SECRET_ROLLOUTS, &[])),
             ),
         ],
     )
