@@ -15,7 +15,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::blocks::{self, Block, Way, matches};
+use crate::blocks::{self, Way, matches};
 use crate::machine;
 use crate::process::{self, ProcessId};
 use crate::turn::{self, Turn};
@@ -27,6 +27,9 @@ const PATIENCE: Duration = seconds(90);
 const END: &str = "@@end ";
 /// Ports of the documents, and by how much each is off the first.
 const PORTS: [(&str, u16); 4] = [("5050", 0), ("5051", 1), ("7946", 2896), ("7947", 2897)];
+/// Ports that documents publish, and their offsets from the API port. The results lie between the
+/// gossip ports and the task ports of tests.
+const PUBLISHED_PORTS: [(&str, u16); 2] = [("8080", 5000), ("8081", 5001)];
 /// What documents find in the clone that they are read in.
 const OF_THE_CLONE: [&str; 3] = ["chaos-tests", "dashboards", "docs"];
 /// Words in a command which show that tasks listen on ports of the default range.
@@ -71,7 +74,7 @@ documents! {
 #[test]
 fn every_document_with_commands_has_a_test() {
     let mut untested = documents();
-    untested.retain(|path| !runnable_blocks(path).is_empty());
+    untested.retain(|path| steps(&read(path)).iter().any(Step::is_command));
     assert!(untested.len() > 10, "found only {untested:?}");
     untested.retain(|path| !TESTED.iter().any(|tested| path == Path::new(tested)));
     assert!(untested.is_empty(), "add {untested:?} to `documents!`");
@@ -101,11 +104,95 @@ fn read(path: &Path) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|why| panic!("{}: {why}", path.display()))
 }
 
-fn runnable_blocks(path: &Path) -> Vec<Block> {
-    let found = blocks::blocks(&read(path));
-    let mut found = found.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
-    found.retain(|block| block.way != Way::ByCi);
-    found
+/// One thing that the reader of a document does.
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    /// Saves a block whose fence has `file=NAME`.
+    Save { name: String, content: String },
+    /// Runs a command once.
+    Run(Way, blocks::Command),
+    /// Repeats a command of a `console wait` block until it prints what is shown.
+    Repeat(blocks::Command),
+}
+
+impl Step {
+    fn is_command(&self) -> bool {
+        !matches!(self, Step::Save { .. })
+    }
+
+    fn text(&self) -> &str {
+        match self {
+            Step::Save { content, .. } => content,
+            Step::Run(_, command) | Step::Repeat(command) => &command.text,
+        }
+    }
+}
+
+/// The steps of a document, in order.
+fn steps(document: &str) -> Vec<Step> {
+    const WAIT: &str = "```console wait";
+    let lines: Vec<&str> = document.lines().collect();
+    let mut found = Vec::new();
+    for (at, line) in lines.iter().enumerate() {
+        let fence = line.strip_prefix("```");
+        if let Some((_, name)) = fence.and_then(|fence| fence.split_once(" file=")) {
+            let inside = lines[at + 1..].iter().take_while(|line| **line != "```");
+            let content = inside.flat_map(|line| [line, "\n"]).collect();
+            let name = name.to_owned();
+            found.push((at + 1, Step::Save { name, content }));
+        }
+    }
+    let blocks = blocks::blocks(&document.replace(WAIT, "```console"));
+    for block in blocks.expect("the fences of the document are valid") {
+        // Lines count from 1, and the fence is the line before the first command.
+        let first = block.commands.first();
+        let waits = first.is_some_and(|first| lines[first.line - 2].trim() == WAIT);
+        for command in block.commands {
+            if waits {
+                found.push((command.line, Step::Repeat(command)));
+            } else if block.way != Way::ByCi {
+                found.push((command.line, Step::Run(block.way, command)));
+            }
+        }
+    }
+    found.sort_by_key(|(line, _)| *line);
+    found.into_iter().map(|(_, step)| step).collect()
+}
+
+#[test]
+fn files_and_repeated_commands_keep_their_order() {
+    let text = "```console\n$ a\n```\n```toml file=x.toml\nb = 1\n```\n```console wait\n$ c\n```\n";
+    let [
+        Step::Run(_, a),
+        Step::Save { name, content },
+        Step::Repeat(c),
+    ] = &steps(text)[..]
+    else {
+        panic!("{:?}", steps(text))
+    };
+    assert_eq!([&a.text, name, content], ["a", "x.toml", "b = 1\n"]);
+    assert_eq!((c.line, c.text.as_str()), (8, "c"));
+}
+
+/// Replaces `from` where it is not part of a longer word or number.
+fn replace_word(text: &str, from: &str, to: &str) -> String {
+    let is_separator = |c: char| !c.is_alphanumeric();
+    let pieces = text.split_inclusive(is_separator);
+    pieces
+        .map(|piece| {
+            if piece.trim_end_matches(is_separator) == from {
+                piece.replace(from, to)
+            } else {
+                piece.to_owned()
+            }
+        })
+        .collect()
+}
+
+#[test]
+fn only_whole_port_numbers_are_replaced() {
+    let replaced = replace_word("publish = 8080, a:8080/ 18080 f8080e 8080", "8080", "1");
+    assert_eq!(replaced, "publish = 1, a:1/ 18080 f8080e 1");
 }
 
 fn root() -> PathBuf {
@@ -134,30 +221,31 @@ fn documents() -> Vec<PathBuf> {
 
 /// Runs the commands of a document in order.
 fn run(path: &Path) {
-    let blocks = runnable_blocks(path);
+    let steps = steps(&read(path));
     assert!(
-        !blocks.is_empty(),
+        steps.iter().any(Step::is_command),
         "remove {path:?} from `documents!`: it has no commands"
     );
-    let mut commands = blocks.iter().flat_map(|block| &block.commands);
-    let listens = commands.any(|command| {
+    let listens = steps.iter().any(|step| {
         USES_TASK_PORTS
             .iter()
-            .any(|word| command.text.contains(word))
+            .any(|word| step.text().contains(word))
     });
     let _ports = listens.then(turn::default_task_ports);
     let mut session = Session::start(path);
-    for block in &blocks {
-        if block.way == Way::Pymesos
-            && let Err(why) = machine::pymesos()
-        {
-            shoal_testkit::skip_missing_tool(&why);
-            continue;
-        }
-        for command in &block.commands {
-            match block.way {
-                Way::Background => session.beside(command),
-                Way::Foreground | Way::Pymesos | Way::ByCi => session.run(command),
+    for step in &steps {
+        match step {
+            Step::Save { name, content } => session.save(name, content),
+            Step::Repeat(command) => until("a repeated command", PATIENCE, || session.run(command)),
+            Step::Run(Way::Background, command) => session.beside(command),
+            Step::Run(way, command) => {
+                if *way == Way::Pymesos
+                    && let Err(why) = machine::pymesos()
+                {
+                    shoal_testkit::skip_missing_tool(&why);
+                } else if let Err(why) = session.run(command) {
+                    panic!("{why}");
+                }
             }
         }
     }
@@ -209,8 +297,13 @@ impl Session {
         }
     }
 
-    /// Runs a command in the shell; it must succeed, and print what is shown.
-    fn run(&mut self, command: &blocks::Command) {
+    fn save(&self, name: &str, content: &str) {
+        fs::write(self.folder.path().join(name), self.here(content))
+            .unwrap_or_else(|why| panic!("cannot write {name}: {why}"));
+    }
+
+    /// Runs a command in the shell. It is an error if it fails, or does not print what is shown.
+    fn run(&mut self, command: &blocks::Command) -> Result<(), String> {
         let text = self.here(&command.text);
         let script = format!("{{ {text}\n}} 2>&1 </dev/null; printf '\\n{END}%s\\n' \"$?\"\n");
         self.input
@@ -229,14 +322,13 @@ impl Session {
         while came.last().is_some_and(String::is_empty) {
             came.pop();
         }
-        assert_eq!(code, "0", "{} fails: {came:#?}", self.at(command));
-        if let Some(shown) = &command.shown {
-            let at = self.at(command);
-            assert!(
-                matches(shown, &came),
-                "{at} shows {shown:#?} and prints {came:#?}"
-            );
-        }
+        let (at, printed) = (self.at(command), came.join("\n"));
+        check(code == "0", || format!("{at} fails:\n{printed}"))?;
+        command.shown.as_ref().map_or(Ok(()), |shown| {
+            check(matches(shown, &came), || {
+                format!("{at} shows\n{}\nbut prints\n{printed}", shown.join("\n"))
+            })
+        })
     }
 
     /// Starts a command beside the shell and waits until it has printed what is shown.
@@ -279,8 +371,11 @@ impl Session {
 
     /// A text of the document with the ports of this session.
     fn here(&self, text: &str) -> String {
-        PORTS.iter().fold(text.to_owned(), |text, (port, off)| {
+        let text = PORTS.iter().fold(text.to_owned(), |text, (port, off)| {
             text.replace(&format!(":{port}"), &format!(":{}", self.port + off))
+        });
+        PUBLISHED_PORTS.iter().fold(text, |text, (port, off)| {
+            replace_word(&text, port, &(self.port + off).to_string())
         })
     }
 
@@ -288,6 +383,9 @@ impl Session {
     fn there(&self, text: &str) -> String {
         let text = PORTS.iter().fold(text.to_owned(), |text, (port, off)| {
             text.replace(&format!(":{}", self.port + off), &format!(":{port}"))
+        });
+        let text = PUBLISHED_PORTS.iter().fold(text, |text, (port, off)| {
+            replace_word(&text, &(self.port + off).to_string(), port)
         });
         text.replace(&format!("dev-{}", self.port), "dev-5050")
             .replace(&*self.folder.path().to_string_lossy(), "~")
