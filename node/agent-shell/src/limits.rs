@@ -167,6 +167,10 @@ pub const OWNER_LOOKUP_TIME: Duration = Duration::from_secs(2);
 
 /// Commands that run in the tasks of one agent. More: refused. Ours.
 pub const EXEC_COMMANDS: usize = 64;
+/// Connections of `shoal port-forward` to the tasks of one agent. More: refused. Ours.
+pub const FORWARDED_CONNECTIONS: usize = 256;
+/// How long a task may take to accept a forwarded connection. Longer: the connection fails. Ours.
+pub const FORWARD_CONNECT: Duration = Duration::from_secs(5);
 /// Containers within the tasks of an agent that it knows, those that have ended among them. More: those that are known
 /// for longest are forgotten; where all run, a new one is refused. Ours.
 pub const CONTAINERS: usize = 1024;

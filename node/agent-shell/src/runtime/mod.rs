@@ -53,6 +53,7 @@ mod sandboxing;
 mod secrets;
 pub mod storage;
 mod store;
+mod task_connection;
 mod templates;
 pub mod tokens;
 pub mod trash;
@@ -90,6 +91,7 @@ pub use keeper::{Ends, KeeperProgram};
 pub use log::LogError;
 pub use shoal_network as network;
 pub use storage::Storage;
+pub use task_connection::TaskAddress;
 pub use usage::measure;
 pub use window::{Seen, Window};
 

@@ -11,6 +11,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{AgentInfo, TaskKey};
 use shoal_client::exec::Wanted;
 use shoal_mesos::agent::Usage;
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::callers::Visit;
@@ -21,6 +22,7 @@ use super::prepare::{Surroundings, Workshop};
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::storage::Caretaker;
+use super::task_connection::{self, TaskAddress};
 use super::tokens::Token;
 use super::trash::VolumeTrash;
 use super::{Status, entry, usage};
@@ -101,6 +103,15 @@ impl Window {
         let (reply, seen) = oneshot::channel();
         self.asks.send(reply).await.ok()?;
         seen.await.ok()
+    }
+
+    /// Connects to a port of a running task.
+    ///
+    /// # Errors
+    /// The task is not running, or does not accept the connection.
+    pub async fn connect(&self, task: &TaskKey, to: TaskAddress) -> Result<TcpStream, String> {
+        let seen = self.look().await.ok_or("the agent is stopping")?;
+        task_connection::connect(&self.around, &seen, task, to).await
     }
 
     /// Measures tasks with these first processes, and says how often they lacked memory. It takes a look at all

@@ -95,6 +95,8 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Offers
         | Ours::Tasks
         | Ours::Task(_)
+        | Ours::Resolve
+        | Ours::Names
         | Ours::Timeline(_)
         | Ours::Run(_)
         | Ours::Jobs
@@ -112,7 +114,7 @@ fn of_master(ours: &Ours) -> Wanted {
         Ours::Trash(TrashRoute::List | TrashRoute::Preview) => read(),
         Ours::Trash(TrashRoute::Archive(_)) => some(List::AccessSandboxes),
         Ours::Trash(TrashRoute::Restore(_) | TrashRoute::Purge(_)) => some(List::RunTasks),
-        Ours::TaskExec(_) => some(List::EnterTasks),
+        Ours::TaskExec(_) | Ours::TaskPortForward(_) => some(List::EnterTasks),
         Ours::Usage | Ours::TaskUsage(_) => some(List::ViewContainers),
         Ours::RoleWeight(_) => some(List::UpdateWeights),
         Ours::RoleQuota(_) => some(List::UpdateQuotas),

@@ -142,6 +142,8 @@ fn of_native(ours: &Ours) -> Need {
         Ours::Events
         | Ours::Tasks
         | Ours::Task(_)
+        | Ours::Resolve
+        | Ours::Names
         | Ours::Timeline(_)
         | Ours::TaskLogs(_)
         | Ours::TaskFiles(_)
@@ -170,6 +172,7 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::Quorum
         | Ours::Upgrade => VIEW_ALL,
         Ours::TaskExec(_)
+        | Ours::TaskPortForward(_)
         | Ours::TaskKill(_)
         | Ours::JobOrder(..)
         | Ours::Runs

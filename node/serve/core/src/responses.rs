@@ -2,7 +2,6 @@
 
 use http::header::{ALLOW, CONNECTION, HeaderValue, UPGRADE};
 use http::{Method, StatusCode};
-use shoal_client::exec;
 use shoal_http::reply::{self, Reply, ReplyBody, empty, text};
 use shoal_master::{Answer, Refused};
 use shoal_offers::Refusal;
@@ -48,12 +47,12 @@ pub fn not_allowed(methods: &[&str], method: &Method) -> Reply {
     reply
 }
 
-/// The answer after which a connection speaks about a command.
-pub fn switching() -> Reply {
+/// The response that upgrades a connection to another protocol.
+pub fn switching_to(protocol: &'static str) -> Reply {
     let mut reply = Reply::new(ReplyBody::Whole(None));
     *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = reply.headers_mut();
-    headers.insert(UPGRADE, HeaderValue::from_static(exec::PROTOCOL));
+    headers.insert(UPGRADE, HeaderValue::from_static(protocol));
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     reply
 }

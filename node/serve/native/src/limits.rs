@@ -82,6 +82,12 @@ pub const API_TOKENS: usize = 1000;
 pub const TOKEN_NAME_BYTES: usize = 64;
 /// How long the connection of `shoal exec` may take to close after its token lapses. Longer: it is dropped.
 pub const TOKEN_CLOSE: Duration = Duration::from_secs(1);
+/// Ended tasks in the resolution of a name. More: the oldest are left out. Ours.
+pub const RESOLVED_ENDED_TASKS: usize = 100;
+/// Candidates that the error for an ambiguous or unknown name lists. More: left out. Ours.
+pub const NAME_CANDIDATES: usize = 8;
+/// Ports of a framework's task that can be forwarded. More: only the lowest. Ours.
+pub const FORWARDABLE_PORTS: usize = 1024;
 /// How long an API token is valid by default.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// The longest lifetime of an API token that expires. Longer: 400.

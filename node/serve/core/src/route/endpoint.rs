@@ -214,6 +214,12 @@ pub enum Ours {
     Usage,
     /// Run a command in a task.
     TaskExec(String),
+    /// Connect to a port of a task.
+    TaskPortForward(String),
+    /// The service, job or task that a name refers to.
+    Resolve,
+    /// The names of services and jobs.
+    Names,
     /// End a task.
     TaskKill(String),
     /// Jobs.
@@ -413,12 +419,12 @@ impl Ours {
             Ours::Frameworks => "frameworks",
             Ours::Teardown(_) => "teardown",
             Ours::Offers => "offers",
-            Ours::Tasks | Ours::Task(_) => "tasks",
+            Ours::Tasks | Ours::Task(_) | Ours::Resolve | Ours::Names => "tasks",
             Ours::Timeline(_) => "timeline",
             Ours::TaskLogs(_) => "logs",
             Ours::TaskFiles(_) | Ours::TaskFile(_) => "files",
             Ours::TaskUsage(_) | Ours::Usage => "usage",
-            Ours::TaskExec(_) => "exec",
+            Ours::TaskExec(_) | Ours::TaskPortForward(_) => "exec",
             Ours::TaskKill(_) | Ours::RunKill(_) => "kill",
             Ours::Runs | Ours::Run(_) => "runs",
             Ours::Jobs
@@ -458,6 +464,7 @@ impl Ours {
             | Ours::Maintain(..)
             | Ours::TaskKill(_)
             | Ours::TaskExec(_)
+            | Ours::TaskPortForward(_)
             | Ours::RoleWeight(_)
             | Ours::RoleQuota(_)
             | Ours::QuorumRemove
@@ -472,6 +479,8 @@ impl Ours {
             | Ours::Offers
             | Ours::Tasks
             | Ours::Task(_)
+            | Ours::Resolve
+            | Ours::Names
             | Ours::Timeline(_)
             | Ours::TaskLogs(_)
             | Ours::TaskFiles(_)

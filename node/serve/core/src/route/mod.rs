@@ -252,6 +252,11 @@ const OURS: &[(&str, MakeEndpoint)] = &[
         Endpoint::Ours(Ours::TaskUsage(id))
     }),
     ("tasks/{task}/exec", |id| Endpoint::Ours(Ours::TaskExec(id))),
+    ("tasks/{task}/port-forward", |id| {
+        Endpoint::Ours(Ours::TaskPortForward(id))
+    }),
+    ("resolve", |_| Endpoint::Ours(Ours::Resolve)),
+    ("names", |_| Endpoint::Ours(Ours::Names)),
     ("usage", |_| Endpoint::Ours(Ours::Usage)),
     ("tasks/{task}/kill", |id| Endpoint::Ours(Ours::TaskKill(id))),
     ("runs", |_| Endpoint::Ours(Ours::Runs)),

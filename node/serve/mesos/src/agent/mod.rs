@@ -7,6 +7,7 @@ mod calls;
 mod containers;
 mod executors;
 pub(super) mod files;
+mod port_forward;
 pub mod relayed;
 mod trash;
 

@@ -17,17 +17,17 @@ use shoal_agent_shell::runtime::files::{Entry, FileFault};
 use shoal_agent_shell::runtime::user::Names;
 use shoal_agent_shell::runtime::{self, Window};
 use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
-use shoal_client::exec::Wanted;
+use shoal_client::exec::{PROTOCOL, Wanted};
 use shoal_http::body;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_peer::Stream;
-use shoal_serve_core::responses::switching;
+use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode};
-use super::trash;
+use super::{port_forward, trash};
 use crate::file_replies::on_disk;
 use crate::limits;
 
@@ -43,6 +43,7 @@ pub async fn serve(
         window,
         program,
         commands: Arc::new(Semaphore::new(limits::EXEC_COMMANDS)),
+        forwards: Arc::new(Semaphore::new(limits::FORWARDED_CONNECTIONS)),
     });
     while let Some(stream) = tunnels.recv().await {
         let agent = Arc::clone(&agent);
@@ -65,6 +66,8 @@ struct Relayed {
     program: PathBuf,
     /// Room for commands.
     commands: Arc<Semaphore>,
+    /// Slots for forwarded connections.
+    forwards: Arc<Semaphore>,
 }
 
 fn refused(status: StatusCode, why: impl Into<String>) -> Reply {
@@ -101,6 +104,9 @@ impl Relayed {
             "/usage" => self.usage().await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
+            "/port-forward" => {
+                port_forward::forward(&self.window, &self.forwards, task_of(asked), request).await
+            }
             "/audit" => shoal_serve_core::audit::serve_own(asked).await,
             "/trash" => trash::list(&self.window).await,
             "/trash/archive" => trash::export(&self.window, asked).await,
@@ -264,7 +270,7 @@ impl Relayed {
             }
             drop(room);
         });
-        switching()
+        switching_to(PROTOCOL)
     }
 }
 

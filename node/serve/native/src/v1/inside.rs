@@ -15,6 +15,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{AgentId, Amount, ContainerId, Timestamp};
 use shoal_auth::authorize::{Caller, List, Object, Sight, user_of};
 use shoal_client::exec;
+use shoal_client::port_forward::{self, PortForward};
 use shoal_host::clock;
 use shoal_http::body;
 use shoal_http::query::encode;
@@ -23,13 +24,14 @@ use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Unreached;
 use shoal_serve_core::lease::Lease;
-use shoal_serve_core::responses::switching;
+use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+use super::task_ports::ports_of;
 use super::tasks::{Meant, Which};
 use super::{Call, Outcome, listing};
 use crate::limits;
@@ -329,12 +331,30 @@ pub(super) fn passed_on(response: Response<Incoming>) -> Reply {
     reply
 }
 
-/// Runs a command in a task: the caller's connection becomes the command's.
+/// What an upgraded connection to a task carries. Both need the same authorization.
+#[derive(Clone, Copy, Debug)]
+pub enum Session {
+    /// The input and output of a command.
+    Exec,
+    /// A TCP connection to a port.
+    PortForward,
+}
+
+impl Session {
+    fn protocol(self) -> &'static str {
+        match self {
+            Session::Exec => exec::PROTOCOL,
+            Session::PortForward => port_forward::PROTOCOL,
+        }
+    }
+}
+
+/// Joins the caller's connection to a command in a task, or to a port of it.
 pub async fn run(
     api: &Arc<Api>,
     caller: &Caller,
     master: &Mailbox,
-    task: &str,
+    (session, task): (Session, &str),
     mut request: Request<Incoming>,
 ) -> Reply {
     if request.method() != Method::POST {
@@ -343,12 +363,11 @@ pub async fn run(
     let upgrade = hyper::upgrade::on(&mut request);
     let (parts, incoming) = request.into_parts();
     let asks = parts.headers.get(UPGRADE);
-    if asks.is_none_or(|asks| asks != exec::PROTOCOL) {
-        let why = format!(
-            "a command takes a connection of its own: 'Upgrade: {}'",
-            exec::PROTOCOL
-        );
-        return reply::problem(StatusCode::UPGRADE_REQUIRED, why, "", "use `shoal exec`");
+    let protocol = session.protocol();
+    if asks.is_none_or(|asks| asks != protocol) {
+        let why = format!("this route needs the header 'Upgrade: {protocol}'");
+        let hint = "use `shoal exec` or `shoal port-forward`";
+        return reply::problem(StatusCode::UPGRADE_REQUIRED, why, "", hint);
     }
     let bytes = match body::read(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
@@ -362,12 +381,15 @@ pub async fn run(
         headers: &parts.headers,
         body: &bytes,
     };
-    let begun = match call.begin(task, bytes.clone()).await {
+    let begun = match call.begin(session, task, bytes.clone()).await {
         Ok(begun) => begun,
         Err(refusal) => return *refusal,
     };
     let who = caller.principal.as_ref().map(ToString::to_string);
-    tracing::info!(from = %caller.from, who, task, "runs a command in a task");
+    match session {
+        Session::Exec => tracing::info!(from = %caller.from, who, task, "runs a command in a task"),
+        Session::PortForward => tracing::info!(from = %caller.from, who, task, "forwards a port"),
+    }
     let lease = Lease::of(api, Door::Node, caller);
     tokio::spawn(async move {
         let (Ok(caller), Ok(agent)) = tokio::join!(upgrade, hyper::upgrade::on(begun)) else {
@@ -377,7 +399,7 @@ pub async fn run(
         // Whoever goes first takes the other along.
         let ended = tokio::io::copy_bidirectional(&mut caller, &mut agent);
         let ended = lease.during(ended).await;
-        tracing::debug!(?ended, "a command in a task is over");
+        tracing::debug!(?ended, ?session, "session with a task closed");
         if ended.is_none() {
             // Without a TLS close_notify, the client would report a truncated connection.
             drop(agent);
@@ -385,30 +407,39 @@ pub async fn run(
             drop(tokio::time::timeout(limits::TOKEN_CLOSE, closing).await);
         }
     });
-    switching()
+    switching_to(protocol)
 }
 
 impl Call<'_> {
-    /// Has the agent begin; its answer is the connection to the command.
-    async fn begin(&self, task: &str, wanted: Bytes) -> Result<Response<Incoming>, Box<Reply>> {
-        let (_, task) = self
-            .launched(task, Which::Running, List::EnterTasks)
-            .await?;
+    /// Starts the session on the agent, whose response upgrades to the connection.
+    async fn begin(
+        &self,
+        session: Session,
+        id: &str,
+        wanted: Bytes,
+    ) -> Result<Response<Incoming>, Box<Reply>> {
+        let (view, task) = self.launched(id, Which::Running, List::EnterTasks).await?;
         self.may(List::EnterTasksAs, Object::Named(user_of(&task)))?;
         self.may_manage(&task)?;
         let key = &task.key;
-        let mut request = question(
-            "/exec",
-            &[
-                ("framework", key.framework.as_str()),
-                ("task", key.task.as_str()),
-                ("launch", &key.launch.0.to_string()),
-            ],
-        );
+        let launch = key.launch.0.to_string();
+        let mut query = vec![
+            ("framework", key.framework.as_str()),
+            ("task", key.task.as_str()),
+            ("launch", &launch),
+        ];
+        let mut request = match session {
+            Session::Exec => question("/exec", &query).map(|_| Full::new(wanted)),
+            Session::PortForward => {
+                let (network, port) = self.declared_port(&view, &task, id)?;
+                let port = port.to_string();
+                query.push((network, &port));
+                question("/port-forward", &query)
+            }
+        };
         *request.method_mut() = Method::POST;
-        *request.body_mut() = Full::new(wanted);
         let headers: &mut HeaderMap = request.headers_mut();
-        headers.insert(UPGRADE, http::HeaderValue::from_static(exec::PROTOCOL));
+        headers.insert(UPGRADE, http::HeaderValue::from_static(session.protocol()));
         headers.insert(
             http::header::CONNECTION,
             http::HeaderValue::from_static("upgrade"),
@@ -421,5 +452,24 @@ impl Call<'_> {
                 Ok(_) => Box::new(super::unexpected()),
             }),
         }
+    }
+
+    /// The requested port as the agent's query names it. `process` is the task `id`, or the executor that runs it.
+    fn declared_port(
+        &self,
+        view: &View,
+        process: &Assignment,
+        id: &str,
+    ) -> Result<(&'static str, u16), Box<Reply>> {
+        let request: PortForward = self.json()?;
+        let all = Sight::default();
+        let task = Seen::new(&view.state, &all).assignment(&process.key.framework, id);
+        let ports = ports_of(&view.state, task.unwrap_or(process));
+        let port = request.select(&format!("task {id}"), &ports);
+        let port = port.map_err(|why| reply::problem(StatusCode::NOT_FOUND, why, "", ""))?;
+        Ok(match port.container {
+            Some(number) => ("container", number),
+            None => ("host", port.host.unwrap_or_default()),
+        })
     }
 }

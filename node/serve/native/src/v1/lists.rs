@@ -1,17 +1,20 @@
 //! Lists of agents, frameworks, offers and tasks, from one moment of the ledger.
 
+use std::collections::BTreeSet;
+
 use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::task::Exit;
 use shoal_api::{AgentId, FrameworkId, InstanceId, Resources, Role, SlotState, TaskKey, TaskState};
 use shoal_auth::authorize::Sight;
+use shoal_client::resolve::Kind;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{State, View, runs_framework, services_framework};
 use shoal_offers::{AgentRow, CompletedTask, FrameworkRow, Presence, Report, Standing, TaskRow};
 use shoal_serve_core::visibility::Seen;
 
 use super::names::{agent_named, framework_named};
-use super::{Call, Outcome, agents, volumes};
+use super::{Call, Outcome, agents, resolve, volumes};
 
 impl Call<'_> {
     pub(super) async fn agents(&self) -> Outcome {
@@ -99,6 +102,20 @@ impl Call<'_> {
         self.written(view, write).await
     }
 
+    /// The ids of the tasks that `name=` refers to.
+    fn named_tasks(&self, state: &State, sight: &Sight) -> Result<Option<TaskIds>, Box<Reply>> {
+        let Some(name) = self.parameter("name") else {
+            return Ok(None);
+        };
+        let resolved = resolve::resolve(state, sight, &name)?;
+        let mut ids: TaskIds = resolved.tasks.into_iter().map(|task| task.id).collect();
+        // A waiting task has no row, so only the name has its id.
+        if resolved.kind == Kind::Task {
+            ids.extend(resolved.name.rsplit('/').next().map(str::to_owned));
+        }
+        Ok(Some(ids))
+    }
+
     /// The filters of a listing.
     fn wanted(&self, state: &State) -> Result<Wanted, Box<Reply>> {
         let agent = self.parameter("agent");
@@ -109,6 +126,7 @@ impl Call<'_> {
             framework: framework
                 .map(|name| framework_named(state, &sight, &name))
                 .transpose()?,
+            tasks: self.named_tasks(state, &sight)?,
             state: None,
             waiting: false,
             sight,
@@ -134,10 +152,13 @@ impl Call<'_> {
     }
 }
 
+type TaskIds = BTreeSet<String>;
+
 /// What a listing is narrowed to.
 struct Wanted {
     agent: Option<AgentId>,
     framework: Option<FrameworkId>,
+    tasks: Option<TaskIds>,
     state: Option<TaskState>,
     /// Only what waits for an offer.
     waiting: bool,
@@ -152,6 +173,7 @@ impl Wanted {
         let seen = Seen::new(&view.state, &self.sight);
         if self.agent.is_none() && self.state.is_none() && self.has(&runs_framework(), None) {
             rows = waiting(view, &seen);
+            rows.retain(|row| self.is_named(row["id"].as_str().unwrap_or_default()));
         }
         if self.waiting {
             return rows;
@@ -160,6 +182,7 @@ impl Wanted {
         let live = live.filter(|task| {
             let row = task.row;
             (all || !row.reported.is_terminal())
+                && self.is_named(task.key.task.as_str())
                 && self.has(&task.key.framework, Some(row.assignment.agent))
                 && self.state.is_none_or(|state| state == row.state_seen())
                 && seen.assigned(&row.assignment)
@@ -170,6 +193,7 @@ impl Wanted {
                 let assignment = &ended.assignment;
                 self.has(&assignment.key.framework, Some(assignment.agent))
                     && self.state.is_none_or(|state| state == ended.state)
+                    && self.is_named(assignment.key.task.as_str())
                     && seen.assigned(assignment)
             });
             rows.extend(ended.map(|ended| completed(&view.state, ended)));
@@ -179,6 +203,10 @@ impl Wanted {
 }
 
 impl Wanted {
+    fn is_named(&self, task: &str) -> bool {
+        self.tasks.as_ref().is_none_or(|ids| ids.contains(task))
+    }
+
     fn has(&self, framework: &FrameworkId, agent: Option<AgentId>) -> bool {
         self.framework.as_ref().is_none_or(|only| only == framework)
             && (self.agent.is_none() || self.agent == agent)

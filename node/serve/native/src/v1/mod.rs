@@ -12,12 +12,14 @@ mod maintenance;
 mod names;
 mod quorum;
 mod rebalance;
+mod resolve;
 mod roles;
 mod rollouts;
 mod runs;
 mod scaling;
 mod security;
 mod targets;
+mod task_ports;
 mod tasks;
 mod timeline;
 mod trash;
@@ -46,6 +48,7 @@ use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
 
+use inside::Session;
 pub use inside::used_on;
 pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
@@ -63,7 +66,10 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Reply {
     if let Ours::TaskExec(task) = &ours {
-        return inside::run(api, caller, master, task, request).await;
+        return inside::run(api, caller, master, (Session::Exec, task), request).await;
+    }
+    if let Ours::TaskPortForward(task) = &ours {
+        return inside::run(api, caller, master, (Session::PortForward, task), request).await;
     }
     let (parts, incoming) = request.into_parts();
     let read = parts.method == Method::GET || parts.method == Method::HEAD;
@@ -127,7 +133,9 @@ impl Call<'_> {
             Ours::TaskFile(task) => self.task_file(&task).await,
             Ours::Usage => self.usage(None).await,
             Ours::TaskUsage(task) => self.usage(Some(&task)).await,
-            Ours::TaskExec(_) => unreachable!("answered above"),
+            Ours::TaskExec(_) | Ours::TaskPortForward(_) => unreachable!("answered above"),
+            Ours::Resolve => self.resolve_name().await,
+            Ours::Names => self.list_names().await,
             Ours::Timeline(task) => self.timeline(&task).await,
             Ours::TaskKill(task) => self.task_kill(&task).await,
             Ours::Jobs => self.jobs().await,
