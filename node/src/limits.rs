@@ -40,3 +40,5 @@ pub const NAME_REMINDER: Duration = Duration::from_secs(600);
 
 /// How long a node with data of a cluster looks for members of it before it starts without.
 pub const STRANGERS: Duration = Duration::from_secs(1);
+/// How long shell completion waits for the names of services and jobs. Longer: it offers none. Ours.
+pub const NAME_COMPLETION: Duration = Duration::from_secs(1);

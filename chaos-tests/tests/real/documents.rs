@@ -87,10 +87,10 @@ fn the_reference_names_every_command() {
         .output()
         .expect("shoal can be run");
     let help = String::from_utf8_lossy(&output.stdout).into_owned();
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let listed = listed.map_while(|line| line.strip_prefix("  "));
+    let listed = help.lines().take_while(|line| *line != "Options:");
+    let listed = listed.filter_map(|line| line.strip_prefix("  "));
     let names = listed.filter_map(|line| line.split_whitespace().next());
-    let names: Vec<&str> = names.filter(|name| *name != "help").collect();
+    let names: Vec<&str> = names.collect();
     assert!(names.len() > 10, "the commands are found in {help}");
     let mut pages = documents();
     pages.retain(|path| path.starts_with("docs/reference") || path == Path::new("README.md"));

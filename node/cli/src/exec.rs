@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::inside_flags::ExecFlags;
 use crate::limits;
+use crate::names::{self, Need};
 use crate::run::as_run;
 use crate::tasks::task_path;
 
@@ -67,8 +68,11 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
         json!({ "kind": kind, "columns": columns, "rows": rows })
     });
     let wanted = json!({ "command": flags.command, "terminal": terminal });
-    let path = task_path(&flags.task).replacen('?', "/exec?", 1);
-    let stream = client.upgrade(&path, &wanted, PROTOCOL).map_err(as_run)?;
+    let stream = names::with_task(client, &flags.target, Need::Running, |task| {
+        let path = task_path(task).replacen('?', "/exec?", 1);
+        client.upgrade(&path, &wanted, PROTOCOL)
+    });
+    let stream = stream.map_err(as_run)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -84,8 +88,12 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
 }
 
 fn lost(error: &io::Error) -> Failure {
-    let why = format!("the connection to the command is lost: {error}");
-    Failure::new(Exit::RunFailed, why, "the command ends with it")
+    let why = format!("lost the connection to the command: {error}");
+    Failure::new(
+        Exit::RunFailed,
+        why,
+        "the agent stops the command when its connection closes",
+    )
 }
 
 /// What happens to this process while the command runs.

@@ -1,27 +1,29 @@
-//! `shoal explain`: the life of one task, told for people.
+//! `shoal explain`: the history of one task.
 
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 
 use crate::flags::ExplainFlags;
+use crate::names::{self, Need};
 use crate::output::{OutputForm, calendar, print_json, print_text, printable, text_at};
 use crate::tasks::task_path;
 
 /// `shoal explain`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn explain(client: &Client, form: OutputForm, flags: &ExplainFlags) -> Result<(), Failure> {
-    let path = task_path(&flags.task).replacen('?', "/timeline?", 1);
-    let document = client.get(&path)?;
+    let document = names::with_task(client, &flags.target, Need::Any, |task| {
+        client.get(&task_path(task).replacen('?', "/timeline?", 1))
+    })?;
     match form {
         OutputForm::Json => print_json(&document),
-        OutputForm::Table => print_text(&tell(&document)),
+        OutputForm::Table => print_text(&render(&document)),
     }
 }
 
-fn tell(document: &Value) -> String {
+fn render(document: &Value) -> String {
     let at = |pointer: &str| printable(&text_at(document, pointer));
     let mut text = format!(
         "task {} of framework {}: {}\n",
@@ -61,7 +63,7 @@ fn tell(document: &Value) -> String {
     }
     text += &waits(&document["waits"]);
     for unknown in list("unknown") {
-        text += &format!("\nnot known: {}\n", unknown.as_str().unwrap_or_default());
+        text += &format!("\nunknown: {}\n", unknown.as_str().unwrap_or_default());
     }
     text
 }
@@ -74,16 +76,16 @@ fn waits(waits: &Value) -> String {
     };
     let why = match (count("agents"), count("large_enough"), count("free_enough")) {
         (0, ..) => "no agent is connected".to_owned(),
-        (agents, 0, _) => format!("none of {agents} agents is large enough, ever"),
+        (agents, 0, _) => format!("none of {agents} agents is large enough"),
         (_, large, 0) => {
-            format!("{large} agents are large enough, but none has that much free now")
+            format!("{large} agents are large enough, but none has enough free resources")
         }
-        (.., free) => format!("{free} agents have that much free now: it should start in a moment"),
+        (.., free) => format!("{free} agents have enough free resources; it should start shortly"),
     };
     format!("\nwaits for {}: {why}\n", printable(resources))
 }
 
-/// One entry, as a person would say it.
+/// One entry of the timeline.
 fn sentence(entry: &Value, document: &Value) -> String {
     let at = |key: &str| text_at(entry, &format!("/{key}"));
     let agent = match text_at(document, "/task/agent_name") {
@@ -92,7 +94,7 @@ fn sentence(entry: &Value, document: &Value) -> String {
     };
     match entry["type"].as_str().unwrap_or_default() {
         "run_created" => "its run was created".to_owned(),
-        "run_kill_ordered" => "somebody ended its run".to_owned(),
+        "run_kill_ordered" => "kill requested for its run".to_owned(),
         "offer_made" => format!("offered: {} of agent {}", at("resources"), at("agent")),
         "offers_accepted" => format!(
             "the framework accepted: {} tasks launched, {} refused",
@@ -112,22 +114,22 @@ fn sentence(entry: &Value, document: &Value) -> String {
             acknowledged(entry, document)
         ),
         "task_kill_ordered" => match at("by") {
-            by if by.is_empty() => "somebody ordered its end".to_owned(),
-            by => format!("its end was ordered by: {}", by.replace('_', " ")),
+            by if by.is_empty() => "kill requested".to_owned(),
+            by => format!("kill requested by: {}", by.replace('_', " ")),
         },
-        "agent_connected" => format!("agent {agent} opened a session"),
+        "agent_connected" => format!("agent {agent} connected"),
         "agent_disconnected" => {
-            format!("agent {agent} lost its session; the task counts as running")
+            format!("agent {agent} disconnected; the task is presumed running")
         }
-        "agent_unreachable" => format!("agent {agent} stayed away for too long"),
+        "agent_unreachable" => format!("agent {agent} became unreachable"),
         "agent_room" if entry["full"] == true => {
-            format!("the disk of agent {agent} is full: it starts nothing meanwhile")
+            format!("the disk of agent {agent} is full; it starts no tasks")
         }
         "agent_room" if entry["read_only"] == true => {
-            format!("agent {agent} may not write to its disk: it starts nothing meanwhile")
+            format!("the disk of agent {agent} is read-only; it starts no tasks")
         }
         "agent_room" => format!("agent {agent} can write to its disk again"),
-        "agent_removed" => format!("agent {agent} was removed, as another has its place"),
+        "agent_removed" => format!("agent {agent} was removed, because another agent replaced it"),
         other => other.replace('_', " "),
     }
 }
@@ -136,7 +138,11 @@ fn status(entry: &Value) -> String {
     let at = |pointer: &str| text_at(entry, pointer);
     let source = at("/source");
     let source = source.strip_prefix("SOURCE_").unwrap_or(&source);
-    let mut text = format!("{}, says the {}", at("/state"), source.to_ascii_lowercase());
+    let mut text = format!(
+        "{}, reported by the {}",
+        at("/state"),
+        source.to_ascii_lowercase()
+    );
     for (label, pointer) in [("exit code", "/exit/code"), ("signal", "/exit/signal")] {
         let value = at(pointer);
         if !value.is_empty() {
@@ -171,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_life_is_told_in_sentences() {
+    fn each_event_is_one_line() {
         let document = json!({
             "id": "t", "framework": "f",
             "task": { "state": "TASK_FAILED", "agent_name": "a1" },
@@ -183,15 +189,15 @@ mod tests {
             ],
             "unacknowledged": [], "waits": null, "unknown": ["the rest"],
         });
-        let told = tell(&document);
+        let text = render(&document);
         for wanted in [
             "task t of framework f: TASK_FAILED\nagent     a1\n",
             "1970-01-01T00:00:00.000Z 7.1       launched on agent a1\n",
-            "8.0       TASK_FAILED, says the executor, exit code 3: x?\n",
+            "8.0       TASK_FAILED, reported by the executor, exit code 3: x?\n",
             "the framework acknowledged TASK_FAILED\n",
-            "\nnot known: the rest\n",
+            "\nunknown: the rest\n",
         ] {
-            assert!(told.contains(wanted), "{told}");
+            assert!(text.contains(wanted), "{text}");
         }
         let waiting =
             json!({ "resources": "cpus:9", "agents": 2, "large_enough": 0, "free_enough": 0 });

@@ -9,10 +9,10 @@ use shoal_client::secrets::SecretName;
 /// `shoal dashboards`.
 #[derive(Args, Clone, Debug)]
 pub struct DashboardsFlags {
-    /// The folder to write into; it is made, and files of an earlier version are replaced.
+    /// The output directory. It is created if missing, and existing files are replaced.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// Where the alerts link to; the page is served by every node.
+    /// The URL of the runbooks that alerts link to. Every node serves that page.
     #[arg(long, value_name = "URL", default_value = shoal_dashboards::RUNBOOKS)]
     pub runbooks: String,
 }
@@ -20,17 +20,19 @@ pub struct DashboardsFlags {
 /// `shoal tasks`, which is `shoal ps` too.
 #[derive(Args, Clone, Debug)]
 pub struct TasksFlags {
-    /// Ended tasks too.
+    /// Only the tasks of this service, job, SERVICE:INDEX, or task id or unique prefix of one.
+    pub name: Option<String>,
+    /// Include tasks that have ended.
     #[arg(short, long)]
     pub all: bool,
-    /// Only those of this framework, by id or name.
+    /// Only the tasks of this framework, by id or name.
     #[arg(long, value_name = "FRAMEWORK")]
     pub framework: Option<String>,
-    /// Only those on this agent, by id or name.
+    /// Only the tasks on this agent, by id or name.
     #[arg(long, value_name = "AGENT")]
     pub agent: Option<String>,
-    /// Only those in this state: TASK_RUNNING or running, and so on; WAITING have no agent so far.
-    /// With the name of an end, ended tasks.
+    /// Only the tasks in this state, such as running, TASK_FAILED, or waiting (not placed yet).
+    /// A terminal state implies --all.
     #[arg(long, value_name = "STATE")]
     pub state: Option<String>,
 }
@@ -38,10 +40,10 @@ pub struct TasksFlags {
 /// `shoal offers`.
 #[derive(Args, Clone, Debug)]
 pub struct OffersFlags {
-    /// Only those to this framework, by id or name.
+    /// Only the offers to this framework, by id or name.
     #[arg(long, value_name = "FRAMEWORK")]
     pub framework: Option<String>,
-    /// Only those of this agent, by id or name.
+    /// Only the offers of this agent, by id or name.
     #[arg(long, value_name = "AGENT")]
     pub agent: Option<String>,
 }
@@ -49,8 +51,9 @@ pub struct OffersFlags {
 /// `shoal explain`.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainFlags {
-    /// The task's id, or FRAMEWORK/TASK.
-    pub task: String,
+    /// The task.
+    #[command(flatten)]
+    pub target: TaskName,
 }
 
 /// `shoal why`.
@@ -64,11 +67,11 @@ pub struct WhyFlags {
 /// `shoal weights`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum WeightsCommand {
-    /// Give a role a weight.
+    /// Set the weight of a role.
     Set {
         /// The role.
         role: String,
-        /// How much more than a role of weight 1 it may have: 0.000001 to 1000000.
+        /// Its fair share relative to a role of weight 1, from 0.000001 to 1000000.
         weight: f64,
     },
 }
@@ -76,9 +79,9 @@ pub enum WeightsCommand {
 /// `shoal quota`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum QuotaCommand {
-    /// Give a role at the top a quota, which replaces the one that it had.
+    /// Set or replace the quota of a top-level role.
     Set(QuotaSetFlags),
-    /// Take a role's quota away.
+    /// Remove the quota of a role.
     Remove {
         /// The role.
         role: String,
@@ -88,7 +91,7 @@ pub enum QuotaCommand {
 /// `shoal quota set`.
 #[derive(Args, Clone, Debug)]
 pub struct QuotaSetFlags {
-    /// What is held back for the role, such as `cpus:2;mem:512`.
+    /// The resources that are guaranteed to the role, such as `cpus:2;mem:512`.
     #[arg(
         long,
         value_name = "AMOUNTS",
@@ -96,7 +99,7 @@ pub struct QuotaSetFlags {
         hide_default_value = true
     )]
     pub guarantee: String,
-    /// What the role and all below it must not exceed; what is not named is not limited.
+    /// The limit for the role and its subroles together. Unlisted resources are unlimited.
     #[arg(
         long,
         value_name = "AMOUNTS",
@@ -104,7 +107,7 @@ pub struct QuotaSetFlags {
         hide_default_value = true
     )]
     pub limit: String,
-    /// Even if the cluster cannot hold it, or the role exceeds it already.
+    /// Set the quota even if it exceeds the cluster's capacity or the role is already over it.
     #[arg(long)]
     pub force: bool,
     /// The role.
@@ -114,26 +117,26 @@ pub struct QuotaSetFlags {
 /// `shoal teardown`.
 #[derive(Args, Clone, Debug)]
 pub struct TeardownFlags {
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(short, long)]
     pub yes: bool,
-    /// The framework's id, or its name if no other has it.
+    /// The framework's id, or its name if that is unique.
     pub framework: String,
 }
 
 /// `shoal run`.
 #[derive(Args, Clone, Debug)]
 pub struct RunFlags {
-    /// How much of a processor each task gets.
+    /// CPUs per task.
     #[arg(long, value_name = "N", default_value = "0.1")]
     pub cpus: f64,
-    /// How much memory each task gets, in MB.
+    /// Memory per task, in MB.
     #[arg(long, value_name = "MB", default_value = "32")]
     pub mem: f64,
-    /// A name for people; the command's own by default.
+    /// The name of the run. Default: the name of the command.
     #[arg(long)]
     pub name: Option<String>,
-    /// A variable of the environment; may be given more than once.
+    /// Set an environment variable; may be given more than once.
     #[arg(long, value_name = "NAME=VALUE", value_parser = environment)]
     pub env: Vec<(String, String)>,
     /// Put a secret into an environment variable; may be given more than once.
@@ -145,69 +148,87 @@ pub struct RunFlags {
     /// How many tasks to run.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub count: u32,
-    /// Run in the files of this container image, named as `docker run` takes it; CMD comes to its entrypoint, too.
+    /// Run in this container image. As with `docker run`, CMD is passed to its entrypoint.
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
     /// Run as this user of the agent's host; by default the agent's `default_user`.
     #[arg(long, value_name = "USER[:GROUP]", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub user: Option<String>,
-    /// Let services of a higher priority end its tasks where there is no room; from -1000 to 1000.
+    /// Allow services of a higher priority to preempt the tasks; from -1000 to 1000.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub priority: Option<i16>,
     /// Print the tasks' ids and do not wait for them.
     #[arg(long)]
     pub detach: bool,
-    /// The command and its arguments; an image may have one of its own.
+    /// The command and its arguments; optional with --image.
     #[arg(required_unless_present = "image", last = true, value_name = "CMD")]
     pub command: Vec<String>,
+}
+
+/// The name of a task, or of a service or job that has tasks.
+#[derive(Args, Clone, Debug)]
+pub struct TaskName {
+    /// A service, a job, SERVICE:INDEX, a task id or a unique prefix of one, or FRAMEWORK/TASK.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// The sidecar, or the container of a pod. Default: `main`, or else the first container.
+    #[arg(short, long)]
+    pub container: Option<String>,
 }
 
 /// `shoal logs`.
 #[derive(Args, Clone, Debug)]
 pub struct LogsFlags {
-    /// Go on until the task has ended.
+    /// Keep printing new output. For a service or a job, also follow new instances and runs.
     #[arg(short, long)]
     pub follow: bool,
-    /// What it wrote to standard error; printed to standard output all the same.
-    #[arg(long)]
-    pub stderr: bool,
-    /// Only what it wrote in the last 90s, 10m, 2h or 1d.
+    /// Print only the last N lines of each instance's stdout and stderr.
+    #[arg(short = 'n', long, value_name = "N")]
+    pub tail: Option<u64>,
+    /// Print only the output of this last period, such as 90s, 10m, 2h or 1d.
     #[arg(long, value_name = "TIME", value_parser = ago)]
     pub since: Option<Duration>,
-    /// The task's id.
-    pub task: String,
+    /// Select stdout. Default: both streams for a service or a job, stdout for a task id.
+    #[arg(long)]
+    pub stdout: bool,
+    /// Select stderr. It is printed to standard output.
+    #[arg(long)]
+    pub stderr: bool,
+    /// The tasks.
+    #[command(flatten)]
+    pub target: TaskName,
 }
 
 /// `shoal kill`.
 #[derive(Args, Clone, Debug)]
 pub struct KillFlags {
-    /// How long to wait between TERM and KILL; the task's own by default.
+    /// How long to wait between SIGTERM and SIGKILL. Default: the task's kill timeout.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub grace: Option<Duration>,
-    /// The task's id.
+    /// The task's id, or FRAMEWORK/TASK.
     pub task: String,
 }
 
 /// `shoal events`.
 #[derive(Args, Clone, Debug)]
 pub struct EventsFlags {
-    /// Go on for ever with what happens; comes back by itself when a master dies.
+    /// Keep printing new events, and reconnect if a master fails.
     #[arg(short, long)]
     pub follow: bool,
-    /// Where to begin: INDEX or INDEX.NUMBER of an event, `oldest`, or `now`; `oldest` by default,
+    /// Where to start: INDEX or INDEX.NUMBER of an event, `oldest`, or `now`; `oldest` by default,
     /// `now` with --follow.
     #[arg(long, value_name = "POSITION")]
     pub from: Option<String>,
-    /// Only these types, by comma, such as task_status.
+    /// Only these comma-separated event types, such as task_status.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     pub kinds: Vec<String>,
-    /// Only what is about this task: TASK or FRAMEWORK/TASK.
+    /// Only events about this task: TASK or FRAMEWORK/TASK.
     #[arg(long, value_name = "TASK")]
     pub task: Option<String>,
-    /// Only what is about this agent, by id or name.
+    /// Only events about this agent, by id or name.
     #[arg(long, value_name = "AGENT")]
     pub agent: Option<String>,
-    /// Only what is about this framework, its tasks and offers; by id or name.
+    /// Only events about this framework, its tasks and offers; by id or name.
     #[arg(long, value_name = "FRAMEWORK")]
     pub framework: Option<String>,
 }
@@ -215,16 +236,16 @@ pub struct EventsFlags {
 /// `shoal backup`.
 #[derive(Args, Clone, Debug)]
 pub struct BackupFlags {
-    /// Where to; there must be no such file.
+    /// The file to create. It must not exist.
     pub file: PathBuf,
 }
 
 /// `shoal restore`.
 #[derive(Args, Clone, Debug)]
 pub struct RestoreFlags {
-    /// What `shoal backup` stored.
+    /// A file written by `shoal backup`.
     pub file: PathBuf,
-    /// Where to.
+    /// The destination.
     #[command(flatten)]
     pub data: DataFolder,
 }
@@ -236,7 +257,7 @@ pub struct DataFolder {
     /// The node's data directory.
     #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
-    /// The same, named as for `shoal node`.
+    /// The data directory, as a flag.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
@@ -252,10 +273,10 @@ impl DataFolder {
 /// `shoal inspect`.
 #[derive(Args, Clone, Debug)]
 pub struct InspectFlags {
-    /// Print these entries of the log, decoded: `A..B`, both included, or one index.
+    /// Decode and print these log entries: an inclusive range `A..B`, or one index.
     #[arg(long, value_name = "A..B", value_parser = index_range)]
     pub entries: Option<std::ops::RangeInclusive<u64>>,
-    /// What to look at; its node may run.
+    /// The directory or file to inspect. Its node may be running.
     pub path: PathBuf,
 }
 
@@ -264,38 +285,38 @@ pub struct InspectFlags {
 pub enum QuorumCommand {
     /// List the voters and learners.
     List,
-    /// Remove a master for ever.
+    /// Remove a master permanently.
     Remove {
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(short, long)]
         yes: bool,
         /// Its Raft id, or its name.
         master: String,
     },
-    /// On a stopped node, the master whose log reaches furthest: go on from its disk alone, when most masters
-    /// are lost for good. What only they had is lost.
+    /// Recover from the permanent loss of a majority. Run it on the stopped master with the longest log.
+    /// Entries that only the lost masters had are lost.
     Recover {
-        /// Of the master that goes on.
+        /// The surviving master.
         #[command(flatten)]
         data: DataFolder,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes_i_lose_data: bool,
     },
-    /// On a stopped node: put its ledger aside and make it a new master, with the agent it had.
+    /// Set a stopped node's ledger aside, so that it starts as a new master. Its agent is kept.
     Reset {
-        /// Of that node.
+        /// The node.
         #[command(flatten)]
         data: DataFolder,
     },
-    /// Give a caught-up spare a vote: one voter more.
+    /// Promote a caught-up spare to an additional voter.
     Promote {
         /// Its Raft id, or its name.
         master: String,
     },
-    /// Hand leadership over.
+    /// Transfer leadership to another master.
     Transfer {
-        /// To this Raft id or name; to any caught-up master by default.
+        /// The new leader's Raft id or name. Default: any caught-up master.
         master: Option<String>,
     },
 }
@@ -303,19 +324,19 @@ pub enum QuorumCommand {
 /// `shoal keyring`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum KeyringCommand {
-    /// Print a new key, for every node of a cluster; it is stored nowhere.
+    /// Generate and print a gossip key. It is not stored.
     Generate,
-    /// List the keys of all members by their ids: how many have each, how many seal with it.
+    /// List key ids, with the number of members that have each key and that encrypt with it.
     List,
-    /// Give all members one more key to open with. The key is read from standard input. A node that was away
-    /// while the key changed is let in again once it is given the new one by this.
+    /// Install a key from standard input on all members, for decryption. This also readmits a node that
+    /// was offline during a key rotation.
     Install,
-    /// Let all members seal with a key that all of them have.
+    /// Make all members encrypt with a key that is installed on all of them.
     Use {
         /// The id of the key.
         id: String,
     },
-    /// Let all members forget a key that none of them seals with.
+    /// Remove a key that no member encrypts with.
     Remove {
         /// The id of the key.
         id: String,
@@ -334,7 +355,7 @@ pub fn quorum_size(text: &str) -> Result<u8, String> {
 fn index_range(text: &str) -> Result<std::ops::RangeInclusive<u64>, String> {
     let number = |text: &str| {
         text.parse::<u64>()
-            .map_err(|_| format!("'{text}' is no index, expected A..B or one number"))
+            .map_err(|_| format!("'{text}' is not an index; expected A..B or one number"))
     };
     let (first, last) = match text.split_once("..") {
         Some((first, last)) => (number(first)?, number(last)?),
@@ -367,10 +388,10 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(number).map_err(|_| format!("'{text}' is out of range"))
 }
 
-/// A time that is over: `90`, `90s`, `10m`, `2h` or `1d`.
+/// A duration: `90`, `90s`, `10m`, `2h` or `1d`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The text is not a duration.
 pub fn ago(text: &str) -> Result<Duration, String> {
     const UNITS: [(char, u32); 4] = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
     let unit = UNITS
@@ -380,7 +401,9 @@ pub fn ago(text: &str) -> Result<Duration, String> {
     let time = seconds(number).map(|time| time.checked_mul(unit));
     match time {
         Ok(Some(time)) => Ok(time),
-        Ok(None) | Err(_) => Err(format!("'{text}' is no time such as 90s, 10m, 2h or 1d")),
+        Ok(None) | Err(_) => Err(format!(
+            "'{text}' is not a duration such as 90s, 10m, 2h or 1d"
+        )),
     }
 }
 

@@ -10,6 +10,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
 use crate::inside_flags::FsCommand;
+use crate::names::{self, Need};
 use crate::output::{Column, OutputForm, calendar, print_list, print_text, text_at};
 use crate::tasks::task_path;
 
@@ -24,11 +25,14 @@ fn at(task: &str, what: &str, path: &str) -> String {
 /// `shoal fs`.
 ///
 /// # Errors
-/// What the API says, or that a file cannot be written here.
+/// Any error of the API, or a local file cannot be written.
 pub fn run(client: &Client, form: OutputForm, command: &FsCommand) -> Result<(), Failure> {
-    match command {
-        FsCommand::Ls { task, path } => list(client, form, &at(task, "files", path)),
-        FsCommand::Cat { task, path } => {
+    let (FsCommand::Ls { target, .. }
+    | FsCommand::Cat { target, .. }
+    | FsCommand::Get { target, .. }) = command;
+    names::with_task(client, target, Need::Any, |task| match command {
+        FsCommand::Ls { path, .. } => list(client, form, &at(task, "files", path)),
+        FsCommand::Cat { path, .. } => {
             let mut out = Output { is_closed: false };
             let printed = client.download(&at(task, "file", path), &mut out, |_| {});
             // A reader that has gone away, such as `head`, has seen enough.
@@ -37,14 +41,15 @@ pub fn run(client: &Client, form: OutputForm, command: &FsCommand) -> Result<(),
                 false => printed,
             }
         }
-        FsCommand::Get { task, path, to } => {
+        FsCommand::Get { path, to, .. } => {
             let own = path.rsplit('/').find(|part| !matches!(*part, "" | "."));
             let to = to.clone();
-            let to = to.unwrap_or_else(|| PathBuf::from(own.unwrap_or(task)));
+            let id = task.rsplit('/').next().unwrap_or(task);
+            let to = to.unwrap_or_else(|| PathBuf::from(own.unwrap_or(id)));
             let copied = get(client, task, path, &to)?;
             print_text(&format!("{copied} copied to {}\n", to.display()))
         }
-    }
+    })
 }
 
 /// Standard output, and whether nobody reads it any more.
@@ -101,9 +106,10 @@ fn get(client: &Client, task: &str, path: &str, to: &Path) -> Result<String, Fai
     let mut sum = Sum::default();
     copy_folder(client, task, path, to, &document, 0, &mut sum)?;
     let Sum { files, left_out } = sum;
+    let files = format!("{files} file{}", if files == 1 { "" } else { "s" });
     Ok(match left_out {
-        0 => format!("{files} files"),
-        _ => format!("{files} files ({left_out} links and others left out)"),
+        0 => files,
+        _ => format!("{files} ({left_out} symlinks and special files skipped)"),
     })
 }
 
@@ -123,8 +129,12 @@ fn copy_folder(
     sum: &mut Sum,
 ) -> Result<(), Failure> {
     if depth > DEPTH {
-        let why = format!("more than {DEPTH} folders are nested at {path}");
-        return Err(Failure::new(Exit::Failed, why, "copy a part of it"));
+        let why = format!("directories are nested more than {DEPTH} deep at {path}");
+        return Err(Failure::new(
+            Exit::Failed,
+            why,
+            "download a subdirectory instead",
+        ));
     }
     fs::create_dir(to).map_err(|error| unwritable(to, &error))?;
     for entry in document["entries"].as_array().into_iter().flatten() {
@@ -169,9 +179,9 @@ fn copy(client: &Client, task: &str, path: &str, to: &Path) -> Result<u64, Failu
 
 fn unwritable(to: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
-        io::ErrorKind::AlreadyExists => "name another place: `shoal fs get TASK PATH TO`",
+        io::ErrorKind::AlreadyExists => "choose another destination: `shoal fs get NAME PATH TO`",
         _ => "",
     };
-    let why = format!("{} cannot be made: {error}", to.display());
+    let why = format!("cannot create {}: {error}", to.display());
     Failure::new(Exit::Failed, why, hint)
 }

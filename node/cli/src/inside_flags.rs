@@ -1,23 +1,24 @@
-//! Flags of the commands that look into running tasks.
+//! Flags of the commands that inspect running tasks.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::flags::seconds;
+use crate::flags::{TaskName, seconds};
 
 /// `shoal exec`.
 #[derive(Args, Clone, Debug)]
 pub struct ExecFlags {
-    /// Hand on standard input.
+    /// Pass standard input to the command.
     #[arg(short, long)]
     pub interactive: bool,
-    /// Give the command a terminal.
+    /// Allocate a terminal for the command.
     #[arg(short, long)]
     pub tty: bool,
-    /// The task's id, or FRAMEWORK/TASK.
-    pub task: String,
+    /// The task.
+    #[command(flatten)]
+    pub target: TaskName,
     /// The command and its arguments.
     #[arg(
         required = true,
@@ -28,10 +29,46 @@ pub struct ExecFlags {
     pub command: Vec<String>,
 }
 
+/// `shoal port-forward`.
+#[derive(Args, Clone, Debug)]
+pub struct PortForwardFlags {
+    /// The task.
+    #[command(flatten)]
+    pub target: TaskName,
+    /// PORT is the name or number of a port of the task. LOCAL is the port to listen on at 127.0.0.1: by default
+    /// the same number if it is available, otherwise a free port.
+    #[arg(value_name = "[LOCAL:]PORT", value_parser = port_spec)]
+    pub port: PortSpec,
+}
+
+/// `[LOCAL:]PORT`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PortSpec {
+    /// The port to listen on; 0 is any free port.
+    pub local: Option<u16>,
+    /// The name or number of the task's port.
+    pub remote: String,
+}
+
+fn port_spec(text: &str) -> Result<PortSpec, String> {
+    let (local, remote) = match text.split_once(':') {
+        Some(("", remote)) => (Some(Ok(0)), remote),
+        Some((local, remote)) => (Some(local.parse()), remote),
+        None => (None, text),
+    };
+    match local.transpose() {
+        Ok(local) if !remote.is_empty() && !remote.contains(':') => Ok(PortSpec {
+            local,
+            remote: remote.to_owned(),
+        }),
+        Ok(_) | Err(_) => Err("expected a port such as http, 80, 8080:http or 8080:80".to_owned()),
+    }
+}
+
 /// `shoal enter`, which an agent starts.
 #[derive(Args, Clone, Debug)]
 pub struct EnterFlags {
-    /// What to become.
+    /// The command to execute and its environment, as JSON.
     #[arg(long = "become", value_name = "ENTRY")]
     pub entry: Option<String>,
 }
@@ -39,28 +76,31 @@ pub struct EnterFlags {
 /// `shoal fs`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum FsCommand {
-    /// List a folder of a sandbox.
+    /// List a directory of a task's sandbox.
     Ls {
-        /// The task's id, or FRAMEWORK/TASK.
-        task: String,
-        /// From the sandbox on.
-        #[arg(default_value = "")]
+        /// The task.
+        #[command(flatten)]
+        target: TaskName,
+        /// A path relative to the sandbox.
+        #[arg(default_value = "", hide_default_value = true)]
         path: String,
     },
-    /// Print a file of a sandbox.
+    /// Print a file of a task's sandbox.
     Cat {
-        /// The task's id, or FRAMEWORK/TASK.
-        task: String,
-        /// From the sandbox on.
+        /// The task.
+        #[command(flatten)]
+        target: TaskName,
+        /// A path relative to the sandbox.
         path: String,
     },
-    /// Copy a file or a folder of a sandbox to this machine.
+    /// Download a file or a directory from a task's sandbox.
     Get {
-        /// The task's id, or FRAMEWORK/TASK.
-        task: String,
-        /// From the sandbox on.
+        /// The task.
+        #[command(flatten)]
+        target: TaskName,
+        /// A path relative to the sandbox.
         path: String,
-        /// Where to; by default its own name, here. Nothing may be there.
+        /// The destination, which must not exist. Default: the same name in the current directory.
         to: Option<PathBuf>,
     },
 }
@@ -68,29 +108,50 @@ pub enum FsCommand {
 /// `shoal stats`.
 #[derive(Args, Clone, Debug)]
 pub struct StatsFlags {
-    /// The task's id, or FRAMEWORK/TASK.
-    pub task: String,
+    /// The task.
+    #[command(flatten)]
+    pub target: TaskName,
 }
 
 /// `shoal top`.
 #[derive(Args, Clone, Debug)]
 pub struct TopFlags {
-    /// Who comes first.
+    /// The column to sort by, highest first.
     #[arg(long, value_enum, default_value = "cpu")]
     pub sort: SortBy,
-    /// Print it once, as it is done where nobody looks.
+    /// Print the table once and exit. This is the default if standard output is not a terminal.
     #[arg(long)]
     pub once: bool,
-    /// How often to look again.
+    /// The refresh interval.
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub every: Duration,
 }
 
-/// By what tasks are ordered.
+/// The sort order of `shoal top`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SortBy {
-    /// Who uses most of processors.
+    /// CPU usage.
     Cpu,
-    /// Who uses most memory.
+    /// Memory usage.
     Mem,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_local_port_is_optional() {
+        for (text, local, remote) in [
+            ("http", None, "http"),
+            ("8080:80", Some(8080), "80"),
+            (":http", Some(0), "http"),
+        ] {
+            let remote = remote.to_owned();
+            assert_eq!(port_spec(text), Ok(PortSpec { local, remote }));
+        }
+        for bad in ["", "80:", "http:80", "70000:80", "1:2:3", "0.0.0.0:80"] {
+            assert!(port_spec(bad).is_err(), "{bad}");
+        }
+    }
 }

@@ -24,6 +24,16 @@ pub const JOB_POLL: Duration = Duration::from_millis(150);
 pub const CRASH_ROUND: Duration = Duration::from_millis(800);
 /// Bytes of a log that each poll reads again, to detect that the file was truncated. Ours.
 pub const LOG_OVERLAP_BYTES: usize = 256;
+/// How often `shoal logs -f` looks for new instances and runs.
+pub const LOG_RESOLVE: Duration = Duration::from_secs(1);
+/// How long merged logs hold back a line that has no newline. Longer: it is printed as a whole line.
+pub const LOG_PARTIAL_LINE: Duration = Duration::from_secs(2);
+/// Bytes of an incomplete line that merged logs hold back. More: the line is split.
+pub const LOG_LINE_BYTES: usize = 1024 * 1024;
+/// Bytes that `shoal logs --tail` reads at a time while it counts lines from the end.
+pub const LOG_TAIL_BYTES: u64 = 64 * 1024;
+/// Open connections of one `shoal port-forward`. More: refused.
+pub const FORWARDED_CONNECTIONS: usize = 128;
 /// Bytes of one file for `shoal apply`, `plan` or `diff`; a larger one is refused.
 pub const DEFINITION_FILE_BYTES: u64 = 256 * 1024 * 1024;
 /// Errors that `shoal apply` and `plan` print, and likewise warnings; the rest are counted.

@@ -27,7 +27,7 @@ macro_rules! column {
 /// `shoal leader`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn leader(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let document = client.get("/shoal/v1/leader")?;
     match form {
@@ -50,12 +50,17 @@ pub fn leader(client: &Client, form: OutputForm) -> Result<(), Failure> {
 /// `shoal tasks`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn tasks(client: &Client, form: OutputForm, flags: &TasksFlags) -> Result<(), Failure> {
+    // A master of release 0.1.0 would ignore the filter.
+    if let Some(name) = &flags.name {
+        crate::names::require(client, name)?;
+    }
     let all = flags.all.then(|| "true".to_owned());
     let path = filtered(
         "/shoal/v1/tasks",
         &[
+            ("name", &flags.name),
             ("all", &all),
             ("framework", &flags.framework),
             ("agent", &flags.agent),
@@ -93,7 +98,7 @@ pub fn tasks(client: &Client, form: OutputForm, flags: &TasksFlags) -> Result<()
 /// `shoal offers`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn offers(client: &Client, form: OutputForm, flags: &OffersFlags) -> Result<(), Failure> {
     let path = filtered(
         "/shoal/v1/offers",
@@ -143,7 +148,7 @@ fn exit_of(row: &Value) -> String {
 /// `shoal frameworks`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn frameworks(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let columns = [
         column!("NAME", "/name"),
@@ -157,7 +162,7 @@ pub fn frameworks(client: &Client, form: OutputForm) -> Result<(), Failure> {
     print_list(form, &document, "frameworks", &columns)
 }
 
-/// Prints what the API said, or one line for people.
+/// Prints the API's response as JSON, or one line of text.
 pub fn confirm(form: OutputForm, document: &Value, line: &str) -> Result<(), Failure> {
     match form {
         OutputForm::Json => print_json(document),

@@ -9,6 +9,7 @@ pub use shoal_client::resolve::{Kind, Resolved, ResolvedTask};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
+use crate::flags::TaskName;
 use crate::output::say;
 
 /// The container of a pod that commands use by default, if the pod has one of this name.
@@ -98,11 +99,12 @@ pub fn with<T>(
 /// As [`with`] and [`choose`].
 pub fn with_task<T>(
     client: &Client,
-    (name, container): (&str, Option<&str>),
+    target: &TaskName,
     need: Need,
     command: impl FnOnce(&str) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    with(client, name, |resolved| {
+    let container = target.container.as_deref();
+    with(client, &target.name, |resolved| {
         if resolved.kind == Kind::Task {
             container_of(resolved, container)?;
             return command(&resolved.name);

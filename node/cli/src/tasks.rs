@@ -1,22 +1,21 @@
-//! The commands about tasks that there are: logs, kill.
-//!
-//! What deliberately does not live here: `shoal run`, which shares how a file of a task is copied.
+//! `shoal kill`, and the reader of a task's log that `shoal logs` and `shoal run` share.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::time::Duration;
 
 use serde_json::json;
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
-use crate::flags::{KillFlags, LogsFlags};
+use crate::flags::KillFlags;
 use crate::limits;
 use crate::list::confirm;
 use crate::log_position::{Advance, LogPosition};
 use crate::output::OutputForm;
 
-/// Where a task lives in the API: `TASK`, or `FRAMEWORK/TASK` where one id is not enough.
+/// The API path of `TASK` or `FRAMEWORK/TASK`, with an open query.
 pub(super) fn task_path(task: &str) -> String {
     match task.split_once('/') {
         Some((framework, task)) => {
@@ -41,7 +40,7 @@ fn logs_path(task: &str, file: &str, begin: &str) -> String {
 /// `shoal kill`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn kill(client: &Client, form: OutputForm, flags: &KillFlags) -> Result<(), Failure> {
     let path = task_path(&flags.task).replacen('?', "/kill?", 1);
     let body = match flags.grace {
@@ -49,47 +48,19 @@ pub fn kill(client: &Client, form: OutputForm, flags: &KillFlags) -> Result<(), 
         None => json!({}),
     };
     let document = client.post(&path, &body)?;
-    confirm(form, &document, &format!("ending {}\n", flags.task))
+    confirm(form, &document, &format!("stopping {}\n", flags.task))
 }
 
-/// `shoal logs`.
-///
-/// # Errors
-/// What the API says.
-pub fn logs(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
-    let file = if flags.stderr { "stderr" } else { "stdout" };
-    let mut log = Log {
-        sink: Sink::Output,
-        since: flags.since,
-        ..Log::new(file)
-    };
-    loop {
-        let piece = log.copy(client, &flags.task)?;
-        match piece {
-            Piece::More => {}
-            Piece::End => return Ok(()),
-            Piece::Waiting if !flags.follow => return Ok(()),
-            Piece::Waiting => std::thread::sleep(limits::CLIENT_POLL_MAX),
-            // A reader that has gone away, such as `head`, has seen enough.
-            Piece::Unwritable(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            Piece::Unwritable(error) => {
-                let error = format!("cannot write the output: {error}");
-                return Err(Failure::new(Exit::Failed, error, ""));
-            }
-        }
-    }
-}
-
-/// What a read of a log gave.
+/// The result of one read of a log.
 #[derive(Debug)]
 pub(super) enum Piece {
-    /// Bytes; there may be more at once.
+    /// Bytes were copied, and more may be available.
     More,
-    /// Nothing at the moment; the task goes on.
+    /// No new bytes, but the task is still active.
     Waiting,
-    /// Nothing, and nothing will follow.
+    /// No new bytes, and none will follow.
     End,
-    /// Bytes that nobody takes.
+    /// The destination cannot be written.
     Unwritable(io::Error),
 }
 
@@ -98,47 +69,86 @@ pub(super) enum Piece {
 pub(super) struct Log {
     file: &'static str,
     position: LogPosition,
-    /// It begins so long ago; nothing once that place is known.
+    /// The age of the first output to copy, until its offset is known.
     since: Option<Duration>,
-    sink: Sink,
-}
-
-/// Where a copy goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sink {
-    /// To this process' standard output.
-    Output,
-    /// To its standard error.
-    Error,
+    /// How many of the last lines to copy, until their offset is known.
+    tail: Option<u64>,
+    is_at_end: bool,
 }
 
 impl Log {
-    /// To this process' file of the same kind.
+    /// The start of `stdout` or `stderr`.
     pub(super) fn new(file: &'static str) -> Log {
-        let sink = match file {
-            "stderr" => Sink::Error,
-            _ => Sink::Output,
-        };
         Log {
             file,
             position: LogPosition::default(),
             since: None,
-            sink,
+            tail: None,
+            is_at_end: false,
+        }
+    }
+
+    /// Skips the output that is older than `since`, and all but the last `tail` lines.
+    pub(super) fn start_at(&mut self, since: Option<Duration>, tail: Option<u64>) {
+        (self.since, self.tail) = (since, tail);
+    }
+
+    pub(super) fn file(&self) -> &'static str {
+        self.file
+    }
+
+    /// Whether the last read reached what was then the end of the file.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.is_at_end
+    }
+
+    /// Finds the offset of the first byte to copy.
+    fn seek(&mut self, client: &Client, task: &str) -> Result<(), Failure> {
+        let read = |query: &str| {
+            let answer = client.get_raw(&logs_path(task, self.file, query))?;
+            let number = |name| answer.header(name).and_then(|it| it.parse::<u64>().ok());
+            let (offset, size) = (number("shoal-file-offset"), number("shoal-file-size"));
+            Ok::<_, Failure>((offset.unwrap_or(0), size.unwrap_or(0), answer.body))
+        };
+        let (mut start, size, _) = match self.since {
+            Some(since) => read(&format!("since={}&length=1", since.as_secs_f64()))?,
+            None => read("offset=0&length=1")?,
+        };
+        if let Some(lines) = self.tail {
+            start = tail_offset(start..size, lines, |range| {
+                let length = range.end - range.start;
+                let (offset, _, bytes) = read(&format!("offset={}&length={length}", range.start))?;
+                Ok((offset, bytes))
+            })?;
+        }
+        self.position = LogPosition::at(start);
+        self.start_at(None, None);
+        Ok(())
+    }
+
+    /// Copies the next piece to this process's stream of the same name.
+    pub(super) fn copy(&mut self, client: &Client, task: &str) -> Result<Piece, Failure> {
+        match self.file {
+            "stderr" => self.copy_to(client, task, &mut io::stderr()),
+            _ => self.copy_to(client, task, &mut io::stdout()),
         }
     }
 
     /// Copies the next piece.
-    pub(super) fn copy(&mut self, client: &Client, task: &str) -> Result<Piece, Failure> {
-        let begin = match self.since {
-            Some(since) => format!("since={}", since.as_secs_f64()),
-            None => format!("offset={}", self.position.request()),
-        };
+    pub(super) fn copy_to(
+        &mut self,
+        client: &Client,
+        task: &str,
+        out: &mut impl Write,
+    ) -> Result<Piece, Failure> {
+        if self.since.is_some() || self.tail.is_some() {
+            self.seek(client, task)?;
+        }
+        let begin = format!("offset={}", self.position.request());
         let answer = client.get_raw(&logs_path(task, self.file, &begin))?;
         let number = |name| answer.header(name)?.parse::<u64>().ok();
         let begins = number("shoal-file-offset");
-        if self.since.take().is_some() {
-            self.position = LogPosition::at(begins.unwrap_or(0));
-        }
+        self.is_at_end = false;
         let begins = begins.unwrap_or(self.position.request());
         let size = number("shoal-file-size").unwrap_or(u64::MAX);
         let advance = self.position.advance(begins, size, &answer.body);
@@ -152,8 +162,7 @@ impl Log {
             return Ok(Piece::More);
         };
         if missing > 0 {
-            // Whoever reads it may be gone.
-            let _ = writeln!(
+            let _closed = writeln!(
                 io::stderr(),
                 "shoal: {missing} bytes of {} are missing here: the agent keeps only the newest",
                 self.file
@@ -163,23 +172,60 @@ impl Log {
             let complete = ended == Some("true");
             return Ok(if complete { Piece::End } else { Piece::Waiting });
         }
-        let written = match self.sink {
-            Sink::Error => io::stderr().lock().write_all(bytes),
-            Sink::Output => {
-                let mut out = io::stdout().lock();
-                out.write_all(bytes).and_then(|()| out.flush())
-            }
-        };
-        if let Err(error) = written {
+        self.is_at_end = begins + answer.body.len() as u64 >= size;
+        if let Err(error) = out.write_all(bytes).and_then(|()| out.flush()) {
             return Ok(Piece::Unwritable(error));
         }
         Ok(Piece::More)
     }
 }
 
+/// The offset of the last `lines` lines within a range of a file. `read` returns the offset and the bytes of a part.
+fn tail_offset(
+    range: Range<u64>,
+    mut lines: u64,
+    read: impl Fn(Range<u64>) -> Result<(u64, Vec<u8>), Failure>,
+) -> Result<u64, Failure> {
+    if lines == 0 {
+        return Ok(range.end);
+    }
+    // A newline in the last byte starts no further line.
+    let mut end = range.end.saturating_sub(1);
+    while end > range.start {
+        let start = end.saturating_sub(limits::LOG_TAIL_BYTES).max(range.start);
+        let (offset, bytes) = read(start..end)?;
+        for (at, byte) in bytes.iter().enumerate().rev() {
+            let at = offset + at as u64;
+            lines -= u64::from(*byte == b'\n' && at < end);
+            if lines == 0 {
+                return Ok(at + 1);
+            }
+        }
+        end = start;
+    }
+    Ok(range.start)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_lines_are_found_across_pieces() {
+        let tail = |file: &str, from: u64, lines| {
+            let part =
+                |it: Range<u64>| Ok((it.start, file[it.start as usize..it.end as usize].into()));
+            let offset = tail_offset(from..file.len() as u64, lines, part).unwrap();
+            file[offset as usize..].to_owned()
+        };
+        assert_eq!(tail("a\nb\nc\n", 0, 2), "b\nc\n");
+        assert_eq!(tail("a\n\nc", 0, 2), "\nc");
+        assert_eq!(tail("a\nb\n", 0, 9), "a\nb\n");
+        assert_eq!(tail("a\nb\n", 2, 9), "b\n");
+        assert_eq!(tail("a\n", 0, 0) + &tail("", 0, 1), "");
+        let long = "x".repeat(limits::LOG_TAIL_BYTES as usize) + "\n";
+        assert_eq!(tail(&long.repeat(3), 0, 2), long.repeat(2));
+    }
 
     #[test]
     fn a_task_of_a_framework_has_a_path_of_its_own() {

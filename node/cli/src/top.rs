@@ -1,4 +1,4 @@
-//! `shoal stats` and `shoal top`: what tasks use.
+//! `shoal stats` and `shoal top`: the resource usage of tasks.
 
 use std::io::{self, IsTerminal as _};
 
@@ -7,6 +7,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 
 use crate::inside_flags::{SortBy, StatsFlags, TopFlags};
+use crate::names::{self, Need};
 use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
 use crate::tasks::task_path;
 
@@ -68,16 +69,17 @@ const COLUMNS: [Column; 6] = [
 /// `shoal stats`.
 ///
 /// # Errors
-/// What the API says.
+/// Any error of the API.
 pub fn stats(client: &Client, form: OutputForm, flags: &StatsFlags) -> Result<(), Failure> {
-    let path = task_path(&flags.task).replacen('?', "/usage?", 1);
-    let document = client.get(&path)?;
+    let document = names::with_task(client, &flags.target, Need::Running, |task| {
+        client.get(&task_path(task).replacen('?', "/usage?", 1))
+    })?;
     if form == OutputForm::Json {
         return print_json(&document);
     }
     let Some(row) = document["tasks"].get(0) else {
-        let why = format!("the agent of task {} does not answer", flags.task);
-        let hint = "ask again once it is back, `shoal agents` shows it";
+        let why = format!("the agent of {} is not responding", flags.target.name);
+        let hint = "check its status with `shoal agents`";
         return Err(Failure::new(Exit::Failed, why, hint));
     };
     let bytes = |name: &str| size(row[name].as_f64());
@@ -108,7 +110,7 @@ pub fn stats(client: &Client, form: OutputForm, flags: &StatsFlags) -> Result<()
 /// `shoal top`.
 ///
 /// # Errors
-/// What the API says at first; later it is shown, and asked again.
+/// The first request fails. A later failure is printed, and the request is repeated.
 pub fn top(client: &Client, form: OutputForm, flags: &TopFlags) -> Result<(), Failure> {
     let live = io::stdout().is_terminal() && !flags.once && form == OutputForm::Table;
     let mut document = client.get("/shoal/v1/usage")?;
@@ -145,7 +147,7 @@ fn shown(document: &mut Value, by: SortBy) -> String {
     let missing = document["missing"].as_array().map_or(0, Vec::len);
     let mut text = table(&rows, &COLUMNS);
     if missing > 0 {
-        text += &format!("{missing} agents do not answer\n");
+        text += &format!("agents not responding: {missing}\n");
     }
     document["tasks"] = Value::Array(rows);
     text
@@ -171,7 +173,7 @@ mod tests {
             lines[1].starts_with("b  ") && lines[2].starts_with("a  "),
             "{text}"
         );
-        assert_eq!(lines[3], "1 agents do not answer");
+        assert_eq!(lines[3], "agents not responding: 1");
         assert!(lines[2].contains("3.0 MB") && lines[2].contains("32.0 MB"));
         let text = shown(&mut document, SortBy::Mem);
         assert!(text.lines().nth(1).unwrap().starts_with("a  "), "{text}");

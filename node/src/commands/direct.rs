@@ -10,6 +10,7 @@ use shoal_cli::inside_flags::EnterFlags;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_host::failure::Failure;
 
+use crate::commands::name_completion;
 use crate::commands::tree::KeeperFlags;
 use crate::dev::flags::DevFlags;
 
@@ -22,6 +23,7 @@ pub fn run() -> Option<Result<ExitCode, Failure>> {
         "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
         "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
         "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
+        name_completion::COMMAND => Some(Ok(name_completion::run(words))),
         _ => None,
     }
 }

@@ -150,6 +150,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["tasks"],
         &[
             "shoal tasks",
+            "shoal tasks --all web",
             "shoal tasks --framework FRAMEWORK --state running",
             "shoal tasks --agent AGENT --all -o json",
         ],
@@ -168,29 +169,33 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (
         &["logs"],
         &[
-            "shoal logs -f TASK",
-            "shoal logs --stderr TASK",
-            "shoal logs --since 10m TASK",
+            "shoal logs -f web",
+            "shoal logs --tail 20 web:1",
+            "shoal logs --stderr --since 10m TASK",
+        ],
+    ),
+    (
+        &["port-forward"],
+        &[
+            "shoal port-forward web http",
+            "shoal port-forward db:1 15432:5432",
         ],
     ),
     (
         &["exec"],
         &[
-            "shoal exec -it TASK sh",
-            "shoal exec TASK -- cat /proc/self/status",
+            "shoal exec -it web sh",
+            "shoal exec web:1 -- cat /proc/self/status",
             "shoal exec -i FRAMEWORK/TASK -- tar -x < files.tar",
         ],
     ),
-    (
-        &["fs", "ls"],
-        &["shoal fs ls TASK", "shoal fs ls TASK logs"],
-    ),
-    (&["fs", "cat"], &["shoal fs cat TASK logs/app.log"]),
+    (&["fs", "ls"], &["shoal fs ls web", "shoal fs ls TASK logs"]),
+    (&["fs", "cat"], &["shoal fs cat web:1 logs/app.log"]),
     (
         &["fs", "get"],
         &["shoal fs get TASK logs", "shoal fs get TASK core /tmp/core"],
     ),
-    (&["stats"], &["shoal stats TASK"]),
+    (&["stats"], &["shoal stats web:1"]),
     (&["top"], &["shoal top", "shoal top --sort mem --once"]),
     (
         &["kill"],
@@ -198,7 +203,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     ),
     (
         &["explain"],
-        &["shoal explain TASK", "shoal explain FRAMEWORK/TASK -o json"],
+        &["shoal explain web", "shoal explain FRAMEWORK/TASK -o json"],
     ),
     (&["why"], &["shoal why FRAMEWORK", "shoal why TASK -o json"]),
     (&["roles"], &["shoal roles"]),
@@ -558,7 +563,7 @@ const EXEC_CODES: &str = "Exit codes: the command's exit code; 128 plus the sign
 
 /// The command line with its examples.
 pub fn command() -> Command {
-    let mut command = Flags::command();
+    let mut command = super::groups::grouped(Flags::command());
     command = command.after_help(CODES);
     for (path, examples) in EXAMPLES {
         let codes = match path {

@@ -6,6 +6,8 @@ pub mod config;
 pub mod direct;
 pub mod doctor;
 pub mod examples;
+mod groups;
+mod name_completion;
 pub mod node;
 pub mod pages;
 #[cfg(test)]
@@ -127,7 +129,8 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         }
         Command::Frameworks => list::frameworks(&client()?, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
-        Command::Logs(flags) => tasks::logs(&client()?, flags),
+        Command::Logs(flags) => shoal_cli::logs::run(&client()?, flags),
+        Command::PortForward(flags) => shoal_cli::port_forward::run(&client()?, flags),
         Command::Kill(flags) => tasks::kill(&client()?, form, flags),
         Command::Backup(flags) => backup::run(&client()?, form, flags),
         Command::Upgrade { command } => upgrade::run(&client()?, form, command),

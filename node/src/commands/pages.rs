@@ -1,4 +1,4 @@
-//! What is made of the command line's definition: completions for shells, manual pages.
+//! Generates shell completions and manual pages from the command tree.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -7,22 +7,23 @@ use clap::Args;
 use shoal_cli::output::print_text;
 use shoal_host::failure::{Exit, Failure};
 
-use super::examples;
+use super::{examples, name_completion};
 
 /// `shoal completions`.
 ///
 /// # Errors
-/// Standard output is gone.
+/// Standard output cannot be written.
 pub fn completions(flags: &CompletionsFlags) -> Result<(), Failure> {
     let mut text = Vec::new();
     clap_complete::generate(flags.shell, &mut examples::command(), "shoal", &mut text);
-    print_text(&String::from_utf8_lossy(&text))
+    let script = String::from_utf8_lossy(&text);
+    print_text(&name_completion::extend(flags.shell, &script))
 }
 
 /// `shoal man`.
 ///
 /// # Errors
-/// [`Exit::Failed`] if the folder cannot be written.
+/// [`Exit::Failed`] if the directory cannot be written.
 pub fn man(flags: &ManFlags) -> Result<(), Failure> {
     let count = write(&flags.dir).map_err(|error| {
         Failure::new(
@@ -31,12 +32,12 @@ pub fn man(flags: &ManFlags) -> Result<(), Failure> {
                 "cannot write manual pages to {}: {error}",
                 flags.dir.display()
             ),
-            "name a folder that this user may write to",
+            "pass a writable directory to --dir",
         )
     })?;
     let dir = flags.dir.display();
     print_text(&format!(
-        "{count} pages in {dir}; `man -l {dir}/shoal.1` shows the first\n"
+        "wrote {count} pages to {dir}; start with `man -l {dir}/shoal.1`\n"
     ))
 }
 
@@ -51,7 +52,7 @@ fn write(dir: &Path) -> io::Result<usize> {
 /// `shoal completions`.
 #[derive(Args, Clone, Debug)]
 pub struct CompletionsFlags {
-    /// Which shell.
+    /// The shell to generate the script for.
     #[arg(value_enum)]
     pub shell: clap_complete::Shell,
 }
@@ -59,7 +60,7 @@ pub struct CompletionsFlags {
 /// `shoal man`.
 #[derive(Args, Clone, Debug)]
 pub struct ManFlags {
-    /// The folder to write into; it is made, and pages of an earlier version are replaced.
+    /// The output directory. It is created if missing, and existing pages are replaced.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
 }

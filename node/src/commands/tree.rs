@@ -12,7 +12,9 @@ use shoal_cli::flags::{
     TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
 };
 use shoal_cli::import::ImportCommand;
-use shoal_cli::inside_flags::{EnterFlags, ExecFlags, FsCommand, StatsFlags, TopFlags};
+use shoal_cli::inside_flags::{
+    EnterFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags,
+};
 use shoal_cli::jobs::JobCommand;
 use shoal_cli::maintenance::MaintenanceCommand;
 use shoal_cli::members_flags::MembersCommand;
@@ -69,7 +71,7 @@ pub struct Flags {
         hide_env_values = true
     )]
     pub ca_file: Option<String>,
-    /// As whom to call: a file with a principal and its secret, as Mesos has it.
+    /// Authenticate with the principal and secret in this Mesos credential file.
     #[arg(
         long,
         global = true,
@@ -78,7 +80,7 @@ pub struct Flags {
         hide_env_values = true
     )]
     pub credential: Option<String>,
-    /// How to print.
+    /// The output format.
     #[arg(
         short = 'o',
         long = "output",
@@ -120,10 +122,10 @@ pub enum Command {
     /// Serve the web service of `shoal dev --demo`.
     #[command(hide = true)]
     DemoServer,
-    /// Be the parent of an agent's tasks; started by the agent.
+    /// Supervise an agent's tasks; started by the agent.
     #[command(hide = true)]
     Keeper(KeeperFlags),
-    /// Go where a task is; started by the agent.
+    /// Enter a task's namespaces; started by the agent.
     #[command(hide = true)]
     Enter(EnterFlags),
     /// Members of the gossip.
@@ -134,13 +136,13 @@ pub enum Command {
     /// List tasks.
     #[command(visible_alias = "ps")]
     Tasks(TasksFlags),
-    /// List the offers that are out.
+    /// List outstanding resource offers.
     Offers(OffersFlags),
     /// List agents.
     Agents(AgentsFlags),
-    /// Empty an agent: migrate its service instances, then stop its other tasks.
+    /// Migrate the services off an agent, then stop its other tasks.
     Drain(DrainFlags),
-    /// Cancel a drain, and let the agent take new work again.
+    /// Cancel a drain and resume scheduling on the agent.
     Undrain(UndrainFlags),
     /// Stop scheduling on an agent; its tasks keep running.
     Cordon(UndrainFlags),
@@ -148,11 +150,11 @@ pub enum Command {
     Uncordon(UndrainFlags),
     /// Spread the instances of services evenly over the agents.
     Rebalance(shoal_cli::rebalance::RebalanceFlags),
-    /// Say that an agent will never come back: its tasks end at once.
+    /// Mark an agent as permanently gone and give up its tasks.
     Gone(GoneFlags),
-    /// Plan when machines are away, take them down and up.
+    /// Schedule, start and end maintenance windows.
     Maintenance {
-        /// What to do with them.
+        /// The subcommand.
         #[command(subcommand)]
         command: Option<MaintenanceCommand>,
     },
@@ -161,65 +163,67 @@ pub enum Command {
     Services(ServicesCommand),
     /// List jobs.
     Jobs,
-    /// Run a job now or again, see when it is due and what became of it, switch it off, remove it.
+    /// Run, inspect, disable or remove a job.
     Job {
         /// What to do.
         #[command(subcommand)]
         command: JobCommand,
     },
-    /// Take over what another scheduler ran.
+    /// Import services and jobs from Marathon or Chronos.
     Import {
-        /// From which.
+        /// The source.
         #[command(subcommand)]
         command: ImportCommand,
     },
     /// List frameworks.
     Frameworks,
-    /// Run a command somewhere in the cluster, with its output here.
+    /// Run a one-off command in the cluster and print its output.
     Run(RunFlags),
-    /// Print what a task wrote.
+    /// Print the logs of a service, a job or a task.
     Logs(LogsFlags),
-    /// Run a command in a running task, in its sandbox and under its user.
+    /// Run a command inside a running service instance or task.
     Exec(ExecFlags),
-    /// Look at the files of a task.
+    /// Forward a local port to a port of a service or a task.
+    PortForward(PortForwardFlags),
+    /// List, print or download the files of a task.
     Fs {
-        /// What to do with them.
+        /// The subcommand.
         #[command(subcommand)]
         command: FsCommand,
     },
-    /// Show what a task uses.
+    /// Show the CPU and memory usage of a task.
     Stats(StatsFlags),
-    /// Watch which tasks use most.
+    /// Watch the tasks that use the most CPU or memory.
     Top(TopFlags),
-    /// End a task.
+    /// Kill a task.
     Kill(KillFlags),
-    /// Tell the life of a task: offered, launched, each state and why, who ended it.
+    /// Show the history of a task, from placement to exit.
     Explain(ExplainFlags),
-    /// Say why a service is not as it should be, a framework gets no offers, or a task of `shoal run` waits.
+    /// Explain why a service, job, task or framework is waiting.
     Why(WhyFlags),
-    /// List roles: weights, quotas, and what they have.
+    /// List roles with their weights, quotas and allocations.
     Roles,
-    /// List the weights of roles, or give one.
+    /// List or set the weights of roles.
     Weights {
-        /// What to do with them.
+        /// The subcommand.
         #[command(subcommand)]
         command: Option<WeightsCommand>,
     },
-    /// List the quotas of roles, or change one.
+    /// List, set or remove the quotas of roles.
     Quota {
-        /// What to do with them.
+        /// The subcommand.
         #[command(subcommand)]
         command: Option<QuotaCommand>,
     },
-    /// Remove a framework for ever, with all its tasks.
+    /// Remove a framework permanently and kill its tasks.
     Teardown(TeardownFlags),
     /// Reserve free or offered resources of an agent for a role.
     Reserve(ReserveFlags),
-    /// Undo a dynamic reservation.
+    /// Release a dynamic reservation.
     Unreserve(ReserveFlags),
-    /// Look after persistent volumes.
+    /// Manage persistent volumes.
     Volumes {
-        /// What to do with them.
+        /// The subcommand.
         #[command(subcommand)]
         command: Option<VolumesCommand>,
     },
@@ -235,27 +239,27 @@ pub enum Command {
         #[command(subcommand)]
         command: Option<TrashCommand>,
     },
-    /// Print what the ledger did: tasks, offers, agents, frameworks, masters.
+    /// Print or follow cluster events.
     Events(EventsFlags),
-    /// Show or verify the audit log: changes, refusals and sensitive reads.
+    /// Show or verify the audit log.
     Audit(shoal_cli::audit::AuditFlags),
-    /// Look after the quorum of masters.
+    /// Manage the Raft quorum of masters.
     Quorum {
-        /// What to do with it.
+        /// The subcommand.
         #[command(subcommand)]
         command: QuorumCommand,
     },
-    /// Look after the keys that seal the gossip.
+    /// Manage the gossip encryption keys.
     Keyring {
-        /// What to do with them.
+        /// The subcommand.
         #[command(subcommand)]
         command: KeyringCommand,
     },
-    /// Store the whole ledger of a running cluster in a file.
+    /// Save the state of a running cluster to a file.
     Backup(BackupFlags),
-    /// Make a data directory, which must be empty or not there, out of a backup, when the cluster is lost.
+    /// Restore a backup into an empty data directory.
     Restore(RestoreFlags),
-    /// Make a stopped node's data directory, such as a cloned one, start as a new node; deletes nothing.
+    /// Give a stopped or cloned node a new identity; deletes nothing.
     Reset(shoal_cli::flags::DataFolder),
     /// Check or finalize an upgrade of the cluster.
     Upgrade {
@@ -263,35 +267,35 @@ pub enum Command {
         #[command(subcommand)]
         command: UpgradeCommand,
     },
-    /// Print this binary's version, commit and supported format levels.
+    /// Print the version, commit and supported format levels.
     Version,
-    /// Look into a data directory, a log segment, a snapshot or a backup; changes nothing.
+    /// Inspect a data directory, log segment, snapshot or backup.
     Inspect(InspectFlags),
-    /// Look at the configuration of a node.
+    /// Check, show or document a node's configuration.
     Config {
-        /// What to do with it.
+        /// The subcommand.
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Write dashboards for Grafana, alert rules for Prometheus, and what to do about each alert.
+    /// Write Grafana dashboards, Prometheus alert rules and runbooks.
     Dashboards(DashboardsFlags),
-    /// Say what is wrong on this node, and what to do; takes the flags of `shoal node`.
+    /// Diagnose this node; takes the flags of `shoal node`.
     Doctor(Box<NodeFlags>),
-    /// Print what makes a shell complete this program's words.
+    /// Print a shell completion script.
     Completions(CompletionsFlags),
     /// Write the manual pages, one per command.
     Man(ManFlags),
-    /// Measure.
+    /// Run benchmarks.
     Bench(BenchFlags),
 }
 
 /// `shoal keeper`.
 #[derive(Args, Clone, Debug)]
 pub struct KeeperFlags {
-    /// The keeper's folder.
+    /// The keeper's directory.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// End, with all tasks, as soon as standard input is closed.
+    /// Stop all tasks and exit when standard input is closed.
     #[arg(long)]
     pub lifeline: bool,
 }

@@ -154,7 +154,7 @@ fn a_task_is_explained() {
     }
     assert_eq!(explained["unknown"], serde_json::json!([]));
     let told = text(&dev.shoal(&["explain", "shoal-runs/job.1.0"]).stdout);
-    assert!(told.contains("ordered by: operator"), "{told}");
+    assert!(told.contains("kill requested by: operator"), "{told}");
     assert!(told.contains("acknowledged TASK_KILLED"), "{told}");
 
     let large = [

@@ -1,0 +1,350 @@
+//! `shoal logs`: the output of one task, or the merged output of a service or a job.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::thread::sleep;
+use std::time::Instant;
+
+use shoal_client::client::Client;
+use shoal_client::resolve::Phase;
+use shoal_host::failure::{Exit, Failure};
+
+use crate::flags::LogsFlags;
+use crate::limits;
+use crate::names::{self, Kind, Need, Resolved, ResolvedTask};
+use crate::output::say;
+use crate::style::{Style, Tone};
+use crate::tasks::{Log, Piece};
+
+/// `shoal logs`.
+///
+/// # Errors
+/// The name is unknown or has no task, or a log cannot be read.
+pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
+    let outcome = names::with(client, &flags.target.name, |resolved| {
+        let mut merge = Merge::new(client, flags, resolved)?;
+        match merge.run(resolved) {
+            Err(Stop::Failed(failure)) => Err(failure),
+            Ok(()) => Ok(Ok(())),
+            Err(Stop::Unwritable(error)) => Ok(Err(error)),
+        }
+    });
+    match outcome? {
+        // A reader such as `head` has closed the pipe.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            let error = format!("cannot write the output: {error}");
+            Err(Failure::new(Exit::Failed, error, ""))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Why the command ends early.
+enum Stop {
+    Failed(Failure),
+    Unwritable(io::Error),
+}
+
+/// One stream of one task.
+struct Source {
+    /// A task id or `FRAMEWORK/TASK`.
+    task: String,
+    label: String,
+    tone: Tone,
+    phase: Phase,
+    log: Log,
+    lines: Lines,
+    last_output: Instant,
+    /// Whether the current failure to read has been reported.
+    has_warned: bool,
+}
+
+/// Reads its sources in turn, one piece at a time, so that a busy one does not hold up the others.
+struct Merge<'a> {
+    client: &'a Client,
+    flags: &'a LogsFlags,
+    kind: Kind,
+    files: &'static [&'static str],
+    sources: Vec<Source>,
+    /// The tasks of the last resolution. Any other task is new.
+    known: BTreeSet<String>,
+    /// Once several instances were active together, every line names its instance.
+    is_prefixed: bool,
+    style: Style,
+    /// Whether a log was skipped because it could not be read.
+    is_incomplete: bool,
+}
+
+impl<'a> Merge<'a> {
+    fn new(client: &'a Client, flags: &'a LogsFlags, resolved: &Resolved) -> Result<Self, Failure> {
+        let files: &[&str] = match (flags.stdout, flags.stderr, resolved.kind) {
+            (true, false, _) | (false, false, Kind::Task) => &["stdout"],
+            (false, true, _) => &["stderr"],
+            (true, true, _) | (false, false, Kind::Service | Kind::Job) => &["stdout", "stderr"],
+        };
+        let mut merge = Merge {
+            client,
+            flags,
+            kind: resolved.kind,
+            files,
+            sources: Vec::new(),
+            known: resolved.tasks.iter().map(|task| task.id.clone()).collect(),
+            is_prefixed: false,
+            style: Style::stdout(),
+            is_incomplete: false,
+        };
+        let tasks = first_tasks(resolved, flags.target.container.as_deref())?;
+        if resolved.kind == Kind::Task {
+            let name = &resolved.name;
+            merge.add(name, name, Tone::Faint, Phase::Running);
+        } else if tasks.is_empty() {
+            let failure = names::no_task(resolved, Need::Any);
+            if !flags.follow {
+                return Err(failure);
+            }
+            say(format_args!("shoal: {}; waiting", failure.error));
+        } else {
+            merge.is_prefixed = has_several(resolved, &tasks);
+            let inactive = tasks.iter().filter(|task| task.phase.has_ended());
+            let inactive = inactive.filter(|_| resolved.kind == Kind::Service);
+            for notice in inactive.filter_map(|task| names::notice(resolved, task)) {
+                say(format_args!("shoal: {notice}"));
+            }
+            for task in tasks {
+                merge.add_task(resolved, task);
+            }
+        }
+        for source in &mut merge.sources {
+            source.log.start_at(flags.since, flags.tail);
+        }
+        Ok(merge)
+    }
+
+    fn add_task(&mut self, resolved: &Resolved, task: &ResolvedTask) {
+        let tone = Tone::Source(task.index.map(u64::from).or(task.number).unwrap_or(0));
+        let label = names::label(resolved, task);
+        self.add(&task.reference(), &label, tone, task.phase);
+    }
+
+    fn add(&mut self, task: &str, label: &str, tone: Tone, phase: Phase) {
+        self.sources.extend(self.files.iter().map(|file| Source {
+            task: task.to_owned(),
+            label: label.to_owned(),
+            tone,
+            phase,
+            log: Log::new(file),
+            lines: Lines::default(),
+            last_output: Instant::now(),
+            has_warned: false,
+        }));
+    }
+
+    fn run(&mut self, resolved: &Resolved) -> Result<(), Stop> {
+        let mut is_watching = self.flags.follow && self.kind != Kind::Task;
+        let (mut asked, mut answered) = (Instant::now(), Instant::now());
+        while is_watching || !self.sources.is_empty() {
+            if !self.read_all()? && self.flags.follow {
+                sleep(limits::CLIENT_POLL_MAX);
+            }
+            if !is_watching || asked.elapsed() < limits::LOG_RESOLVE {
+                continue;
+            }
+            asked = Instant::now();
+            match names::require(self.client, &resolved.qualified()) {
+                Ok(now) if now.kind == self.kind => {
+                    self.update(&now);
+                    answered = Instant::now();
+                }
+                Err(it) if it.exit != Exit::NotFound => {
+                    if answered.elapsed() > limits::CLIENT_PATIENCE {
+                        return Err(Stop::Failed(it));
+                    }
+                }
+                Ok(_) | Err(_) => {
+                    say(format_args!(
+                        "shoal: {} was removed",
+                        names::subject(resolved)
+                    ));
+                    (self.sources.iter_mut()).for_each(|source| source.phase = Phase::Stopped);
+                    is_watching = false;
+                }
+            }
+        }
+        let incomplete = Failure::new(Exit::Failed, "some logs could not be read", "");
+        match self.is_incomplete {
+            true => Err(Stop::Failed(incomplete)),
+            false => Ok(()),
+        }
+    }
+
+    /// Follows the tasks that were launched since the last resolution, from their first byte.
+    fn update(&mut self, resolved: &Resolved) {
+        for source in &mut self.sources {
+            let mut tasks = resolved.tasks.iter();
+            let task = tasks.find(|task| source.task.ends_with(&task.id));
+            source.phase = task.map_or(Phase::Stopped, |task| task.phase);
+        }
+        // An update may have removed the container. Its running tasks are still followed.
+        let tasks = names::tasks_of(resolved, self.flags.target.container.as_deref());
+        let mut tasks = tasks.unwrap_or_default();
+        for task in &tasks {
+            if !self.known.contains(&task.id) {
+                let label = names::label(resolved, task);
+                say(format_args!("shoal: following {label} ({})", task.id));
+                self.add_task(resolved, task);
+            }
+        }
+        tasks.retain(|task| !task.phase.has_ended());
+        self.is_prefixed |= has_several(resolved, &tasks);
+        self.known = resolved.tasks.iter().map(|task| task.id.clone()).collect();
+    }
+
+    /// Reads one piece of each source, and drops the finished ones. Returns whether more may be available at once.
+    fn read_all(&mut self) -> Result<bool, Stop> {
+        let mut has_more = false;
+        for mut source in std::mem::take(&mut self.sources) {
+            let mut bytes = Vec::new();
+            let piece = source.log.copy_to(self.client, &source.task, &mut bytes);
+            let is_done = match piece {
+                Ok(piece) => {
+                    source.has_warned = false;
+                    has_more |= matches!(piece, Piece::More);
+                    let is_at_end = matches!(piece, Piece::Waiting) || source.log.is_at_end();
+                    matches!(piece, Piece::End) || (is_at_end && !self.flags.follow)
+                }
+                Err(failure) => self.gives_up(&mut source, failure)?,
+            };
+            (self.print(&mut source, &bytes, is_done)).map_err(Stop::Unwritable)?;
+            if !is_done {
+                self.sources.push(source);
+            }
+        }
+        Ok(has_more)
+    }
+
+    /// Reports a failed read once. Returns whether the source is dropped.
+    fn gives_up(&mut self, source: &mut Source, failure: Failure) -> Result<bool, Stop> {
+        let is_fatal = failure.exit == Exit::NoMaster && !self.flags.follow;
+        if is_fatal || self.kind == Kind::Task {
+            return Err(Stop::Failed(failure));
+        }
+        // A task that is starting may have no sandbox yet.
+        if source.phase != Phase::Starting || failure.exit != Exit::NotFound {
+            if !std::mem::replace(&mut source.has_warned, true) {
+                let (file, label) = (source.log.file(), &source.label);
+                say(format_args!(
+                    "shoal: cannot read {file} of {label}: {failure}"
+                ));
+            }
+            self.is_incomplete |= !self.flags.follow;
+        }
+        Ok(!self.flags.follow || (source.phase.has_ended() && failure.exit != Exit::NoMaster))
+    }
+
+    fn print(&self, source: &mut Source, bytes: &[u8], is_done: bool) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        if self.kind == Kind::Task && self.files.len() == 1 {
+            return out.write_all(bytes).and_then(|()| out.flush());
+        }
+        if !bytes.is_empty() {
+            source.last_output = Instant::now();
+        }
+        let prefix = match self.is_prefixed {
+            true => (self.style).paint(source.tone, format_args!("{} | ", source.label)),
+            false => String::new(),
+        };
+        let mut text = source.lines.push(&prefix, bytes);
+        if is_done || source.last_output.elapsed() > limits::LOG_PARTIAL_LINE {
+            text.extend(source.lines.flush(&prefix));
+        }
+        out.write_all(&text).and_then(|()| out.flush())
+    }
+}
+
+/// The tasks to start with: the latest run of a job, or the active instances of a service. If no instance is running,
+/// the last one that failed or ended comes first.
+fn first_tasks<'a>(
+    resolved: &'a Resolved,
+    container: Option<&str>,
+) -> Result<Vec<&'a ResolvedTask>, Failure> {
+    let mut tasks = names::tasks_of(resolved, container)?;
+    let last = tasks.last().copied();
+    if resolved.kind == Kind::Job {
+        return Ok(last.into_iter().collect());
+    }
+    tasks.retain(|task| !task.phase.has_ended());
+    tasks.sort_by_key(|task| (task.index, task.number));
+    if !tasks.iter().any(|task| task.phase == Phase::Running) {
+        let ended = names::last_failed(resolved, container).or(last);
+        tasks.splice(..0, ended.filter(|task| task.phase.has_ended()));
+    }
+    Ok(tasks)
+}
+
+fn has_several(resolved: &Resolved, tasks: &[&ResolvedTask]) -> bool {
+    let labels = tasks.iter().map(|task| names::label(resolved, task));
+    labels.collect::<BTreeSet<_>>().len() > 1
+}
+
+/// Holds back the incomplete last line of a source, so that the lines of different sources do not mix.
+#[derive(Default)]
+struct Lines {
+    partial: Vec<u8>,
+}
+
+impl Lines {
+    /// The lines that `bytes` completes, each with the prefix.
+    fn push(&mut self, prefix: &str, bytes: &[u8]) -> Vec<u8> {
+        let mut text = Vec::new();
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.partial.extend_from_slice(part);
+            if part.ends_with(b"\n") || self.partial.len() >= limits::LOG_LINE_BYTES {
+                text.extend(self.flush(prefix));
+            }
+        }
+        text
+    }
+
+    /// The held bytes as a line, if there are any.
+    fn flush(&mut self, prefix: &str) -> Vec<u8> {
+        let line = std::mem::take(&mut self.partial);
+        if line.is_empty() {
+            return line;
+        }
+        let line = line.strip_suffix(b"\n").unwrap_or(&line);
+        [prefix.as_bytes(), line, b"\n"].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::names::tests::service;
+
+    #[test]
+    fn only_whole_lines_are_printed() {
+        let mut lines = Lines::default();
+        assert_eq!(lines.push("a | ", b"one\n\ntw"), b"a | one\na | \n");
+        assert_eq!(lines.push("a | ", b"o\n\xff"), b"a | two\n");
+        assert_eq!(lines.flush("a | "), b"a | \xff\n");
+        assert_eq!(lines.flush("a | "), b"");
+        let long = vec![b'x'; limits::LOG_LINE_BYTES];
+        assert_eq!(lines.push("", &long).len(), long.len() + 1);
+    }
+
+    #[test]
+    fn the_last_failure_is_shown_only_while_no_instance_runs() {
+        let first = |tasks: &[(u32, Phase, &str)]| {
+            let web = service(tasks);
+            let tasks = first_tasks(&web, None).unwrap();
+            let ids: Vec<&str> = tasks.iter().map(|task| task.id.as_str()).collect();
+            ids.join(" ")
+        };
+        let (failed, stopped) = ((0, Phase::Failed, ""), (0, Phase::Stopped, ""));
+        let running = |index| (index, Phase::Running, "");
+        assert_eq!(first(&[failed, running(1), running(0)]), "t2 t1");
+        assert_eq!(first(&[failed, failed, (0, Phase::Starting, "")]), "t1 t2");
+        assert_eq!(first(&[stopped, stopped]), "t1");
+        assert_eq!(first(&[]), "");
+    }
+}
