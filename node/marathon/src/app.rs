@@ -601,7 +601,11 @@ fn is_archive(uri: &str) -> bool {
     ends.iter().any(|end| uri.ends_with(end))
 }
 
-pub(crate) fn constraint(value: &Value) -> Result<Constraint, String> {
+/// Parses a constraint such as `["rack", "IS", "r1"]`.
+///
+/// # Errors
+/// Marathon's message for an invalid one.
+pub fn constraint(value: &Value) -> Result<Constraint, String> {
     const FIELDS: &str = "Each constraint must have either 2 or 3 fields";
     let list = value.as_array().ok_or(FIELDS)?;
     let words = list.iter().map(|word| word.as_str().ok_or(FIELDS));

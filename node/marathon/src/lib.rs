@@ -40,7 +40,7 @@ mod task_stats;
 mod tree;
 mod volumes;
 
-pub use app::{App, absolute, merge, resolve, stored};
+pub use app::{App, absolute, constraint, merge, resolve, stored};
 pub use auto_rollback::{AUTO_ROLLBACK, default_to_auto_rollback};
 pub use defaults::{keep_equivalent, with_defaults};
 pub use extension::{extension, keep_extension};

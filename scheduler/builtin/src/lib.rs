@@ -18,3 +18,4 @@ pub use jobs::{Jobs, JobsCommand};
 pub use plan::{Placement, Plan, plan};
 pub use runs::{RunRow, Runs, RunsCommand, SlotRow};
 pub use services::{Services, ServicesCommand};
+pub use spread::agent_filter;

@@ -131,6 +131,12 @@ impl<'a> Spread<'a> {
     }
 }
 
+/// Tests agents against constraints, as if no task were placed yet.
+pub fn agent_filter(constraints: &[Constraint]) -> impl Fn(&AgentInfo) -> bool {
+    let spread = Spread::new(constraints, []);
+    move |agent| spread.allows(agent)
+}
+
 fn is_group_by(rule: &Rule) -> bool {
     matches!(rule, Rule::GroupBy(_))
 }

@@ -332,6 +332,11 @@ impl Default for Services {
 }
 
 impl Services {
+    /// A hash that changes whenever a service is added, changed or removed.
+    pub fn definitions_hash(&self) -> StateHash {
+        self.services.hash()
+    }
+
     /// One service.
     pub fn service(&self, id: &ServiceId) -> Option<&ServiceRow> {
         self.services.get(id)
