@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use shoal_api::member::{Member, MemberStatus};
-use shoal_api::{HostPort, NodeId};
+use shoal_api::{FormatLevel, HostPort, NodeId};
 use shoal_master::ring::Ring;
 use tokio::sync::watch;
 
@@ -13,14 +13,23 @@ use crate::tags;
 
 /// Keeps a list of peer addresses up to date, on the current runtime.
 pub fn watch(
-    mut members: watch::Receiver<Arc<[Member]>>,
+    members: watch::Receiver<Arc<[Member]>>,
     agent: NodeId,
 ) -> watch::Receiver<Vec<HostPort>> {
-    let first = candidates(&members.borrow_and_update(), agent);
+    watch_supporting(members, agent, FormatLevel::FIRST)
+}
+
+/// Like [`watch()`], without the masters whose release does not support a format level.
+pub fn watch_supporting(
+    mut members: watch::Receiver<Arc<[Member]>>,
+    agent: NodeId,
+    level: FormatLevel,
+) -> watch::Receiver<Vec<HostPort>> {
+    let first = candidates(&members.borrow_and_update(), agent, level);
     let (show, shown) = watch::channel(first);
     tokio::spawn(async move {
         while members.changed().await.is_ok() {
-            let list = candidates(&members.borrow_and_update(), agent);
+            let list = candidates(&members.borrow_and_update(), agent, level);
             show.send_if_modified(|old| {
                 let changed = *old != list;
                 *old = list;
@@ -31,10 +40,11 @@ pub fn watch(
     shown
 }
 
-fn candidates(members: &[Member], agent: NodeId) -> Vec<HostPort> {
+fn candidates(members: &[Member], agent: NodeId, level: FormatLevel) -> Vec<HostPort> {
     let masters: Vec<(&Member, HostPort)> = members
         .iter()
         .filter(|member| tags::roles(member).master && tags::cluster(member).is_some())
+        .filter(|member| tags::level(member) >= level)
         .filter(|member| match member.status {
             MemberStatus::Alive | MemberStatus::Suspect => true,
             MemberStatus::Leaving | MemberStatus::Left | MemberStatus::Failed => false,
@@ -84,11 +94,12 @@ mod tests {
             master(3, MemberStatus::Alive, None),
             master(4, MemberStatus::Suspect, cluster),
         ];
-        let list = candidates(&members, NodeId(99));
+        let list = candidates(&members, NodeId(99), FormatLevel::FIRST);
+        assert_eq!(candidates(&members, NodeId(99), FormatLevel(2)), []);
         assert_eq!(list.len(), 2);
         assert!(list.contains(&HostPort::new("10.0.0.1", 7947)));
         let homes: std::collections::BTreeSet<String> = (0..50)
-            .map(|agent| candidates(&members, NodeId(agent))[0].to_string())
+            .map(|agent| candidates(&members, NodeId(agent), FormatLevel::FIRST)[0].to_string())
             .collect();
         assert_eq!(homes.len(), 2);
     }

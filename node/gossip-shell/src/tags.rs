@@ -103,6 +103,11 @@ pub fn roles(member: &Member) -> NodeRoles {
     NodeRoles::from_tag(text(member, ROLES).unwrap_or_default())
 }
 
+/// The highest format level that a member's release supports.
+pub fn level(member: &Member) -> shoal_api::FormatLevel {
+    shoal_api::FormatLevel::of_agent(text(member, VERSION).unwrap_or_default())
+}
+
 /// Where its API is.
 pub fn http(member: &Member) -> Option<HostPort> {
     parse_host_port(text(member, HTTP)?).ok()
