@@ -55,6 +55,9 @@ pub struct CreateFlags {
     /// Let a deployer run tasks as root or with access to the host. This gives it control of the machines.
     #[arg(long)]
     pub allow_root: bool,
+    /// Let a token with a prefix publish these ports, such as 8000-8099 or 8080 [default: none]
+    #[arg(long, value_name = "RANGE", value_parser = port_range, requires = "prefix")]
+    pub publish_ports: Option<[u16; 2]>,
     /// How long the token is valid, such as 30m, 12h or 30d [default: 90d]
     #[arg(long, value_name = "TIME", value_parser = ago)]
     pub ttl: Option<Duration>,
@@ -64,6 +67,29 @@ pub struct CreateFlags {
     /// Write the token, the masters' addresses and the CA to a new context file.
     #[arg(long, value_name = "FILE")]
     pub context_file: Option<PathBuf>,
+}
+
+fn port_range(text: &str) -> Result<[u16; 2], &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first @ 1..), Ok(last)) if first <= last => Ok([first, last]),
+        _ => Err("expected a port from 1 to 65535, or a range such as 8000-8099"),
+    }
+}
+
+const PUBLISH_COLUMN: Column = Column {
+    heading: "PUBLISH",
+    cell: |row| match &row["publish_ports"] {
+        Value::Null => String::new(),
+        range => format!("{}-{}", range[0], range[1]),
+    },
+};
+
+/// The table's columns. PUBLISH is shown only if a token has a range of ports.
+fn columns(tokens: &[TokenInfo]) -> Vec<Column> {
+    let publishes = tokens.iter().any(|token| token.publish_ports.is_some());
+    let extra = publishes.then_some(PUBLISH_COLUMN);
+    COLUMNS.into_iter().chain(extra).collect()
 }
 
 const COLUMNS: [Column; 6] = [
@@ -128,15 +154,16 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
         }
         TokenCommand::Whoami => {
             let own = client.get(SELF_PATH)?;
-            confirm(form, &own, &table(std::slice::from_ref(&own), &COLUMNS))
+            let columns = columns(&[parse(&own)?]);
+            confirm(form, &own, &table(std::slice::from_ref(&own), &columns))
         }
     }
 }
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let document = client.get(LIST_PATH)?;
-    print_list(form, &document, "tokens", &COLUMNS)?;
     let TokenList { tokens } = parse(&document)?;
+    print_list(form, &document, "tokens", &columns(&tokens))?;
     let soon = clock::calendar().as_seconds() + ADMIN_EXPIRY_WARNING.as_secs_f64();
     let lasts = |token: &TokenInfo| token.expires.is_none_or(|at| at as f64 > soon);
     if !tokens.iter().any(|it| it.is_cluster_admin() && lasts(it)) {
@@ -163,6 +190,7 @@ fn create(client: &Client, form: OutputForm, flags: &CreateFlags) -> Result<(), 
         role: flags.role.clone(),
         prefix: flags.prefix.clone(),
         allow_root: flags.allow_root,
+        publish_ports: flags.publish_ports,
         ttl_seconds: flags.ttl.map(|ttl| ttl.as_secs_f64().ceil() as u64),
         no_expiry: flags.no_expiry,
     };

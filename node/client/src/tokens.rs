@@ -29,6 +29,9 @@ pub struct NewToken {
     /// Whether it may run privileged tasks.
     #[serde(default)]
     pub allow_root: bool,
+    /// The first and the last port that it may publish. Only for a token with a prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publish_ports: Option<[u16; 2]>,
     /// Its lifetime. The server has a default.
     #[serde(default)]
     pub ttl_seconds: Option<u64>,
@@ -50,6 +53,9 @@ pub struct TokenInfo {
     pub prefix: Option<String>,
     /// Whether it may run privileged tasks.
     pub allow_root: bool,
+    /// The first and the last port that it may publish, if it has a prefix.
+    #[serde(default)]
+    pub publish_ports: Option<[u16; 2]>,
     /// When it was created.
     pub created: i64,
     /// When it expires, if ever.

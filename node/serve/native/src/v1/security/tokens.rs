@@ -65,6 +65,7 @@ impl Call<'_> {
 
 /// Validates a request.
 fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, String> {
+    let publish_ports = publish_ports(&request)?;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
     if request.name.len() > TOKEN_NAME_BYTES
         || !request
@@ -111,8 +112,24 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
         // `now` is rounded down, and the token lives at least as long as requested.
         expires: lifetime.map(|seconds| now + 1 + seconds.cast_signed()),
         allow_root: request.allow_root,
-        publish_ports: Vec::new(),
+        publish_ports,
     })
+}
+
+/// Validates the range of ports in a request.
+fn publish_ports(request: &NewToken) -> Result<Vec<u32>, &'static str> {
+    let deploys = TokenRole::named(&request.role) >= Some(TokenRole::Deployer);
+    match request.publish_ports {
+        None => Ok(Vec::new()),
+        Some(_) if !deploys => Err("only the roles deployer and admin can publish ports"),
+        Some(_) if request.prefix.is_none() => {
+            Err("a range of ports needs a prefix; a token without a prefix may publish any port")
+        }
+        Some([first, last]) if first == 0 || first > last => {
+            Err("a range of ports starts at 1 or higher, and its lower port comes first")
+        }
+        Some(range) => Ok(range.map(u32::from).to_vec()),
+    }
 }
 
 /// Stores a token, and deletes the expired ones.
@@ -196,7 +213,9 @@ fn list(records: &Records, now: i64) -> Vec<TokenInfo> {
 }
 
 fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
+    let ports = Grant::of(record, (0, 0)).and_then(|grant| grant.publish_ports);
     TokenInfo {
+        publish_ports: ports.map(|range| [*range.start(), *range.end()]),
         id: record.id.clone(),
         name: record.name.clone(),
         role: record.role.clone(),
@@ -250,6 +269,15 @@ mod tests {
             NewToken {
                 allow_root: true,
                 ..valid()
+            },
+            NewToken {
+                publish_ports: Some([8000, 8099]),
+                ..request("unscoped", "deployer")
+            },
+            NewToken {
+                prefix: Some("/shop".to_owned()),
+                publish_ports: Some([8099, 8000]),
+                ..request("reversed", "deployer")
             },
             NewToken {
                 no_expiry: true,
