@@ -1,0 +1,185 @@
+//! Checks that new definitions claim no port or host name that is already in use.
+//!
+//! The check reads a master's state before the change is proposed, and agents can join later. Agents therefore
+//! resolve the remaining conflicts themselves, in favour of the older service.
+
+use std::collections::BTreeMap;
+
+use shoal_api::extension::Exposure;
+use shoal_api::network::Outside;
+use shoal_api::{AgentInfo, ServiceId, ServiceSpec};
+
+use crate::exposure::{Exposures, Selection, exposures, is_hostname};
+
+/// What the check knows about an agent.
+#[derive(Clone, Debug)]
+pub struct Agent<'a> {
+    /// Its name and attributes.
+    pub info: &'a AgentInfo,
+    /// The TCP ports on which its node listens.
+    pub own_ports: Vec<u16>,
+}
+
+/// Why a definition is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conflict {
+    /// The object and the problem.
+    pub error: String,
+    /// The fix.
+    pub hint: &'static str,
+}
+
+/// The cluster before a change.
+pub struct Cluster<'a> {
+    /// The current definitions.
+    pub services: BTreeMap<&'a ServiceId, &'a ServiceSpec>,
+    /// The known agents.
+    pub agents: Vec<Agent<'a>>,
+    /// Whether an error may name a service.
+    pub is_visible: &'a dyn Fn(&ServiceId, &ServiceSpec) -> bool,
+}
+
+impl std::fmt::Debug for Cluster<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cluster").finish_non_exhaustive()
+    }
+}
+
+/// One exposed port after the change.
+struct Claim<'a> {
+    service: &'a ServiceId,
+    spec: &'a ServiceSpec,
+    name: String,
+    exposure: Exposure,
+}
+
+const OTHER_PORT: &str = "publish another port, or select different agents with `publish_on`";
+
+impl Cluster<'_> {
+    /// Checks changes that are made together. `None` removes a service. A service may keep the claims that it has.
+    ///
+    /// # Errors
+    /// The first conflict.
+    pub fn check(&self, changes: &[(&ServiceId, Option<&ServiceSpec>)]) -> Result<(), Conflict> {
+        let changed: BTreeMap<_, _> = changes.iter().copied().collect();
+        let kept = self.services.iter().map(|(id, spec)| (*id, *spec));
+        let kept = kept.filter(|(id, _)| !changed.contains_key(id));
+        let new = changed
+            .iter()
+            .filter_map(|(id, spec)| Some((*id, (*spec)?)));
+        let claims = kept.chain(new).flat_map(|(service, spec)| {
+            let ports = exposures(spec).into_iter();
+            ports.map(move |(name, exposure)| Claim {
+                service,
+                spec,
+                name,
+                exposure,
+            })
+        });
+        let claims: Vec<Claim<'_>> = claims.collect();
+        for claim in claims.iter().filter(|it| changed.contains_key(it.service)) {
+            let old = self.services.get(claim.service);
+            let old = old.map_or_else(Exposures::new, |spec| exposures(spec));
+            let old = old.get(&claim.name).cloned().unwrap_or_default();
+            let others = || claims.iter().filter(|other| !std::ptr::eq(*other, claim));
+            if let Some(port) = claim.exposure.publish {
+                self.check_host_ports(claim, port)?;
+                if old.publish != Some(port) || old.publish_on != claim.exposure.publish_on {
+                    self.check_port(claim, port, others())?;
+                }
+            }
+            for hostname in &claim.exposure.hostnames {
+                if !old.hostnames.contains(hostname) {
+                    self.check_hostname(claim, hostname, others())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_port<'c>(
+        &self,
+        claim: &Claim<'_>,
+        port: u16,
+        others: impl Iterator<Item = &'c Claim<'c>>,
+    ) -> Result<(), Conflict> {
+        let selection = Selection::of(&claim.exposure.publish_on);
+        let selects = selection.filter();
+        let selected = || self.agents.iter().filter(|agent| selects(agent.info));
+        if let Some(agent) = selected().find(|agent| agent.own_ports.contains(&port)) {
+            let why = format!("Shoal itself listens on it on {}", agent.info.name);
+            return Err(claim.cannot_publish(port, &why, "publish another port"));
+        }
+        for other in others.filter(|other| other.exposure.publish == Some(port)) {
+            let theirs = Selection::of(&other.exposure.publish_on);
+            let they_select = theirs.filter();
+            if selection.is_everywhere()
+                || theirs.is_everywhere()
+                || selection == theirs
+                || selected().any(|agent| they_select(agent.info))
+            {
+                let why = format!("{} publishes it on the same agents", self.owner(other));
+                return Err(claim.cannot_publish(port, &why, OTHER_PORT));
+            }
+        }
+        Ok(())
+    }
+
+    /// An instance cannot bind a fixed host port on which its agent already listens.
+    fn check_host_ports(&self, claim: &Claim<'_>, port: u16) -> Result<(), Conflict> {
+        let mut ports = claim.spec.ports.iter();
+        if !ports.any(|own| own.outside() == Outside::Number(port)) {
+            return Ok(());
+        }
+        let selection = Selection::of(&claim.exposure.publish_on);
+        let selects = selection.filter();
+        let hosts = shoal_builtin::agent_filter(&claim.spec.task.constraints);
+        let mut agents = self.agents.iter();
+        if selection.is_everywhere() || agents.any(|it| selects(it.info) && hosts(it.info)) {
+            let why = "its instances use it as a fixed host port";
+            let hint = "remove `host`, or publish another port";
+            return Err(claim.cannot_publish(port, why, hint));
+        }
+        Ok(())
+    }
+
+    fn check_hostname<'c>(
+        &self,
+        claim: &Claim<'_>,
+        hostname: &str,
+        mut others: impl Iterator<Item = &'c Claim<'c>>,
+    ) -> Result<(), Conflict> {
+        let refuse = |why: &str, hint| {
+            let (service, hostname) = (claim.service, hostname.chars().take(253));
+            let hostname: String = hostname.collect();
+            let error = format!("{service} cannot use the host name {hostname:?}: {why}");
+            Err(Conflict { error, hint })
+        };
+        if !is_hostname(hostname) {
+            let hint = "use letters, digits, hyphens and dots, as in shop.example.org";
+            return refuse("it is not a valid DNS name", hint);
+        }
+        let uses_it = |other: &&Claim<'_>| {
+            let mut names = other.exposure.hostnames.iter();
+            names.any(|name| name.eq_ignore_ascii_case(hostname))
+        };
+        others.find(uses_it).map_or(Ok(()), |other| {
+            let hint = "use another host name, or remove it there first";
+            refuse(&format!("{} already uses it", self.owner(other)), hint)
+        })
+    }
+
+    fn owner(&self, claim: &Claim<'_>) -> String {
+        match (self.is_visible)(claim.service, claim.spec) {
+            true => format!("{} (port `{}`)", claim.service, claim.name),
+            false => "another service".to_owned(),
+        }
+    }
+}
+
+impl Claim<'_> {
+    fn cannot_publish(&self, port: u16, why: &str, hint: &'static str) -> Conflict {
+        let error = format!("{} cannot publish port {port}: {why}", self.service);
+        Conflict { error, hint }
+    }
+}

@@ -1,0 +1,59 @@
+//! Reads the published ports and host names in a service's stored definition.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use shoal_api::extension::{Exposure, Extension};
+use shoal_api::service::Constraint;
+use shoal_api::{AgentInfo, ServiceSpec};
+
+/// The exposed ports of one definition, by name.
+pub type Exposures = BTreeMap<String, Exposure>;
+
+/// The ports of a definition that are published or have host names.
+pub fn exposures(spec: &ServiceSpec) -> Exposures {
+    // Most definitions have neither key, and searching is much faster than parsing.
+    let text = std::str::from_utf8(&spec.definition).unwrap_or_default();
+    if !text.contains("\"publish\"") && !text.contains("\"hostnames\"") {
+        return Exposures::new();
+    }
+    let extension = shoal_marathon::stored(spec).remove(Extension::KEY);
+    let extension = extension.and_then(|value| serde_json::from_value::<Extension>(value).ok());
+    let mut ports = extension.unwrap_or_default().ports;
+    ports.retain(|_, port| port.publish.is_some() || !port.hostnames.is_empty());
+    ports
+}
+
+/// The agents that `publish_on` selects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection(Option<Vec<Constraint>>);
+
+impl Selection {
+    /// Parses constraints. An invalid one selects no agent, so that it never exposes a service more widely.
+    pub fn of<'a>(constraints: impl IntoIterator<Item = &'a Vec<String>>) -> Selection {
+        let parse = |words: &Vec<String>| shoal_marathon::constraint(&Value::from(words.clone()));
+        Selection(constraints.into_iter().map(|it| parse(it).ok()).collect())
+    }
+
+    /// Whether it selects every agent, present or future.
+    pub fn is_everywhere(&self) -> bool {
+        self.0.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    /// A test for agents. Creating it compiles the patterns.
+    pub fn filter(&self) -> impl Fn(&AgentInfo) -> bool {
+        let filter = self.0.as_deref().map(shoal_builtin::agent_filter);
+        move |agent| filter.as_ref().is_some_and(|filter| filter(agent))
+    }
+}
+
+/// Whether a string is a DNS host name. Such a name needs no escaping in a router's rule.
+pub fn is_hostname(name: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && (label.bytes()).all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
+    name.len() <= 253 && name.split('.').all(is_label)
+}

@@ -1,0 +1,101 @@
+//! A master's side of the connections for routes: sends routes to agents, and collects their reports.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use prost::Message;
+use shoal_api::NodeId;
+use shoal_peer::Connection;
+use shoal_telemetry::metrics::{catalogue, gauge};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::limits;
+use crate::protocol::{Failure, Greeting, Routes};
+
+/// The newest report of each agent. The connection that brought a report removes it.
+type Reports = BTreeMap<NodeId, Arc<[Failure]>>;
+
+/// The routes that one master offers, and the failures that agents have reported to it.
+#[derive(Debug, Default)]
+pub struct Hub {
+    /// Encoded once for all agents. `None` while this master cannot keep them current.
+    routes: watch::Sender<Option<Bytes>>,
+    reports: Mutex<Reports>,
+}
+
+impl Hub {
+    /// Sends routes to all followers, if they have changed.
+    pub fn offer(&self, routes: &Routes) {
+        let encoded = Bytes::from(routes.encode_to_vec());
+        if encoded.len() > limits::ROUTES_BYTES {
+            let bytes = encoded.len();
+            return tracing::error!(bytes, "the routes of published ports are too large to send");
+        }
+        self.routes.send_if_modified(|offered| {
+            let previous = offered.replace(encoded);
+            previous != *offered
+        });
+    }
+
+    /// Disconnects all followers. They keep their routes and dial another master.
+    pub fn withdraw(&self) {
+        self.routes.send_replace(None);
+    }
+
+    /// The ports that agents cannot publish, by node.
+    pub fn failures(&self) -> BTreeMap<NodeId, Arc<[Failure]>> {
+        self.reports().clone()
+    }
+
+    fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Serves one agent. The offered routes must come from a linearizable read that began after it connected.
+    pub async fn serve(self: Arc<Self>, mut connection: Connection) {
+        let greeting = connection.receive::<Greeting>();
+        let Ok(Ok(greeting)) = timeout(shoal_peer::limits::PEER_HANDSHAKE, greeting).await else {
+            return;
+        };
+        let open = gauge(&catalogue::PEER_CONNECTIONS, &[connection.purpose.label()]);
+        open.increment(1.0);
+        match greeting.follows {
+            true => self.send_routes(connection).await,
+            false => self.hold_report(connection, greeting.failures).await,
+        }
+        open.decrement(1.0);
+    }
+
+    async fn send_routes(&self, mut connection: Connection) {
+        let mut routes = self.routes.subscribe();
+        loop {
+            let Some(newest) = routes.borrow_and_update().clone() else {
+                return;
+            };
+            if connection.writer.write(&mut vec![newest]).await.is_err() {
+                return;
+            }
+            tokio::select! {
+                _ = routes.changed() => {}
+                _ = connection.reader.next() => return,
+            }
+        }
+    }
+
+    async fn hold_report(&self, mut connection: Connection, mut failures: Vec<Failure>) {
+        failures.truncate(limits::ROUTES_FAILURES);
+        for failure in &mut failures {
+            let printable = failure.error.chars().filter(|c| !c.is_control());
+            failure.error = printable.take(limits::ROUTES_FAILURE_CHARS).collect();
+        }
+        let (node, report) = (connection.peer.node, Arc::<[Failure]>::from(failures));
+        self.reports().insert(node, Arc::clone(&report));
+        drop(connection.reader.next().await);
+        let mut reports = self.reports();
+        if (reports.get(&node)).is_some_and(|newest| Arc::ptr_eq(newest, &report)) {
+            reports.remove(&node);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Forwards one client's connection to an instance.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use rustix::net::sockopt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::time::timeout;
+
+use crate::limits;
+use crate::metrics::METRICS;
+use crate::pool::{Pool, Unserved};
+
+/// Disables Nagle's algorithm and enables keepalive. Accepted sockets inherit both from their listener.
+pub fn tune(socket: impl AsFd) -> io::Result<()> {
+    sockopt::set_tcp_nodelay(&socket, true)?;
+    sockopt::set_socket_keepalive(&socket, true)?;
+    Ok(sockopt::set_tcp_keepidle(&socket, limits::PROXY_KEEPALIVE)?)
+}
+
+/// Serves a client until both directions have ended.
+pub async fn serve(mut client: TcpStream, pool: &Pool) {
+    let mut instance = match pool.connect().await {
+        Ok(instance) => instance,
+        Err(Unserved::NoInstance) => return METRICS.no_instance.increment(1),
+        Err(Unserved::Unreachable) => return METRICS.unreachable.increment(1),
+    };
+    METRICS.forwarded.increment(1);
+    if tune(&instance).is_err() || relay(&mut client, &mut instance).await == End::Reset {
+        // A reset keeps the other end from mistaking a truncated stream for a complete one.
+        for socket in [&client, &instance] {
+            let _best_effort = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
+        }
+    }
+}
+
+/// How one direction ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// The sender closed its side, or the receiver no longer reads. The other direction can continue.
+    Closed,
+    /// The sender's connection broke.
+    Reset,
+}
+
+async fn relay(client: &mut TcpStream, instance: &mut TcpStream) -> End {
+    let (from_client, to_client) = client.split();
+    let (from_instance, to_instance) = instance.split();
+    let is_active = AtomicBool::new(false);
+    let mut request = pin!(copy(from_client, to_instance, &is_active));
+    let mut response = pin!(copy(from_instance, to_client, &is_active));
+    tokio::select! {
+        biased;
+        end = &mut request => match end {
+            End::Closed => response.await,
+            End::Reset => End::Reset,
+        },
+        end = &mut response => match end {
+            // A client that never closes must not hold its slot after the instance has closed.
+            End::Closed => loop {
+                is_active.store(false, Ordering::Relaxed);
+                match timeout(limits::PROXY_HALF_CLOSED, &mut request).await {
+                    Ok(end) => return end,
+                    Err(_) if is_active.load(Ordering::Relaxed) => {}
+                    Err(_) => return End::Closed,
+                }
+            },
+            End::Reset => End::Reset,
+        },
+    }
+}
+
+/// Copies until the end of the stream, and passes that end on as a half-close.
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, is_active: &AtomicBool) -> End {
+    let mut buffer = Vec::with_capacity(limits::PROXY_BUFFER_BYTES);
+    loop {
+        buffer.clear();
+        match from.read_buf(&mut buffer).await {
+            Ok(0) => {
+                let _already_closed = to.shutdown().await;
+                return End::Closed;
+            }
+            Ok(_) => is_active.store(true, Ordering::Relaxed),
+            Err(_) => return End::Reset,
+        }
+        if to.write_all(&buffer).await.is_err() {
+            return End::Closed;
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Derives the exposed ports of all services, with their instances, from a master's applied state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use shoal_api::extension::Exposure;
+use shoal_api::{AgentId, HostPort, InstanceId, ServiceId, ServiceSpec};
+use shoal_builtin::services::ServiceRow;
+use shoal_master::{State, services_framework};
+
+use crate::exposure::{Exposures, exposures};
+use crate::protocol::{Address, Route, Routes, Selector};
+
+/// One port of a service that is published or has host names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The service.
+    pub service: ServiceId,
+    /// The service's number, which is lower for an older service.
+    pub number: u64,
+    /// The name of the port.
+    pub name: String,
+    /// How clients reach it.
+    pub exposure: Exposure,
+    /// The instances that are healthy, ready and not being killed.
+    pub backends: Vec<HostPort>,
+}
+
+/// Parsed definitions by their address in memory. Holding the definition keeps that address unique.
+type Parsed = BTreeMap<usize, (Arc<ServiceSpec>, Arc<Exposures>)>;
+
+/// Derives endpoints. It parses a definition once for as long as consecutive calls use it.
+#[derive(Debug, Default)]
+pub struct Deriver {
+    previous: Parsed,
+    current: Parsed,
+    /// The instances with a committed kill, on the agents that this call has examined.
+    killed: BTreeMap<AgentId, BTreeSet<InstanceId>>,
+}
+
+impl Deriver {
+    /// All endpoints, oldest service first.
+    pub fn endpoints(&mut self, state: &State) -> Vec<Endpoint> {
+        self.previous = std::mem::take(&mut self.current);
+        let mut all = Vec::new();
+        for (id, row) in state.services.services() {
+            for (name, exposure) in self.exposures(&row.spec).iter() {
+                all.push(Endpoint {
+                    service: id.clone(),
+                    number: row.number,
+                    name: name.clone(),
+                    exposure: exposure.clone(),
+                    backends: self.backends(state, row, name, exposure),
+                });
+            }
+        }
+        self.previous.clear();
+        self.killed.clear();
+        all.sort_by_key(|endpoint| endpoint.number);
+        all
+    }
+
+    fn exposures(&mut self, spec: &Arc<ServiceSpec>) -> Arc<Exposures> {
+        let key = Arc::as_ptr(spec).addr();
+        let (_, parsed) = self.current.entry(key).or_insert_with(|| {
+            let known = self.previous.remove(&key);
+            known.unwrap_or_else(|| (Arc::clone(spec), Arc::new(exposures(spec))))
+        });
+        Arc::clone(parsed)
+    }
+
+    fn backends(
+        &mut self,
+        state: &State,
+        row: &ServiceRow,
+        name: &str,
+        exposure: &Exposure,
+    ) -> Vec<HostPort> {
+        let instances = state.services.instances_of(row.number);
+        let backends = instances.filter_map(|(id, instance)| {
+            let placed = instance.placed().filter(|placed| placed.serves())?;
+            if self.is_killed(state, placed.agent, id) {
+                return None;
+            }
+            // During an update, an old instance has the ports of its own definition.
+            let spec = row.goal.definition(instance.configured);
+            let position = position(spec, name).or_else(|| self.renamed(spec, exposure))?;
+            let (address, port) = placed.place(spec, position);
+            let host = address.map_or_else(|| placed.host.clone(), |own| own.to_string().into());
+            Some(HostPort { host, port: port? })
+        });
+        backends.collect()
+    }
+
+    /// The position of the port that an older definition exposes in the same way under another name.
+    fn renamed(&mut self, spec: &Arc<ServiceSpec>, wanted: &Exposure) -> Option<usize> {
+        let old = self.exposures(spec);
+        let (name, _) = old.iter().find(|(_, old)| {
+            (old.publish.is_some() && old.publish == wanted.publish)
+                || (old.hostnames.iter()).any(|name| wanted.hostnames.contains(name))
+        })?;
+        position(spec, name)
+    }
+
+    /// `shoal kill` and Mesos' drain mark the task, and the instance's row changes only when the task ends.
+    fn is_killed(&mut self, state: &State, agent: AgentId, instance: InstanceId) -> bool {
+        let killed = self.killed.entry(agent).or_insert_with(|| {
+            let services = services_framework();
+            let tasks = state.offers.tasks_of_agent(agent);
+            tasks
+                .filter(|task| task.row.kill.is_some() && task.key.framework == services)
+                .filter_map(|task| InstanceId::parse(task.key.task.as_str()))
+                .collect()
+        });
+        killed.contains(&instance)
+    }
+}
+
+fn position(spec: &ServiceSpec, name: &str) -> Option<usize> {
+    let mut ports = spec.ports.iter();
+    ports.position(|port| port.name.as_deref() == Some(name))
+}
+
+/// The message for agents.
+pub fn routes(endpoints: &[Endpoint]) -> Routes {
+    let selector = |words: &Vec<String>| Selector {
+        words: words.clone(),
+    };
+    let address = |backend: &HostPort| Address {
+        host: backend.host.to_string(),
+        port: backend.port.into(),
+    };
+    let routes = endpoints.iter().filter_map(|endpoint| {
+        Some(Route {
+            service: endpoint.service.to_string(),
+            port: endpoint.exposure.publish?.into(),
+            publish_on: endpoint.exposure.publish_on.iter().map(selector).collect(),
+            backends: endpoint.backends.iter().map(address).collect(),
+        })
+    });
+    Routes {
+        routes: routes.collect(),
+    }
+}
