@@ -15,6 +15,7 @@ pub mod facts;
 pub mod limits;
 mod listeners;
 pub mod node;
+mod publish;
 pub mod reload;
 mod security;
 mod standing;

@@ -37,14 +37,14 @@ use shoal_pki::TrustStore;
 use shoal_security::trust::Local;
 use shoal_serve_core::state::Api;
 use shoal_serve_mesos::agent::relayed;
-use shoal_serve_native::autoscaler;
+use shoal_serve_native::{autoscaler, routes};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::listeners::{Listeners, bind, cannot_listen};
 use crate::standing::gossip_over;
-use crate::{duplicate, facts, limits, security};
+use crate::{duplicate, facts, limits, publish, security};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -387,6 +387,7 @@ impl Node {
             gossip: self.gossip.clone(),
             tunnels: self.api.tunnels.clone(),
             security,
+            routes: routes::start(&self.api, &stop),
         };
         let running = drive::start(parts)?;
         self.start_backups(cluster, &running.mailbox, &stop);
@@ -515,6 +516,7 @@ impl Node {
             ends: self.config.ends,
             storage: self.config.storage.clone(),
         };
+        publish::start(&self.config, &config, &self.gossip, &stopped);
         let masters = masters::watch(self.gossip.watch_members(), self.me.node);
         let agent = Executor::start(config, masters, stopped);
         let mut agent = agent.map_err(|error| refused(&error))?;
@@ -586,6 +588,7 @@ fn introduce_metrics(config: &NodeConfig) {
         data: config.data.clone(),
     });
     security::register_metrics();
+    shoal_proxy::metrics::register();
 }
 
 fn introduce(config: &NodeConfig, data: &DataDirectory, trust: Option<TrustStore>) -> Identity {

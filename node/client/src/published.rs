@@ -10,6 +10,9 @@ pub const PATH: &str = "/shoal/v1/published";
 pub struct Published {
     /// Ordered by service id and port name.
     pub ports: Vec<PublishedPort>,
+    /// With `?unpublished=true`: for each service that publishes no port, the ports of one healthy instance.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unpublished: Vec<InstancePort>,
 }
 
 impl Published {
@@ -46,4 +49,15 @@ pub struct Taken {
     pub agent: String,
     /// Why, such as `address already in use`.
     pub error: String,
+}
+
+/// A port of one instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstancePort {
+    /// The service id.
+    pub service: String,
+    /// The port.
+    pub port: u16,
+    /// `HOST:PORT`.
+    pub address: String,
 }

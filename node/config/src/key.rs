@@ -1,7 +1,7 @@
 //! What a key of the configuration is, and the types that a value can have.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -215,6 +215,8 @@ texts! {
         node_name;
     SocketAddr: Text, "IP:PORT", "IP:PORT or [IPv6]:PORT",
         socket_address;
+    IpAddr: Text, "IP", "an IPv4 or IPv6 address",
+        |text| text.parse().map_err(|_| format!("{text:?} is not an IP address"));
     Bind: Text, "ADDRESS|INTERFACE", "an IPv4 or IPv6 address, or an interface such as `eth0`; `0.0.0.0` and `::` listen on every address and advertise the detected one",
         Bind::parse;
     HostPort: Text, "HOST:PORT", "HOST:PORT, a name or an address",

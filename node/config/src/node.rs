@@ -83,6 +83,8 @@ pub struct NodeConfig {
     pub https_certificate: CertificateCell,
     /// The agent's API; bound on agents only.
     pub agent_http: Listen,
+    /// A second address for published ports.
+    pub publish_extra_address: Option<std::net::IpAddr>,
     /// Where DNS is answered, if it is.
     pub dns: Option<SocketAddr>,
     /// The domain that it is answered for.
@@ -237,6 +239,7 @@ impl NodeConfig {
             https_certificate,
             require_executor_tokens: settings.require_executor_tokens,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
+            publish_extra_address: settings.publish_extra_address,
             dns: settings.dns,
             dns_domain: settings.dns_domain,
             bootstrap_expect: settings.bootstrap_expect.map(|size| size.0),

@@ -4,7 +4,8 @@ use std::sync::{Arc, RwLock};
 
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
-use shoal_api::{Incarnation, Timestamp};
+use shoal_api::{Incarnation, Index, Timestamp};
+use shoal_ledger::StateHash;
 use shoal_ledger::records::Records;
 use shoal_master::{Leadership, MasterInfo, State};
 use tokio::sync::watch;
@@ -32,6 +33,9 @@ pub struct Board {
     events: Ring,
     disk_full: watch::Sender<bool>,
     records: watch::Sender<AppliedRecords>,
+    has_leader: watch::Sender<bool>,
+    applied: watch::Sender<Index>,
+    definitions: watch::Sender<StateHash>,
 }
 
 impl Board {
@@ -47,6 +51,9 @@ impl Board {
             events: Ring::default(),
             disk_full: watch::Sender::new(false),
             records: watch::Sender::default(),
+            has_leader: watch::Sender::new(false),
+            applied: watch::Sender::new(Index(0)),
+            definitions: watch::Sender::new(StateHash::EMPTY),
         }
     }
 
@@ -80,6 +87,29 @@ impl Board {
             }
             is_changed
         });
+    }
+
+    /// Follows whether the master on this node knows a leader.
+    pub fn watch_has_leader(&self) -> watch::Receiver<bool> {
+        self.has_leader.subscribe()
+    }
+
+    /// Changes whenever the master on this node has applied entries.
+    pub fn watch_applied(&self) -> watch::Receiver<Index> {
+        self.applied.subscribe()
+    }
+
+    /// Changes whenever the master on this node has applied a change of a service's definition.
+    pub fn watch_definitions(&self) -> watch::Receiver<StateHash> {
+        self.definitions.subscribe()
+    }
+
+    /// Publishes the progress of the master on this node.
+    pub fn set_applied(&self, index: Index, state: &State) {
+        if self.applied.receiver_count() > 0 {
+            publish(&self.applied, index);
+        }
+        publish(&self.definitions, state.services.definitions_hash());
     }
 
     /// Recent events of the ledger, as the master on this node applied it.
@@ -165,5 +195,11 @@ impl Board {
                 now.map(|_| shoal_host::clock::calendar());
         }
         *shown = leadership;
+        publish(&self.has_leader, now.is_some());
     }
+}
+
+/// Wakes the receivers only if the value is new.
+fn publish<T: Copy + PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|shown| std::mem::replace(shown, value) != value);
 }

@@ -18,8 +18,8 @@ pub const PEER_UNVERIFIED_FRAME_BYTES: usize = 32 * 1024;
 /// Bytes that a TLS connection between masters reads from the kernel at once.
 pub const PEER_TLS_READ_BYTES: usize = 64 * 1024;
 /// Connections that others may have open. More: refused and counted. Ours: every agent of a large
-/// cluster on one master, once the others are gone.
-pub const PEER_CONNECTIONS: usize = 20_000;
+/// cluster on one master, once the others are gone, with its session, its trust connection and its routes.
+pub const PEER_CONNECTIONS: usize = 32_000;
 /// How long a handshake may take. Longer: closed and counted.
 pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
 /// Bytes in a handshake. More: closed and counted.

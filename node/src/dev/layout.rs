@@ -131,6 +131,8 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             peer: SocketAddr::new(*ip, ports.peer),
             http: SocketAddr::new(*ip, ports.http).into(),
             agent_http: SocketAddr::new(*ip, ports.agent_http),
+            // The first address belongs to a master, and is the one that people try.
+            publish_extra_address: (!single && agent == Some(0)).then_some(addresses[0]),
             bootstrap_expect: master.then_some(QuorumSize(flags.masters)),
             resources: agent.map_or_else(|| Some(Resources::new()), |at| Some(resources(at))),
             gossip_key_file: Some(KeyFile(data.join(folder::KEY))),

@@ -230,6 +230,7 @@ mod tests {
         ("peer", "127.0.0.1:2"),
         ("http", "127.0.0.1:3"),
         ("agent_http", "127.0.0.1:4"),
+        ("publish_extra_address", "127.0.0.2"),
         ("dns", "127.0.0.1:53"),
         ("dns_domain", "lab"),
         ("advertise_gossip", "127.0.0.1:5"),

@@ -5,7 +5,7 @@ pub mod file;
 pub mod flags;
 pub mod layers;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use layers::Layers;
@@ -107,6 +107,8 @@ settings! {
         "the listen addresses of the API; each serves all routes, and the first is advertised";
     agent_http: SocketAddr, Value("127.0.0.1:5051"), Restart,
         "the listen address of the agent API, on an agent";
+    publish_extra_address: Option<IpAddr>, Unset("only the address of `agent_http`"), Restart,
+        "a second address on which an agent accepts connections to published ports, such as a public one";
     dns: Option<SocketAddr>, Unset("DNS is disabled"), Restart,
         "the listen address of the DNS server for services, members and tasks, UDP and TCP; only masters resolve services and tasks";
     dns_domain: Zone, Value("shoal"), Restart,

@@ -27,13 +27,19 @@ pub async fn serve(
     tunnels: Tunnels,
     masters: Handle,
     security: mpsc::Sender<Connection>,
+    routes: mpsc::Sender<Connection>,
 ) {
     let here = Handle::current();
     while let Some(connection) = accepted.recv().await {
         let (mailbox, tunnels) = (mailbox.clone(), tunnels.clone());
         let runtime = match connection.purpose {
             Purpose::Raft | Purpose::Forward => &masters,
-            Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap | Purpose::Routes => &here,
+            Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap => &here,
+            Purpose::Routes => {
+                // The connection closes if the receiver is behind. The agent retries.
+                drop(routes.try_send(connection));
+                continue;
+            }
             Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
                 // The connection closes if the services are not running or are behind. Its client retries.
                 drop(security.try_send(connection));
@@ -49,8 +55,8 @@ pub async fn serve(
                 Purpose::Session => session(connection, mailbox).await,
                 Purpose::Tunnel => tunnels.arrived(connection).await,
                 // A founded quorum has no promises to make.
-                Purpose::Bootstrap | Purpose::Routes => {}
-                Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
+                Purpose::Bootstrap => {}
+                Purpose::Enroll | Purpose::Trust | Purpose::Secrets | Purpose::Routes => {
                     unreachable!("passed on above")
                 }
             }

@@ -346,6 +346,8 @@ impl Machine {
             self.carry_out(output);
         }
         self.board.set_records(self.master.state());
+        self.board
+            .set_applied(self.master.applied(), self.master.state());
         self.send_raft();
         let letters = match self.end {
             Some(_) => self.letters.all(),

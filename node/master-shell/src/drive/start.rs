@@ -51,6 +51,8 @@ pub struct MasterParts<'a> {
     pub tunnels: Tunnels,
     /// Receives the connections for the security services.
     pub security: mpsc::Sender<Connection>,
+    /// Receives the connections of agents that follow the routes of published ports.
+    pub routes: mpsc::Sender<Connection>,
 }
 
 /// A running master.
@@ -118,6 +120,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         parts.tunnels,
         masters,
         parts.security,
+        parts.routes,
     );
     tokio::spawn(serving);
     tokio::spawn(inbound::links(events, mailbox.clone()));

@@ -103,6 +103,8 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::JobRuns(_)
         | Ours::Roles
         | Ours::Targets
+        | Ours::Published
+        | Ours::Traefik
         | Ours::Deployments(Deployments::List | Deployments::One(_) | Deployments::Scaling)
         | Ours::Deployments(
             Deployments::Rollouts | Deployments::History(_) | Deployments::Definition(_),

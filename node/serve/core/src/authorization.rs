@@ -20,6 +20,7 @@ use shoal_builtin::Services;
 use shoal_master::State;
 use shoal_mesos::resources::asked_about;
 use shoal_offers::{AgentOrder, QuotaChange};
+use shoal_proxy::exposure::exposures;
 
 use crate::visibility::{Seen, covers_deployment};
 
@@ -200,10 +201,22 @@ pub fn use_role(
 pub fn define(caller: &Caller, new: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<(), Denied> {
     let known = old.map_or(&[][..], |old| &old.dependencies);
     depend(caller, &new.dependencies, known)?;
+    publish(caller, new, old)?;
     let highest = old.map_or(0, ServiceSpec::level).max(0);
     let action = "raise a priority above 0, which preempts the tasks of other prefixes";
     let grant = caller.grant.as_ref().filter(|_| new.level() > highest);
     grant.map_or(Ok(()), |grant| grant.require_unscoped(action))
+}
+
+/// Whether the caller may publish the ports of a definition, apart from those that `old` has on the same agents.
+fn publish(caller: &Caller, new: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<(), Denied> {
+    let old = old.map(exposures).unwrap_or_default();
+    exposures(new).values().try_for_each(|new| {
+        let mut old = old.values();
+        let is_kept = old.any(|old| old.publish == new.publish && old.publish_on == new.publish_on);
+        let port = new.publish.filter(|_| !is_kept);
+        port.map_or(Ok(()), |port| caller.may_publish(port))
+    })
 }
 
 /// Whether the dependencies of a service or a group, apart from the `known` ones, are within the caller's prefix.

@@ -23,6 +23,7 @@ pub mod moment;
 pub mod origin;
 pub mod page;
 pub mod permissions;
+pub mod publishing;
 pub mod reader;
 pub mod responses;
 pub mod route;

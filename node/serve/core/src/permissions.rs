@@ -148,6 +148,8 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::TaskLogs(_)
         | Ours::TaskFiles(_)
         | Ours::TaskFile(_)
+        | Ours::Published
+        | Ours::Traefik
         | Ours::TaskUsage(_)
         | Ours::Usage
         | Ours::Jobs

@@ -15,6 +15,7 @@ use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
 use shoal_master_shell::status_cache::Board;
 use shoal_pki::TrustStore;
+use shoal_proxy::hub::Hub;
 use tokio::sync::Semaphore;
 
 use crate::authenticator::Authenticator;
@@ -70,6 +71,8 @@ pub struct Api {
     pub cluster: OnceLock<Cluster>,
     /// The ways to agents.
     pub tunnels: Tunnels,
+    /// The routes of published ports, and the agents that cannot publish them.
+    pub routes: Arc<Hub>,
 }
 
 impl Api {
@@ -108,6 +111,7 @@ impl Api {
             ends: streams::Ends::default(),
             cluster: OnceLock::new(),
             tunnels,
+            routes: Arc::default(),
         }
     }
 }

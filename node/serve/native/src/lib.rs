@@ -8,4 +8,5 @@ pub mod dns;
 pub mod keyring;
 pub mod limits;
 pub mod members;
+pub mod routes;
 pub mod v1;

@@ -76,6 +76,9 @@ pub const RUN_SECRETS: usize = 64;
 /// Bytes in the variable name or the path that receives a secret of a run. A longer one is rejected.
 pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 
+/// Addresses that `/shoal/v1/published` lists for one port. More: counted and not listed.
+pub const PUBLISHED_ADDRESSES: usize = 100;
+
 /// API tokens that have not expired. Every node stores their hashes. More: 409.
 pub const API_TOKENS: usize = 1000;
 /// Bytes in the name of an API token. More: 400.

@@ -194,6 +194,10 @@ pub enum Ours {
     Teardown(String),
     /// What Prometheus can scrape.
     Targets,
+    /// The published ports.
+    Published,
+    /// The configuration for Traefik's HTTP provider.
+    Traefik,
     /// Offers.
     Offers,
     /// Tasks.
@@ -284,6 +288,8 @@ impl Endpoint {
         "maintenance",
         "marathon",
         "targets",
+        "published",
+        "traefik",
         "chronos",
         "flags",
         "system",
@@ -433,6 +439,8 @@ impl Ours {
             | Ours::JobRuns(_)
             | Ours::JobOrder(..) => "jobs",
             Ours::Targets => "targets",
+            Ours::Published => "published",
+            Ours::Traefik => "traefik",
             Ours::Roles | Ours::RoleWeight(_) | Ours::RoleQuota(_) => "roles",
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
@@ -492,6 +500,8 @@ impl Ours {
             | Ours::JobRuns(_)
             | Ours::Roles
             | Ours::Targets
+            | Ours::Published
+            | Ours::Traefik
             | Ours::Why(_)
             | Ours::Quorum
             | Ours::Upgrade

@@ -274,6 +274,8 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("jobs/{job}/enable", |job| order_job(JobVerb::Enable, job)),
     ("jobs/{job}/disable", |job| order_job(JobVerb::Disable, job)),
     ("targets", |_| Endpoint::Ours(Ours::Targets)),
+    ("published", |_| Endpoint::Ours(Ours::Published)),
+    ("traefik", |_| Endpoint::Ours(Ours::Traefik)),
     ("roles", |_| Endpoint::Ours(Ours::Roles)),
     ("roles/{role}/weight", |role| {
         Endpoint::Ours(Ours::RoleWeight(role))

@@ -5,11 +5,11 @@ use shoal_api::service::Deployed;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
-use shoal_marathon::keep_equivalent;
+use shoal_marathon::{Problem, keep_equivalent};
 use shoal_master::{Answer, Request, View};
-use shoal_serve_core::{audit, authorization};
+use shoal_serve_core::{audit, authorization, publishing};
 
-use super::{Call, Unchanged, allowed};
+use super::{Call, Unchanged, allowed, refused};
 
 /// How often a change is planned because somebody else made one just then. Ours.
 const ATTEMPTS: usize = 5;
@@ -135,6 +135,7 @@ impl Call<'_> {
                 below.try_for_each(|(id, row)| self.may(id, &row.spec))?;
             }
         }
-        Ok(())
+        let checked = publishing::check(self.api, self.caller, &view.state, &change.services);
+        checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))
     }
 }

@@ -10,6 +10,7 @@ mod jobs;
 mod lists;
 mod maintenance;
 mod names;
+mod published;
 mod quorum;
 mod rebalance;
 mod resolve;
@@ -22,6 +23,7 @@ mod targets;
 mod task_ports;
 mod tasks;
 mod timeline;
+mod traefik;
 mod trash;
 mod upgrade;
 mod volumes;
@@ -148,6 +150,8 @@ impl Call<'_> {
             Ours::RunKill(run) => self.kill_run(&run).await,
             Ours::Roles => self.roles().await,
             Ours::Targets => self.targets().await,
+            Ours::Published => self.published().await,
+            Ours::Traefik => self.traefik().await,
             Ours::RoleWeight(role) => self.set_weight(&role).await,
             Ours::RoleQuota(role) => self.set_quota(&role).await,
             Ours::Deployments(Deployments::List) => self.deployments().await,

@@ -1,0 +1,75 @@
+//! Keeps the routes that a master offers to agents equal to its applied state.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use shoal_api::Index;
+use shoal_host::stop::Stop;
+use shoal_master::{Answer, Request};
+use shoal_peer::Connection;
+use shoal_proxy::limits::{ROUTES_ARRIVALS, ROUTES_INTERVAL, ROUTES_LEADERLESS};
+use shoal_proxy::table::{self, Deriver};
+use shoal_serve_core::state::Api;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+/// Starts to serve routes until `stop` is set. Returns the queue for agents' connections.
+pub fn start(api: &Arc<Api>, stop: &Stop) -> mpsc::Sender<Connection> {
+    let (sender, connections) = mpsc::channel(ROUTES_ARRIVALS);
+    let (api, mut stop) = (Arc::clone(api), stop.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            () = run(&api, connections) => {}
+            () = stop.wanted() => {}
+        }
+        api.routes.withdraw();
+    });
+    sender
+}
+
+async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
+    let mut definitions = api.board.watch_definitions();
+    let (mut has_leader, mut disk_full) =
+        (api.board.watch_has_leader(), api.board.watch_disk_full());
+    // Entries that change no definition matter only while a port is published.
+    let mut applied: Option<watch::Receiver<Index>> = None;
+    let mut deriver = Deriver::default();
+    loop {
+        let mut arrivals = Vec::new();
+        tokio::select! {
+            count = connections.recv_many(&mut arrivals, ROUTES_ARRIVALS) => if count == 0 { return },
+            _ = definitions.changed() => {}
+            Some(_) = async { Some(applied.as_mut()?.changed().await) } => {}
+            _ = has_leader.changed() => {}
+            _ = disk_full.changed() => {}
+        }
+        // Subscribing before the read ensures that no later entry is missed.
+        let later = api.board.watch_applied();
+        definitions.mark_unchanged();
+        // A new follower may hold routes from another master, so it needs a linearizable read.
+        let request = match arrivals.is_empty() {
+            true => Request::ReadStale,
+            false => Request::Read,
+        };
+        let read = async {
+            has_leader.wait_for(|known| *known).await.ok()?;
+            let master = api.master.get().filter(|_| !api.board.is_disk_full())?;
+            Some(master.ask(request).await)
+        };
+        let Ok(Some(Answer::State(view))) = timeout(ROUTES_LEADERLESS, read).await else {
+            api.routes.withdraw();
+            applied = None;
+            continue;
+        };
+        let began = Instant::now();
+        let routes = table::routes(&deriver.endpoints(&view.state));
+        api.routes.offer(&routes);
+        applied = (!routes.routes.is_empty()).then_some(later);
+        drop((view, routes));
+        for connection in arrivals {
+            tokio::spawn(Arc::clone(&api.routes).serve(connection));
+        }
+        // In a very large cluster, this keeps the computation below a fifth of one CPU.
+        sleep(ROUTES_INTERVAL.max(began.elapsed() * 4)).await;
+    }
+}

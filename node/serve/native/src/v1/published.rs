@@ -1,0 +1,111 @@
+//! `GET /shoal/v1/published`: the published ports, where they are reachable, and where they are taken.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::{FormatLevel, HostPort};
+use shoal_auth::authorize::Sight;
+use shoal_client::published::{InstancePort, Published, PublishedPort, Taken};
+use shoal_master::State;
+use shoal_proxy::exposure::Selection;
+use shoal_proxy::hub::Hub;
+use shoal_proxy::table::{Deriver, Endpoint};
+
+use super::{Call, Outcome};
+use crate::limits::PUBLISHED_ADDRESSES;
+
+impl Call<'_> {
+    pub(super) async fn published(&self) -> Outcome {
+        let (hub, sight) = (Arc::clone(&self.api.routes), self.sight());
+        let adds_unpublished = self.parameter("unpublished").as_deref() == Some("true");
+        self.written(self.view().await?, move |view| {
+            let mut published = published(&view.state, &hub, &sight);
+            if adds_unpublished {
+                published.unpublished = unpublished(&view.state, &sight, &published);
+            }
+            serde_json::to_value(published).expect("the document is plain data")
+        })
+        .await
+    }
+}
+
+/// Whether a caller can see the service of an endpoint.
+pub(super) fn is_visible(state: &State, sight: &Sight, endpoint: &Endpoint) -> bool {
+    let row = state.services.service(&endpoint.service);
+    row.is_some_and(|row| sight.service(&endpoint.service, &row.spec))
+}
+
+/// The published ports that a caller can see.
+pub(super) fn published(state: &State, hub: &Hub, sight: &Sight) -> Published {
+    let mut endpoints = Deriver::default().endpoints(state);
+    endpoints.retain(|endpoint| is_visible(state, sight, endpoint));
+    endpoints.sort_by(|a, b| a.service.cmp(&b.service));
+    let connected = state.offers.agents().filter(|(_, row)| row.is_connected());
+    let mut agents: Vec<_> = connected.map(|(_, row)| &*row.info).collect();
+    agents.sort_by_key(|agent| agent.name.as_str());
+    let reports = hub.failures();
+    let ports = endpoints.into_iter().filter_map(|endpoint| {
+        let mut port = PublishedPort {
+            service: endpoint.service.to_string(),
+            name: endpoint.name,
+            port: endpoint.exposure.publish?,
+            instances: endpoint.backends.len() as u32,
+            ..PublishedPort::default()
+        };
+        let selection = Selection::of(&endpoint.exposure.publish_on);
+        let selects = selection.filter();
+        for agent in agents.iter().filter(|agent| selects(agent)) {
+            let mut failures = reports.get(&agent.node).into_iter().flat_map(|it| &**it);
+            let failure =
+                failures.find(|it| it.port == u32::from(port.port) && it.service == port.service);
+            let error = match FormatLevel::of_agent(&agent.version) {
+                FormatLevel::FIRST => {
+                    Some("its release cannot publish ports; upgrade it".to_owned())
+                }
+                _ => failure.map(|failure| failure.error.clone()),
+            };
+            if let Some(error) = error {
+                let agent = agent.name.to_string();
+                port.taken.push(Taken { agent, error });
+                continue;
+            }
+            port.agents += 1;
+            if port.addresses.len() < PUBLISHED_ADDRESSES {
+                (port.addresses).push(HostPort::new(&agent.http.host, port.port).to_string());
+            }
+        }
+        Some(port)
+    });
+    Published {
+        ports: ports.collect(),
+        unpublished: Vec::new(),
+    }
+}
+
+/// The ports of one healthy instance of each visible service that publishes no port.
+fn unpublished(state: &State, sight: &Sight, published: &Published) -> Vec<InstancePort> {
+    let publishing: BTreeSet<&str> = published.ports.iter().map(|it| &*it.service).collect();
+    let mut ports = Vec::new();
+    for (id, row) in state.services.services() {
+        if publishing.contains(id.as_str()) || !sight.service(id, &row.spec) {
+            continue;
+        }
+        let mut instances = state.services.instances_of(row.number);
+        let Some((placed, spec)) = instances.find_map(|(_, instance)| {
+            let placed = instance.placed().filter(|placed| placed.serves())?;
+            Some((placed, row.goal.definition(instance.configured)))
+        }) else {
+            continue;
+        };
+        ports.extend((0..spec.ports.len()).filter_map(|position| {
+            let (own, port) = placed.place(spec, position);
+            let host = own.map_or_else(|| placed.host.to_string(), |own| own.to_string());
+            Some(InstancePort {
+                service: id.to_string(),
+                port: port?,
+                address: HostPort::new(&host, port?).to_string(),
+            })
+        }));
+    }
+    ports
+}
