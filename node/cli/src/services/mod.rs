@@ -1,5 +1,6 @@
 //! `shoal apply`, `plan`, `services`, `scale` and their like: services, through Marathon's API.
 
+mod addresses;
 mod crash_loop;
 pub mod dependencies;
 pub mod deployments;
@@ -433,6 +434,7 @@ fn services(client: &Client, form: OutputForm) -> Result<(), Failure> {
         };
         columns.insert(columns.len() - 1, update);
     }
+    columns.extend(addresses::join(client, &mut document)?.then_some(addresses::COLUMN));
     print_list(form, &document, "apps", &columns)
 }
 
