@@ -11,7 +11,14 @@ pub fn board() -> Board {
         name: "agents",
         title: "Shoal: agents",
         about: "Agents, their tasks and their machines.",
-        rows: vec![sessions(), tasks(), secrets(), trash(), machine()],
+        rows: vec![
+            sessions(),
+            tasks(),
+            published(),
+            secrets(),
+            trash(),
+            machine(),
+        ],
     }
 }
 
@@ -141,6 +148,36 @@ fn pre_stop_hooks() -> Panel {
     let hooks = rate(&catalogue::TASK_HOOKS, &[]);
     let query = format!("sum by (result) ({hooks})");
     lines("Pre-stop hooks", Unit::PerSecond, "{{result}}", query)
+}
+
+fn published() -> Row {
+    let ports = shown(&catalogue::PROXY_PORTS, &[]);
+    let open = of_agents(&shown(&catalogue::PROXY_OPEN, &[]));
+    let connections = rate(&catalogue::PROXY_CONNECTIONS, &[]);
+    row(
+        "Published ports",
+        vec![
+            lines(
+                "Published ports on all agents",
+                Unit::Count,
+                "{{state}}",
+                format!("sum by (state) ({ports})"),
+            ),
+            areas("Open connections", Unit::Count, "{{instance}}", open),
+            lines(
+                "New connections",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) ({connections})"),
+            ),
+            lines(
+                "Retries after a failed connect",
+                Unit::PerSecond,
+                "{{instance}}",
+                of_agents(&rate(&catalogue::PROXY_RETRIES, &[])),
+            ),
+        ],
+    )
 }
 
 fn secrets() -> Row {
