@@ -63,6 +63,7 @@ documents! {
     maintenance: "docs/how-to/maintenance.md",
     members: "docs/how-to/members.md",
     production: "docs/how-to/production.md",
+    publish: "docs/how-to/publish.md",
     roles: "docs/how-to/roles.md",
     services: "docs/how-to/services.md",
     several_machines: "docs/how-to/several-machines.md",
