@@ -47,6 +47,7 @@ mod operators;
 mod page;
 mod prometheus;
 mod protobuf_client;
+mod published;
 mod quorum_recovered;
 mod refused_calls;
 mod restored;

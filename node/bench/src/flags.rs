@@ -52,6 +52,8 @@ pub enum BenchCommand {
     Streams(StreamsFlags),
     /// Time from a service's PUT to TASK_RUNNING, to scale up, and to evaluate all services.
     Services(ServicesFlags),
+    /// Requests per second through a published port, beside haproxy.
+    Publish(PublishFlags),
     /// Minimum available instances during a rolling update with leader failures.
     Restarts(RestartsFlags),
     /// Recovery of a service from lost machines and briefly disconnected agents.
@@ -99,6 +101,23 @@ pub struct LedgerFlags {
     #[arg(long)]
     pub tls: bool,
     /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// `shoal bench publish`.
+#[derive(Args, Clone, Debug)]
+pub struct PublishFlags {
+    /// How many clients send requests at the same time.
+    #[arg(long, default_value = "64", value_parser = clap::value_parser!(u32).range(1..=4096))]
+    pub clients: u32,
+    /// The length of one turn. Each proxy has three turns with keep-alive and three without.
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+    pub duration: Duration,
+    /// The haproxy program.
+    #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
+    pub haproxy: PathBuf,
+    /// Its cluster.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }

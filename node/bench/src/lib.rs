@@ -29,6 +29,7 @@ mod losses;
 mod memory;
 mod polling;
 mod processes;
+mod publish;
 mod restarts;
 mod services;
 mod sessions;
@@ -103,6 +104,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         BenchCommand::Polling(flags) => ("polling", runtime.block_on(polling::run(flags))),
         BenchCommand::Streams(flags) => ("streams", runtime.block_on(streams::run(flags))),
         BenchCommand::Services(flags) => ("services", runtime.block_on(services::run(flags))),
+        BenchCommand::Publish(flags) => ("publish", runtime.block_on(publish::run(flags))),
         BenchCommand::Restarts(flags) => ("restarts", runtime.block_on(restarts::run(flags))),
         BenchCommand::Losses(flags) => ("losses", runtime.block_on(losses::run(flags))),
         BenchCommand::Takeovers(flags) => ("takeovers", runtime.block_on(takeovers::run(flags))),

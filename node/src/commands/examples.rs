@@ -537,6 +537,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["bench", "restarts"],
         &["shoal bench restarts --instances 50 --kills 1"],
     ),
+    (&["bench", "publish"], &["shoal bench publish --clients 16"]),
     (&["bench", "losses"], &["shoal bench losses --rounds 1"]),
     (
         &["bench", "takeovers"],
