@@ -17,6 +17,7 @@ pub mod exec;
 pub mod explain;
 pub mod flags;
 pub mod fs;
+pub mod get;
 pub mod import;
 pub mod inside_flags;
 pub mod inspect;

@@ -353,6 +353,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["deployments"],
         &["shoal deployments", "shoal deployments --ended"],
     ),
+    (
+        &["get"],
+        &[
+            "shoal get web",
+            "shoal get > cluster.toml",
+            "shoal get web backup -o json",
+        ],
+    ),
     (&["pause"], &["shoal pause /shop/web"]),
     (&["resume"], &["shoal resume /shop/web"]),
     (

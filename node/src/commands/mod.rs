@@ -122,6 +122,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Gone(flags) => agents::gone(&client()?, form, flags),
         Command::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
         Command::Services(command) => services::run(&client()?, form, command),
+        Command::Get(flags) => shoal_cli::get::get(&client()?, form, flags),
         Command::Jobs => jobs::jobs(&client()?, form),
         Command::Import { command } => import::run(&client()?, form, command),
         Command::Job { command } => {

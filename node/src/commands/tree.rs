@@ -161,6 +161,8 @@ pub enum Command {
     /// Services.
     #[command(flatten)]
     Services(ServicesCommand),
+    /// Print deployed services and jobs in the native format.
+    Get(shoal_cli::get::GetFlags),
     /// List jobs.
     Jobs,
     /// Run, inspect, disable or remove a job.

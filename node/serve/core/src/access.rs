@@ -89,6 +89,7 @@ fn of_master(ours: &Ours) -> Wanted {
     match ours {
         Ours::Events
         | Ours::Agents
+        | Ours::Specs(_)
         | Ours::Migrations
         | Ours::Maintenance
         | Ours::Frameworks

@@ -153,6 +153,7 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::TaskUsage(_)
         | Ours::Usage
         | Ours::Jobs
+        | Ours::Specs(_)
         | Ours::JobRuns(_)
         | Ours::Run(_)
         | Ours::Why(_)

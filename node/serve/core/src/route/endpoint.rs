@@ -252,6 +252,8 @@ pub enum Ours {
     Deployments(Deployments),
     /// Why a framework gets no offers, a task waits, or a service is not as it should be.
     Why(String),
+    /// Services and jobs in the native format: all of them, or those of one name.
+    Specs(Option<String>),
     /// The trash of volumes.
     Trash(TrashRoute),
     /// The quorum.
@@ -313,6 +315,7 @@ impl Endpoint {
         "kill",
         "runs",
         "jobs",
+        "specs",
         "roles",
         "deployments",
         "why",
@@ -446,6 +449,7 @@ impl Ours {
             Ours::Why(_) => "why",
             Ours::Trash(_) => "trash",
             Ours::Security(route) => route.label(),
+            Ours::Specs(_) => "specs",
             Ours::Backup => "backup",
             Ours::Upgrade | Ours::UpgradeFinalize => "upgrade",
             Ours::Quorum | Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => {
@@ -481,6 +485,7 @@ impl Ours {
             | Ours::QuorumPromote => true,
             Ours::Events
             | Ours::Agents
+            | Ours::Specs(_)
             | Ours::Migrations
             | Ours::Maintenance
             | Ours::Frameworks

@@ -307,6 +307,10 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("trash/{entry}/purge", |id| trash(TrashRoute::Purge(id))),
     ("quorum", |_| Endpoint::Ours(Ours::Quorum)),
     ("backup", |_| Endpoint::Ours(Ours::Backup)),
+    ("specs", |_| Endpoint::Ours(Ours::Specs(None))),
+    ("specs/{name}", |name| {
+        Endpoint::Ours(Ours::Specs(Some(name)))
+    }),
     ("quorum/remove", |_| Endpoint::Ours(Ours::QuorumRemove)),
     ("quorum/transfer", |_| Endpoint::Ours(Ours::QuorumTransfer)),
     ("quorum/promote", |_| Endpoint::Ours(Ours::QuorumPromote)),

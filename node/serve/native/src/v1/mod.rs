@@ -19,6 +19,7 @@ mod rollouts;
 mod runs;
 mod scaling;
 mod security;
+mod specs;
 mod targets;
 mod task_ports;
 mod tasks;
@@ -148,6 +149,7 @@ impl Call<'_> {
             Ours::Runs => self.create_run().await,
             Ours::Run(run) => self.run(&run).await,
             Ours::RunKill(run) => self.kill_run(&run).await,
+            Ours::Specs(name) => self.specs(name).await,
             Ours::Roles => self.roles().await,
             Ours::Targets => self.targets().await,
             Ours::Published => self.published().await,

@@ -1,0 +1,69 @@
+//! `shoal get`: prints deployed services and jobs in the native format.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_spec::export::{PATH, Specs};
+
+use crate::output::{OutputForm, print_text, say};
+
+/// `shoal get`.
+#[derive(Args, Clone, Debug)]
+pub struct GetFlags {
+    /// Services, groups or jobs. Without a name, everything is printed. The output is TOML, or JSON with `-o json`.
+    #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub names: Vec<String>,
+}
+
+/// Prints one file, and a warning for each stored field that the file does not express.
+///
+/// # Errors
+/// [`Exit::NotFound`] for an unknown name, or any other error of the API.
+pub fn get(client: &Client, form: OutputForm, flags: &GetFlags) -> Result<(), Failure> {
+    let mut all = match flags.names.is_empty() {
+        true => fetch(client, PATH)?,
+        false => Specs::default(),
+    };
+    for name in &flags.names {
+        let specs = fetch(client, &format!("{PATH}/{}", encode(name)))?;
+        all.document.service.extend(specs.document.service);
+        all.document.job.extend(specs.document.job);
+        all.warnings.extend(specs.warnings);
+    }
+    print_text(&match form {
+        OutputForm::Table => all.to_toml(),
+        OutputForm::Json => all.to_json(),
+    })?;
+    for warning in BTreeSet::from_iter(&all.warnings) {
+        say(format!("warning: {warning}"));
+    }
+    if all.document.service.is_empty() && all.document.job.is_empty() {
+        say("there are no services or jobs");
+    }
+    Ok(())
+}
+
+fn fetch(client: &Client, path: &str) -> Result<Specs, Failure> {
+    let document = client.get(path).map_err(|failure| {
+        match failure.exit == Exit::NotFound && !failure.error.starts_with(Specs::UNKNOWN) {
+            true => Failure::new(
+                Exit::Failed,
+                "this master cannot convert definitions to the native format",
+                "upgrade it, or use `shoal services -o json` and `shoal jobs -o json`",
+            ),
+            false => failure,
+        }
+    })?;
+    serde_json::from_value(document).map_err(|error| {
+        let why = format!("cannot read the master's response: {error}");
+        Failure::new(
+            Exit::Failed,
+            why,
+            "use the same release of `shoal` as the master",
+        )
+    })
+}

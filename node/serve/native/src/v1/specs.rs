@@ -1,0 +1,66 @@
+//! `/shoal/v1/specs`: services and jobs in the native format.
+
+use http::StatusCode;
+use shoal_api::ServiceId;
+use shoal_api::job::JobName;
+use shoal_auth::authorize::Sight;
+use shoal_builtin::jobs::JobRow;
+use shoal_builtin::services::ServiceRow;
+use shoal_http::reply;
+use shoal_master::View;
+use shoal_serve_core::visibility::{Seen, sees};
+use shoal_spec::export::Specs;
+
+use super::drains::to_json;
+use super::{Call, Outcome};
+
+impl Call<'_> {
+    pub(super) async fn specs(&self, name: Option<String>) -> Outcome {
+        let (view, sight) = (self.view().await?, self.sight());
+        if let Some(name) = name.as_deref()
+            && services(&view, &sight, Some(name)).is_empty()
+            && jobs(&view, &sight, Some(name)).is_empty()
+        {
+            let error = format!("{} '{name:.200}'", Specs::UNKNOWN);
+            let hint = "`shoal status` lists them";
+            let refusal = reply::problem(StatusCode::NOT_FOUND, error, "", hint);
+            return Err(Box::new(refusal));
+        }
+        self.written(view, move |view| {
+            let mut specs = Specs::default();
+            for (id, row) in services(view, &sight, name.as_deref()) {
+                specs.add_service(id, &row.spec);
+            }
+            for (name, row) in jobs(view, &sight, name.as_deref()) {
+                specs.add_job(name.as_str(), &row.spec);
+            }
+            to_json(&specs)
+        })
+        .await
+    }
+}
+
+/// The visible services that have this name, or are in the group of this name.
+fn services<'a>(
+    view: &'a View,
+    sight: &Sight,
+    name: Option<&str>,
+) -> Vec<(&'a ServiceId, &'a ServiceRow)> {
+    let seen = Seen::new(&view.state, sight);
+    let path = name.map(|name| format!("/{}", name.trim_matches('/')));
+    let is_named = |id: &ServiceId| {
+        let rest = |path: &String| id.as_str().strip_prefix(path.as_str()).map(str::as_bytes);
+        (path.as_ref()).is_none_or(|path| matches!(rest(path), Some([] | [b'/', ..])))
+    };
+    let all = view.state.services.services();
+    all.filter(|(id, _)| is_named(id) && seen.service(id))
+        .collect()
+}
+
+/// The visible jobs that have this name.
+fn jobs<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a JobName, &'a JobRow)> {
+    let name = name.map(|name| name.trim_start_matches('/'));
+    let all = view.state.jobs.jobs();
+    let named = all.filter(|(own, _)| name.is_none_or(|name| own.as_str() == name));
+    named.filter(|(own, row)| sees(sight, own, row)).collect()
+}
