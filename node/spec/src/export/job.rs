@@ -48,10 +48,8 @@ pub(super) fn export(spec: &JobSpec) -> Exported<Job> {
     }
     trigger(spec, &mut job);
     policies(spec, &mut job);
-    let mut warnings = shoal_chronos::idle(&stored);
-    warnings
-        .iter_mut()
-        .for_each(|why| why.push_str("; it is omitted"));
+    let idle = shoal_chronos::idle(&stored).into_iter();
+    let mut warnings = Vec::from_iter(idle.map(|why| format!("a field is omitted: {why}")));
     match demands(stored) {
         Ok(demands) => demands
             .iter()
