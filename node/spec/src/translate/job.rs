@@ -30,6 +30,7 @@ pub(super) fn translate(name: &str, job: &Job) -> Result<Translated, Vec<KeyErro
     network(&mut out, job);
     trigger(&mut out, job);
     policies(&mut out, job);
+    constraints(&mut out, job);
     extension::of_job(&mut out, job);
     let definition = out.finish()?;
     shoal_chronos::read(&definition, Dialect::Three, VALIDATED_AT)
@@ -291,6 +292,10 @@ fn policies(out: &mut Output, job: &Job) {
     out.set(&root, "owner", "owner", &job.owner);
     out.set(&root, "ownerName", "owner_name", &job.owner_name);
     out.set(&root, "description", "description", &job.description);
+}
+
+fn constraints(out: &mut Output, job: &Job) {
+    let root = At::default();
     for (index, constraint) in job.constraints.iter().enumerate() {
         let at = root.join(&format!("constraints/{index}"), "constraints");
         let at = at.item(index);

@@ -238,7 +238,10 @@ pub(super) fn scheduling(out: &mut Output, service: &Service, at: &At, fields: &
         KillFirst::Oldest => "OLDEST_FIRST",
     });
     out.set(at, "killSelection", "kill_first", selection);
+    unreachable(out, service, at);
+}
 
+fn unreachable(out: &mut Output, service: &Service, at: &At) {
     let (at, own) = (
         at.join("unreachableStrategy", "unreachable"),
         &service.unreachable,

@@ -141,8 +141,11 @@ fn pod(out: &mut Output, service: &Service, mode: Mode, instances: u32) {
         checks::of_pod(out, at, one);
     }
     volumes::of_pod(out, &all);
+    pod_scheduling(out, service);
+}
 
-    let at = root.join("scheduling", "");
+fn pod_scheduling(out: &mut Output, service: &Service) {
+    let at = At::default().join("scheduling", "");
     let constraints = service.constraints.iter().map(|one| {
         let mut object = json!({ "fieldName": one.field, "operator": one.operator });
         if let Some(value) = &one.value {
