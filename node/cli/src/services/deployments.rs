@@ -9,13 +9,13 @@ use super::scaling;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, calendar, print_list, printable, text_at};
 
-/// So many services of a deployment are named to people; it can have thousands.
+/// How many services of a deployment are listed; it can have thousands.
 const NAMED: usize = 10;
 
 /// `shoal deployments`.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct DeploymentsFlags {
-    /// Those that have ended, too, as far as they are remembered.
+    /// Also list recently finished deployments.
     #[arg(long)]
     pub ended: bool,
 }
@@ -31,7 +31,7 @@ pub struct SteerFlags {
 /// `shoal deployments`.
 ///
 /// # Errors
-/// What the API says.
+/// The request fails.
 pub fn deployments(
     client: &Client,
     form: OutputForm,
@@ -67,11 +67,11 @@ pub fn deployments(
     print_list(form, &document, "deployments", &columns)
 }
 
-/// How far a deployment is, as a person would say it.
+/// The progress of a deployment as text.
 pub(super) fn how_far(row: &Value) -> String {
     let mut parts = Vec::new();
     if let Some(undone) = row["undoes"].as_str() {
-        parts.push(format!("back to what was before: {undone}"));
+        parts.push(format!("rolling back: {undone}"));
     }
     if let Some(why) = row["why"].as_str() {
         parts.push(why.to_owned());
@@ -80,30 +80,30 @@ pub(super) fn how_far(row: &Value) -> String {
         let number = |key: &str| one[key].as_u64().unwrap_or_default();
         let service = text_at(one, "/service");
         let mut text = match (one["action"].as_str(), number("old")) {
-            (Some("stop"), old) => format!("{service}: {old} instances are left"),
+            (Some("stop"), old) => format!("{service}: {old} left to stop"),
             (_, 0) => format!(
-                "{service}: {} of {}",
+                "{service}: {} of {} ready",
                 number("serving"),
                 number("instances")
             ),
             (_, old) => format!(
-                "{service}: {} of {} are new, {old} old",
+                "{service}: {} of {} updated, {old} old",
                 number("serving"),
                 number("instances")
             ),
         };
         if number("ending") > 0 {
-            text += &format!(", {} ending", number("ending"));
+            text += &format!(", {} stopping", number("ending"));
         }
         if one["stop_at"].is_u64() {
-            text += ", goes on by `shoal resume`";
+            text += ", waiting for `shoal promote`";
         }
         parts.push(text);
     }
     few(parts, "; ")
 }
 
-/// The first of them, and how many more there are.
+/// Joins the first parts, and counts the rest.
 fn few(mut parts: Vec<String>, between: &str) -> String {
     let more = parts.len().saturating_sub(NAMED);
     if more > 0 {
@@ -113,10 +113,10 @@ fn few(mut parts: Vec<String>, between: &str) -> String {
     parts.join(between)
 }
 
-/// `shoal pause` and `shoal resume`, by that verb.
+/// `shoal pause` or `shoal resume`, depending on `verb`.
 ///
 /// # Errors
-/// What the API says, or nothing is being deployed there.
+/// No deployment matches, or a request fails.
 pub fn steer(
     client: &Client,
     form: OutputForm,
@@ -132,14 +132,14 @@ pub fn steer(
         text_at(row, "/id") == *name || services.any(|service| *service == path)
     });
     let Some(id) = found.map(|row| text_at(row, "/id")) else {
-        let why = format!("nothing is being deployed for {name}");
-        let hint = "`shoal deployments` lists what is";
+        let why = format!("{name} has no deployment in progress");
+        let hint = "`shoal deployments` lists the deployments in progress";
         return Err(Failure::new(Exit::NotFound, why, hint));
     };
     let done = client.post(&format!("/shoal/v1/deployments/{id}/{verb}"), &json!({}))?;
     let line = match verb {
-        "pause" => format!("deployment {id} stands still until `shoal resume`\n"),
-        _ => format!("deployment {id} goes on\n"),
+        "pause" => format!("deployment {id} is paused; `shoal resume` continues it\n"),
+        _ => format!("deployment {id} is resumed\n"),
     };
     confirm(form, &done, &line)
 }
@@ -272,21 +272,21 @@ mod tests {
     }
 
     #[test]
-    fn a_deployment_is_told_in_sentences() {
+    fn progress_names_the_counts() {
         let row = |one: Value| json!({ "undoes": null, "why": null, "under_way": [one] });
         let one = json!({ "service": "/a", "action": "replace", "instances": 4, "serving": 1,
                           "old": 3, "stop_at": 1 });
-        let told = how_far(&row(one));
-        assert_eq!(told, "/a: 1 of 4 are new, 3 old, goes on by `shoal resume`");
+        let expected = "/a: 1 of 4 updated, 3 old, waiting for `shoal promote`";
+        assert_eq!(how_far(&row(one)), expected);
         let one =
             json!({ "service": "/a", "action": "scale", "instances": 4, "serving": 1, "old": 0 });
-        assert_eq!(how_far(&row(one)), "/a: 1 of 4");
+        assert_eq!(how_far(&row(one)), "/a: 1 of 4 ready");
         let one = json!({ "service": "/a", "action": "scale", "instances": 1, "serving": 1, "old": 0, "ending": 3 });
-        assert_eq!(how_far(&row(one)), "/a: 1 of 1, 3 ending");
+        assert_eq!(how_far(&row(one)), "/a: 1 of 1 ready, 3 stopping");
         let one = json!({ "service": "/a", "action": "stop", "old": 2 });
-        assert_eq!(how_far(&row(one)), "/a: 2 instances are left");
+        assert_eq!(how_far(&row(one)), "/a: 2 left to stop");
         let failed = json!({ "undoes": "x", "why": "y" });
-        assert_eq!(how_far(&failed), "back to what was before: x; y");
+        assert_eq!(how_far(&failed), "rolling back: x; y");
         let all: Vec<String> = (0..NAMED + 2).map(|number| number.to_string()).collect();
         assert_eq!(few(all[..NAMED].to_vec(), " "), "0 1 2 3 4 5 6 7 8 9");
         assert_eq!(few(all, " "), "0 1 2 3 4 5 6 7 8 9 and 2 more");

@@ -1,4 +1,4 @@
-//! `shoal diff`: what differs between two versions of a service, or between services and a file.
+//! `shoal diff`: compares two versions of a service, or a file with the deployed services.
 
 use std::path::Path;
 
@@ -20,15 +20,15 @@ pub struct DiffFlags {
     /// A service, such as /shop/web, or a file as for `shoal apply`.
     #[arg(value_name = "SERVICE|FILE")]
     pub name: String,
-    /// A version, as `shoal history` lists it; the one before the last without it.
+    /// The old version, from `shoal history` [default: the previous version].
     #[arg(value_name = "VERSION")]
     pub from: Option<String>,
-    /// Another one; what there is without it.
+    /// The new version [default: the current version].
     #[arg(value_name = "OTHER")]
     pub to: Option<String>,
 }
 
-/// What a service says of itself and is no part of its definition.
+/// The fields of an app that are not part of its definition.
 const RUNTIME: &[&str] = &[
     "deployments",
     "id",
@@ -47,14 +47,14 @@ const RUNTIME: &[&str] = &[
 /// `shoal diff`.
 ///
 /// # Errors
-/// What the API says, or a file cannot be read.
+/// A file is invalid, or a request fails.
 pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), Failure> {
     let mut rows = Vec::new();
     let file = Path::new(&flags.name);
     if file.is_file() || flags.name == "-" {
         if flags.from.is_some() {
-            let why = "a file is held against what there is, not against a version";
-            return Err(Failure::new(Exit::Usage, why, ""));
+            let why = "a file can only be compared with the current version";
+            return Err(Failure::new(Exit::Usage, why, "omit VERSION"));
         }
         let definitions = load(&[file.to_owned()], Warnings::Print)?;
         for one in definitions.iter().filter(|one| one.kind != Kind::Job) {
@@ -114,7 +114,7 @@ pub(super) fn definition(app: &Value) -> Map<String, Value> {
     with_defaults(definition)
 }
 
-/// A row for each value that is another, objects by their keys.
+/// Adds a row for each value that differs. Objects are compared key by key.
 fn compare(service: &str, field: &str, old: &Value, new: &Value, rows: &mut Vec<Value>) {
     if old == new {
         return;
@@ -132,7 +132,7 @@ fn compare(service: &str, field: &str, old: &Value, new: &Value, rows: &mut Vec<
             field => format!("{field}.{key}"),
         };
         let empty = match a.get(key).or(b.get(key)) {
-            // What is in it is told by itself.
+            // Each of its members gets its own row.
             Some(Value::Object(_)) => json!({}),
             _ => Value::Null,
         };
@@ -154,13 +154,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_value_that_differs_is_told() {
+    fn each_value_that_differs_has_a_row() {
         let old = json!({ "cmd": "a", "env": { "A": "1", "B": "2" }, "cpus": 1, "ports": [1] });
         let new = json!({ "cmd": "b", "env": { "A": "1", "C": "3" }, "cpus": 1, "ports": [1, 2],
                           "labels": { "x": "y" } });
         let mut rows = Vec::new();
         compare("/a", "", &old, &new, &mut rows);
-        let told: Vec<String> = rows
+        let lines: Vec<String> = rows
             .iter()
             .map(|row| {
                 let (old, new) = (shown(&row["old"]), shown(&row["new"]));
@@ -174,6 +174,6 @@ mod tests {
             "labels.x  y",
             "ports [1] [1,2]",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(lines, expected);
     }
 }

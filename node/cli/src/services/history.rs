@@ -8,7 +8,7 @@ use shoal_http::query::encode;
 use shoal_marathon::AUTO_ROLLBACK;
 
 use super::wait::parse;
-use super::{RollbackFlags, ServiceFlags, change, finish, path_of, pods};
+use super::{Lines, RollbackFlags, ServiceFlags, change, finish, path_of, pods};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 
 /// `shoal history`.
@@ -119,14 +119,15 @@ pub(super) fn rollback(
     let guarded = current["labels"][AUTO_ROLLBACK] == "true";
     let path = format!("{path}?skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
     let made = change(client, "PUT", &path, Some(&body), flags.change)?;
-    let line = match made["unchanged"] == true {
+    let started = format!("{service}: rollback to version {number} started");
+    let done = match made["unchanged"] == true {
         true => format!(
             "{service} already has the definition of version {number}; \
-             `shoal rollback {service} VERSION` goes back further"
+             `shoal rollback {service} VERSION` selects an earlier one"
         ),
-        false => format!("{service} is as it was at {version} (version {number})"),
+        false => format!("{service} is rolled back to version {number}"),
     };
-    finish(client, form, flags.change, &made, &line)
+    finish(client, form, flags.change, &made, Lines { started, done })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `shoal apply`, `plan`, `services`, `scale` and their like: services, through Marathon's API.
+//! The commands that list and change services: `shoal apply`, `services`, `scale` and others.
 
 mod addresses;
 mod crash_loop;
@@ -31,42 +31,42 @@ use deployments::{DeploymentsFlags, SteerFlags};
 use diff::DiffFlags;
 use pods::or_pod;
 
-/// What is done with services.
+/// The commands for services.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ServicesCommand {
-    /// Deploy services, and write jobs, out of files.
+    /// Create or update the services and jobs that files define.
     Apply(ApplyFlags),
-    /// Say what `shoal apply` would change.
+    /// Show what `shoal apply` would change.
     Plan(FileFlags),
     /// List services.
     Services,
-    /// Give a service another number of instances.
+    /// Change the number of instances of a service.
     Scale(ScaleFlags),
-    /// Replace all instances of a service, a few at a time.
+    /// Restart all instances of a service with a rolling update.
     Restart(AlterFlags),
-    /// End all instances of a service, and keep its definition.
+    /// Stop all instances of a service, and keep its definition.
     Suspend(AlterFlags),
     /// Remove a service. Its persistent volumes move to the trash; see `shoal trash`.
     Stop(AlterFlags),
     /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
-    /// Deploy an earlier version of a service.
+    /// Roll a service back to an earlier version.
     Rollback(RollbackFlags),
-    /// Say what differs between versions of a service, or between services and a file.
+    /// Compare two versions of a service, or a file with the deployed services.
     Diff(DiffFlags),
-    /// List deployments that are under way, and how far they are.
+    /// List the deployments in progress.
     Deployments(DeploymentsFlags),
-    /// Have a deployment stand still.
+    /// Pause a deployment.
     Pause(SteerFlags),
-    /// Let a deployment go on that stands still, or has come to a stop of its update.
+    /// Resume a paused deployment, or promote its canaries.
     #[command(visible_alias = "promote")]
     Resume(SteerFlags),
 }
 
-/// Does what is wanted of services.
+/// Runs a command.
 ///
 /// # Errors
-/// A file cannot be read, or what the API says.
+/// A file is invalid, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Result<(), Failure> {
     match command {
         ServicesCommand::Apply(flags) => apply(client, form, flags),
@@ -88,13 +88,13 @@ pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Resu
 /// How a change is made, and whether to wait for it.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct ChangeFlags {
-    /// End deployments that are under way for the same services.
+    /// Cancel the deployments in progress for the same services.
     #[arg(long)]
     pub force: bool,
     /// Wait until the new instances are healthy and stable; fail on a rollback or a crash loop.
     #[arg(long)]
     pub wait: bool,
-    /// Wait at most that long.
+    /// Stop waiting after this time. The deployment continues.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "600", requires = "wait")]
     pub timeout: Duration,
 }
@@ -102,11 +102,11 @@ pub struct ChangeFlags {
 /// `shoal apply`.
 #[derive(Args, Clone, Debug)]
 pub struct ApplyFlags {
-    /// How.
+    /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
-    /// Replace so many instances of each service first, such as 2 or 1,25%, and the others when `shoal resume` says so.
-    #[arg(long, value_name = "COUNTS", value_parser = counts)]
+    /// Update this many instances of each service, such as 2 or 1,25%, and pause at each step until `shoal promote`.
+    #[arg(long = "canaries", visible_alias = "stops", value_name = "COUNTS", value_parser = counts)]
     pub stops: Option<String>,
     /// Update only the instances with these indexes, such as 0-2,5; the others keep the previous definition.
     #[arg(long, value_name = "RANGES", value_parser = indexes)]
@@ -122,7 +122,7 @@ pub struct FileFlags {
     /// Treat warnings, such as unknown keys, as errors.
     #[arg(long)]
     pub strict: bool,
-    /// Marathon apps, pods and groups, and Chronos jobs, in JSON, TOML or YAML: a file, a directory, or - for standard input.
+    /// A TOML, YAML or JSON file, a directory of such files, or - for standard input. Marathon and Chronos definitions work too.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
 }
@@ -140,39 +140,39 @@ impl FileFlags {
 /// `shoal services` and `shoal history`.
 #[derive(Args, Clone, Debug)]
 pub struct ServiceFlags {
-    /// Its path, such as /shop/web.
+    /// The service, such as web or /shop/web.
     pub service: String,
 }
 
 /// `shoal scale`.
 #[derive(Args, Clone, Debug)]
 pub struct ScaleFlags {
-    /// How.
+    /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
-    /// Its path, such as /shop/web.
+    /// The service, such as web or /shop/web.
     pub service: String,
-    /// So many from now on.
+    /// The new number of instances.
     pub instances: u32,
 }
 
 /// `shoal restart`, `suspend` and `stop`.
 #[derive(Args, Clone, Debug)]
 pub struct AlterFlags {
-    /// How.
+    /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
-    /// Its path, such as /shop/web.
+    /// The service, such as web or /shop/web.
     pub service: String,
 }
 
 /// `shoal rollback`.
 #[derive(Args, Clone, Debug)]
 pub struct RollbackFlags {
-    /// How.
+    /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
-    /// Its path, such as /shop/web.
+    /// The service, such as web or /shop/web.
     pub service: String,
     /// A number or a timestamp from `shoal history` [default: the newest earlier version that did not fail].
     #[arg(value_name = "VERSION")]
@@ -203,13 +203,13 @@ fn check_indexes(client: &Client, definitions: &[Definition]) -> Result<(), Fail
     })
 }
 
-/// Whether a document is a group, and no single app or pod.
+/// Whether a document is a group.
 pub fn is_group(value: &Value) -> bool {
     let mut members = ["apps", "groups", "pods"].iter();
     members.any(|key| value.get(key).is_some())
 }
 
-/// Where a service is, with its slashes.
+/// A service id as a part of a URL path.
 pub fn path_of(id: &str) -> String {
     let id = shoal_marathon::absolute("", id);
     let parts = id.split('/').filter(|part| !part.is_empty()).map(encode);
@@ -232,7 +232,7 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
         let route = match definition.kind {
             Kind::Job => {
                 client.post("/v1/scheduler/iso8601?apply=true", &document)?;
-                let line = format!("job {} is written\n", definition.name);
+                let line = format!("job {} is saved\n", definition.name);
                 confirm(form, &json!({}), &line)?;
                 continue;
             }
@@ -249,17 +249,18 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
             stop_at(&mut document, stops);
         }
         let made = change(client, "PUT", &path, Some(&document), flags.change)?;
-        let line = match (made["unchanged"] == true, &flags.indexes) {
+        let started = format!("{id}: deployment started");
+        let done = match (made["unchanged"] == true, &flags.indexes) {
             (true, _) => format!("{id} is unchanged"),
             (false, Some(indexes)) => format!("{id} is deployed to indexes {indexes}"),
             (false, None) => format!("{id} is deployed"),
         };
-        finish(client, form, flags.change, &made, &line)?;
+        finish(client, form, flags.change, &made, Lines { started, done })?;
     }
     Ok(())
 }
 
-/// Updates of all services in a document stop there, whatever it says itself.
+/// Replaces the canary steps of all services in a document.
 fn stop_at(document: &mut Value, stops: &str) {
     if is_group(document) {
         for key in ["apps", "groups", "pods"] {
@@ -274,7 +275,7 @@ fn stop_at(document: &mut Value, stops: &str) {
         return;
     };
     let update = fields.entry("update").or_insert_with(|| json!({}));
-    // What is no object is refused as it is.
+    // The master refuses an `update` that is not an object.
     if let Some(update) = update.as_object_mut() {
         update.insert("stops".to_owned(), json!(stops));
     }
@@ -291,13 +292,21 @@ fn change(
     client.deploy(method, &format!("{path}{mark}force={}", flags.force), body)
 }
 
-/// Waits for a deployment if that is wanted, and says what was done.
+/// How a change is reported.
+struct Lines {
+    /// While its deployment is in progress.
+    started: String,
+    /// After its deployment, or if nothing changed.
+    done: String,
+}
+
+/// Waits for a deployment if `--wait` is given, and reports the change.
 fn finish(
     client: &Client,
     form: OutputForm,
     flags: ChangeFlags,
     made: &Value,
-    line: &str,
+    Lines { started, done }: Lines,
 ) -> Result<(), Failure> {
     let deployment = text_at(made, "/deploymentId");
     let is_unchanged = made["unchanged"] == true;
@@ -308,12 +317,12 @@ fn finish(
             waited => waited?,
         }
     } else if !is_unchanged {
-        return confirm(form, made, &format!("{line} by {deployment}\n"));
+        return confirm(form, made, &format!("{started} ({deployment})\n"));
     }
-    confirm(form, made, &format!("{line}\n"))
+    confirm(form, made, &format!("{done}\n"))
 }
 
-/// `shoal scale`, and `suspend`, which is to no instance.
+/// `shoal scale`.
 fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Failure> {
     let path = path_of(&flags.service);
     let body = json!({ "instances": flags.instances });
@@ -321,8 +330,10 @@ fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Fa
     let made = send("PATCH", format!("/v2/apps/{path}"));
     let made = or_pod(made, || send("POST", format!("/v2/pods/{path}::scale")))?;
     let (service, count) = (&flags.service, flags.instances);
-    let line = format!("{service} gets {count} instances");
-    finish(client, form, flags.change, &made, &line)
+    let target = format!("{count} instance{}", if count == 1 { "" } else { "s" });
+    let started = format!("{service}: scaling to {target} started");
+    let done = format!("{service} is scaled to {target}");
+    finish(client, form, flags.change, &made, Lines { started, done })
 }
 
 /// `shoal suspend`.
@@ -341,8 +352,9 @@ fn restart(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), 
     let send = |path: String| change(client, "POST", &path, None, flags.change);
     let made = send(format!("/v2/apps/{path}/restart"));
     let made = or_pod(made, || send(format!("/v2/pods/{path}::restart")))?;
-    let line = format!("the instances of {} are replaced", flags.service);
-    finish(client, form, flags.change, &made, &line)
+    let started = format!("{}: restart started", flags.service);
+    let done = format!("{} is restarted", flags.service);
+    finish(client, form, flags.change, &made, Lines { started, done })
 }
 
 /// `shoal stop`.
@@ -352,13 +364,14 @@ fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Fai
     let send = |path: String| change(client, "DELETE", &path, None, flags.change);
     let made = send(format!("/v2/apps/{path}"));
     let made = or_pod(made, || send(format!("/v2/pods/{path}")))?;
-    let line = format!("{} is removed", flags.service);
-    let finished = finish(client, form, flags.change, &made, &line);
+    let started = format!("{}: removal started", flags.service);
+    let done = format!("{} is removed", flags.service);
+    let finished = finish(client, form, flags.change, &made, Lines { started, done });
     notes.iter().for_each(say);
     finished
 }
 
-/// The version of a service before the last.
+/// The previous version of a service.
 pub fn older(client: &Client, service: &str) -> Result<String, Failure> {
     let versions = pods::versions(client, service)?;
     versions.get(1).cloned().ok_or_else(|| {
@@ -465,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn stops_may_be_said_with_the_command() {
+    fn the_flag_replaces_the_canary_steps() {
         assert_eq!(counts("1,25%"), Ok("1,25%".to_owned()));
         assert!(counts("x").is_err());
         assert_eq!(path_of("/a b//c/"), "a%20b/c");

@@ -17,7 +17,7 @@ use crate::output::{printable, text_at};
 /// The interval between polls.
 const POLL: Duration = Duration::from_millis(100);
 
-const CRASH_HINT: &str = "`shoal tasks --all` and `shoal logs TASK` show the output of the failed instances; \
+const CRASH_HINT: &str = "`shoal status SERVICE` shows the failures, and `shoal logs SERVICE` the output; \
                           apply a corrected file, or run `shoal rollback SERVICE`";
 
 /// Waits for a deployment, and shows its progress on a terminal.
@@ -40,8 +40,7 @@ pub(super) fn wait(client: &Client, deployment: &str, timeout: Duration) -> Resu
     };
     Err(failed(
         format!("deployment {deployment} failed and {outcome}: {why}"),
-        "`shoal history SERVICE` lists the versions; `shoal tasks --all` and `shoal logs TASK` show the output of \
-         the failed instances",
+        "`shoal status SERVICE` shows the failures, and `shoal history SERVICE` lists the versions",
     ))
 }
 
@@ -97,7 +96,10 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
             Stability::Stable | Stability::Unproven if is_late => {
                 let why =
                     format!("timed out waiting for deployment {id}, which continues: {progress}");
-                return Err(failed(why, "`shoal why SERVICE` says what it waits for"));
+                return Err(failed(
+                    why,
+                    "`shoal why SERVICE` shows what it is waiting for",
+                ));
             }
             Stability::Stable | Stability::Unproven | Stability::Crashed(_) => line.show(&progress),
         }
@@ -136,7 +138,7 @@ pub(super) fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> 
         .map_err(|error| failed(format!("cannot read the master's response: {error}"), ""))
 }
 
-/// One line on standard error that changes with what it tells; nothing where nobody looks.
+/// A progress line on standard error, shown only on a terminal.
 #[derive(Debug, Default)]
 struct Line {
     shown: String,
@@ -145,7 +147,7 @@ struct Line {
 impl Line {
     fn show(&mut self, text: &str) {
         if self.shown != text && io::stderr().is_terminal() {
-            // Who has no standard error misses nothing but this.
+            // Progress is optional, so a failed write is ignored.
             let _ = write!(io::stderr(), "\r\x1b[K{text}");
             let _ = io::stderr().flush();
             text.clone_into(&mut self.shown);
