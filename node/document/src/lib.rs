@@ -17,3 +17,4 @@ pub use diagnostic::{Diagnostic, Position};
 pub use format::Format;
 pub use node::{Content, Node};
 pub use schema::{Checked, Schema, Type, UnknownKey};
+pub use suggest::nearest;

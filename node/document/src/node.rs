@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Whether this is the missing value of a YAML key such as `mem:`.
-    pub(crate) fn is_blank(&self) -> bool {
+    pub fn is_blank(&self) -> bool {
         matches!(&self.content, Content::Literal { value, .. } if value.is_null())
     }
 

@@ -20,7 +20,7 @@ const SYNONYMS: &[&str] = &[
 ];
 
 /// The key in `known` that is a synonym of `unknown`, or else differs from it by a typo.
-pub(crate) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
+pub fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
     let plain = |key: &str| key.to_lowercase().replace(['-', '_', ' '], "");
     let unknown = plain(unknown);
     let groups = SYNONYMS.iter().map(|group| group.split(' '));

@@ -1,0 +1,49 @@
+//! The route that creates and updates services and jobs, and its documents.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Job, Service};
+
+/// `POST` of an [`Apply`] returns [`Applied`]. A master of release 0.1.0 answers 404.
+pub const PATH: &str = "/shoal/v1/apply";
+
+/// Services and jobs to create or update. Variables and the `source` of templates are already resolved.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Apply {
+    /// The services, by name. Those that change share one deployment, which follows their `depends_on`.
+    pub service: BTreeMap<String, Service>,
+    /// The jobs, by name. They are saved after the services, one at a time.
+    pub job: BTreeMap<String, Job>,
+    /// Whether to cancel the deployments in progress for these services.
+    pub force: bool,
+    /// The instance indexes, such as `0-2,5`, to which the update of a single service is limited.
+    pub indexes: Option<String>,
+}
+
+/// The result of an [`Apply`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Applied {
+    /// What happened to each service, by its id.
+    pub services: BTreeMap<String, Outcome>,
+    /// What happened to each job, by its name.
+    pub jobs: BTreeMap<String, Outcome>,
+    /// The deployment of the services. If none of them changed, it is an earlier one, which may have been pruned.
+    pub deployment: Option<String>,
+    /// The version that this deployment created.
+    pub version: Option<String>,
+}
+
+/// What happened to a service or a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// It did not exist.
+    Created,
+    /// Its definition was replaced.
+    Updated,
+    /// It already had an equivalent definition.
+    Unchanged,
+}

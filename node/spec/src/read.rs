@@ -1,0 +1,219 @@
+//! Reads files in the native format strictly, and reports each problem with its position.
+//!
+//! A file passes through four stages: variables, the typed reader, template sources, and translation. A stage runs
+//! only on what the earlier ones accepted, so one mistake gives one error.
+
+mod deserializer;
+mod hints;
+mod path;
+#[cfg(test)]
+mod tests;
+mod typed;
+mod variables;
+
+use std::collections::BTreeMap;
+
+use shoal_document::{Content, Diagnostic, Node, Position};
+
+use crate::model::{Job, Service, Template};
+use crate::translate::{self, KeyError, Translated};
+use path::Step;
+use variables::Scope;
+pub use variables::Variables;
+
+/// The keys of a document.
+const TABLES: [&str; 3] = ["service", "job", "variables"];
+
+/// A valid service or job.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Object {
+    /// Its key in the table `service` or `job`.
+    pub name: String,
+    /// Where that key is.
+    pub position: Position,
+    /// Its definition, without variables and template sources.
+    pub spec: Spec,
+    /// The same in Marathon's or Chronos' format.
+    pub translated: Translated,
+}
+
+/// A definition in the native format.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Spec {
+    /// A service.
+    Service(Box<Service>),
+    /// A job.
+    Job(Box<Job>),
+}
+
+/// Whether a document is in the native format, or is meant to be and misspells its tables.
+///
+/// Marathon's and Chronos' documents have an `id` or a `name`, or list such documents under keys such as `jobs`.
+pub fn is_native(document: &Node) -> bool {
+    let is_foreign = |node: &Node| node.get("id").is_some() || node.get("name").is_some();
+    let mut members = document.members().into_iter().flatten();
+    !is_foreign(document)
+        && members.any(|(key, node)| {
+            let resembles = || node.members().is_some() && !is_foreign(node);
+            TABLES.contains(&key.as_str()) || resembles() && hints::key(key, &TABLES).is_some()
+        })
+}
+
+/// Reads the native documents of one file, which share their variables. Returns the valid objects in the order of the
+/// file. `source` returns the text of a template's `source`, or why it cannot be read.
+pub fn read(
+    documents: Vec<Node>,
+    variables: &mut Variables,
+    source: &dyn Fn(&str) -> Result<String, String>,
+    errors: &mut Vec<Diagnostic>,
+) -> Vec<Object> {
+    let mut file = File {
+        scope: Scope::new(variables),
+        source,
+        errors,
+    };
+    let mut entries = Vec::new();
+    for document in documents {
+        file.split(document, &mut entries);
+    }
+    entries.sort_by_key(|(_, _, node)| node.position);
+    let objects = entries.into_iter();
+    let objects = objects.filter_map(|(table, name, node)| file.object(table, &name, node));
+    objects.collect()
+}
+
+/// The table that an object is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Table {
+    Service,
+    Job,
+}
+
+impl Table {
+    fn key(self) -> &'static str {
+        match self {
+            Table::Service => "service",
+            Table::Job => "job",
+        }
+    }
+}
+
+struct File<'a> {
+    scope: Scope<'a>,
+    source: &'a dyn Fn(&str) -> Result<String, String>,
+    errors: &'a mut Vec<Diagnostic>,
+}
+
+impl File<'_> {
+    /// Declares the variables of a document, and collects its services and jobs.
+    fn split(&mut self, document: Node, entries: &mut Vec<(Table, String, Node)>) {
+        let Content::Object(members) = document.content else {
+            return;
+        };
+        for (key, node) in members {
+            let table = match key.as_str() {
+                "service" => Some(Table::Service),
+                "job" => Some(Table::Job),
+                "variables" => None,
+                _ if key == "$schema" || key.starts_with("x-") => continue,
+                _ => {
+                    let hint = hints::key(&key, &TABLES).unwrap_or_else(|| {
+                        "a file has only `service.NAME`, `job.NAME` and `variables`".to_owned()
+                    });
+                    let message = format!("unknown key `{key}`; {hint}");
+                    self.errors.push(Diagnostic::new(node.position, message));
+                    continue;
+                }
+            };
+            let members = self.members(&key, node);
+            let Some(table) = table else {
+                for (name, node) in members {
+                    if let Err(why) = self.scope.declare(&name, &node) {
+                        let key = format!("variables.{name}");
+                        (self.errors).push(Diagnostic::of_key(node.position, &key, &why));
+                    }
+                }
+                continue;
+            };
+            // `[service]` without a name makes each of its keys look like a service.
+            let is_object = |node: &Node| node.members().is_some() || node.is_blank();
+            if let Some((name, node)) = members.iter().find(|(_, node)| !is_object(node)) {
+                let found = node.describe();
+                let why = format!(
+                    "expected a table, found {found}; the keys of a {key} belong under `{key}.NAME`"
+                );
+                let key = format!("{key}.{name}");
+                (self.errors).push(Diagnostic::of_key(node.position, &key, &why));
+                continue;
+            }
+            entries.extend(members.into_iter().map(|(name, node)| (table, name, node)));
+        }
+    }
+
+    fn members(&mut self, key: &str, node: Node) -> BTreeMap<String, Node> {
+        if let Content::Object(members) = node.content {
+            return members;
+        }
+        if !node.is_blank() {
+            let found = node.describe();
+            let why = format!("expected a table by name, as in `{key}.NAME`, found {found}");
+            (self.errors).push(Diagnostic::of_key(node.position, key, &why));
+        }
+        BTreeMap::new()
+    }
+
+    fn object(&mut self, table: Table, name: &str, mut node: Node) -> Option<Object> {
+        let (position, before) = (node.position, self.errors.len());
+        let name = self.scope.text(name);
+        let name = name.map_err(|why| self.errors.push(Diagnostic::new(position, why)));
+        self.scope.expand(&mut node, self.errors);
+        let name = name.ok().filter(|_| self.errors.len() == before)?;
+        let root = [table.key(), &name].map(|key| Step::Key(key.to_owned()));
+        let typed = typed::Reading {
+            root: &root,
+            references: self.scope.references(),
+        };
+        let mut spec = match table {
+            Table::Service => Spec::Service(typed.read(&node, self.errors)?),
+            Table::Job => Spec::Job(typed.read(&node, self.errors)?),
+        };
+        let translated = match &mut spec {
+            Spec::Service(service) => (self.inline(&mut service.templates))
+                .and_then(|()| translate::service(&name, service)),
+            Spec::Job(job) => {
+                (self.inline(&mut job.templates)).and_then(|()| translate::job(&name, job))
+            }
+        };
+        let translated = translated.map_err(|problems| {
+            for KeyError { path, message } in problems {
+                let path = path::of_keys(&node, path);
+                let (at, key) = (path::nearest(&node, &path), path::display(&root, &path));
+                (self.errors).push(Diagnostic::of_key(at.position, &key, &message));
+            }
+        });
+        Some(Object {
+            name,
+            position,
+            spec,
+            translated: translated.ok()?,
+        })
+    }
+
+    /// Replaces the `source` of each template with its content. Translation refuses a template that has both.
+    fn inline(&mut self, templates: &mut BTreeMap<String, Template>) -> Result<(), Vec<KeyError>> {
+        let mut errors = Vec::new();
+        for (name, template) in templates {
+            let Some(source) = template.source.take_if(|_| template.content.is_none()) else {
+                continue;
+            };
+            match (self.source)(&source).and_then(|text| self.scope.text(&text)) {
+                Ok(text) => template.content = Some(text),
+                Err(message) => {
+                    let path = ["templates", name, "source"].map(str::to_owned).into();
+                    errors.push(KeyError { path, message });
+                }
+            }
+        }
+        errors.is_empty().then_some(()).ok_or(errors)
+    }
+}
