@@ -15,7 +15,7 @@ use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{access, audit, authentication, basics, listing, origin, permissions};
-use shoal_serve_marathon::{chronos, marathon};
+use shoal_serve_marathon::{apply, chronos, marathon};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
     teardown, v0,
@@ -138,6 +138,10 @@ async fn dispatch(
         Endpoint::Keyring(route) => keyring::answer(api, route, request).await,
         Endpoint::Leader if master.is_some() => v1::leader(api),
         Endpoint::Leader => no_master(),
+        Endpoint::Apply => match master {
+            Some(master) => apply::answer(api, caller, master, request).await,
+            None => no_master(),
+        },
         Endpoint::Ours(ours) => match master {
             Some(master) => v1::answer(api, caller, master, ours, request).await,
             None => no_master(),
@@ -187,6 +191,7 @@ async fn of_master(
         | Endpoint::Members(_)
         | Endpoint::Keyring(_)
         | Endpoint::Leader
+        | Endpoint::Apply
         | Endpoint::Ours(_) => unreachable!("every node answers it, or our own API does"),
     }
 }

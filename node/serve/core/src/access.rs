@@ -34,6 +34,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         | Endpoint::Maintenance(_)
         | Endpoint::Marathon(_)
         | Endpoint::Chronos(_)
+        | Endpoint::Apply
         | Endpoint::Operator => read(),
         Endpoint::Reservations(form) => some(match form {
             Form::Reserve => List::ReserveResources,

@@ -210,6 +210,7 @@ mod tests {
             ("POST", "/health", None),
             ("POST", "/api/v1/scheduler", None),
             ("POST", "/v2/apps", Some("")),
+            ("POST", "/shoal/v1/apply", Some("")),
             ("POST", "/v2/apps/shop/web/restart", Some("/shop/web")),
             ("PUT", "/v1/scheduler/job/night%20ly", Some("night ly")),
             ("POST", "/shoal/v1/agents/a1/drain", Some("a1")),

@@ -21,6 +21,7 @@ pub fn wanted(
             | Endpoint::Members(_)
             | Endpoint::Marathon(_)
             | Endpoint::Chronos(_)
+            | Endpoint::Apply
     );
     if door != Door::Node || !is_api || !headers.contains_key(REQUEST_HEADER) {
         return None;

@@ -55,6 +55,7 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
             Files::Debug => ADMIN,
         },
         Endpoint::Scheduler => DEPLOY_ALL,
+        Endpoint::Apply => DEPLOY,
         Endpoint::Weights | Endpoint::Quota | Endpoint::Maintenance(_) => {
             by_method(VIEW_ALL, ADMIN)
         }

@@ -3,19 +3,22 @@
 //! What deliberately does not live here: Chronos' JSON (`shoal-chronos`), and what becomes of a job (the ledger).
 //! Source: facts of Chronos.
 
+pub(crate) mod native;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
+use shoal_api::Timestamp;
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Trigger};
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
 use shoal_auth::prefix::Prefix;
 use shoal_builtin::extension::parameters;
 use shoal_builtin::jobs::{JobRow, RunOrder, WriteMode};
 use shoal_builtin::{Jobs, JobsCommand};
-use shoal_chronos::{Dialect, show};
+use shoal_chronos::{Dialect, Job, show};
 use shoal_host::clock;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -319,23 +322,32 @@ impl Call<'_> {
         let now = clock::calendar();
         let job = shoal_chronos::read(given, self.dialect, now);
         let mut job = job.map_err(|why| self.bad(&why))?;
-        let (policy, named) = (&self.api.policy, (&job.name, &job.spec));
-        allowed(authorization::job(policy, self.caller, named, &job.demands))?;
         let mode = match query(self.query, "apply").as_deref() {
             None | Some("false") => WriteMode::Replace,
             Some("true") => WriteMode::Apply,
             Some(_) => return Err(self.bad("`apply` must be true or false")),
         };
         let view = self.view().await?;
-        let jobs = &view.state.jobs;
-        self.may_follow(&job.spec, jobs.job(&job.name))?;
-        if let Some(old) = jobs.job(&job.name) {
-            self.may(jobs, &job.name, old)?;
+        self.may_write(&view, &job)?;
+        if let Some(old) = view.state.jobs.job(&job.name) {
             shoal_chronos::keep_extension(given, Some(&old.spec));
             job = shoal_chronos::read(given, self.dialect, now).map_err(|why| self.bad(&why))?;
             job.keep_listed_schedule(given, old);
         }
-        let write = job.into_write(mode, now);
+        self.commit(&view, job, mode, now).await
+    }
+
+    /// Whether the caller may write a job, and replace the job of that name.
+    fn may_write(&self, view: &View, job: &Job) -> Result<(), Box<Reply>> {
+        let (policy, named) = (&self.api.policy, (&job.name, &job.spec));
+        allowed(authorization::job(policy, self.caller, named, &job.demands))?;
+        let (jobs, old) = (&view.state.jobs, view.state.jobs.job(&job.name));
+        self.may_follow(&job.spec, old)?;
+        old.map_or(Ok(()), |old| self.may(jobs, &job.name, old))
+    }
+
+    async fn commit(&self, view: &View, job: Job, mode: WriteMode, now: Timestamp) -> Outcome {
+        let (jobs, write) = (&view.state.jobs, job.into_write(mode, now));
         match jobs.write_command(write, view.state.level(), now) {
             Some(command) => self.order(command).await,
             None => Ok(reply::empty(StatusCode::NO_CONTENT)),

@@ -1,8 +1,9 @@
-//! The Marathon and Chronos HTTP APIs.
+//! The Marathon and Chronos HTTP APIs, and the native route that shares their commit path.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod apply;
 pub mod chronos;
 pub mod limits;
 pub mod marathon;

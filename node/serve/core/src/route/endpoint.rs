@@ -65,6 +65,8 @@ pub enum Endpoint {
     Marathon(Marathon),
     /// Chronos' API, as one of its versions.
     Chronos((Dialect, Chronos)),
+    /// Ours: creates or updates a service or a job from its native definition.
+    Apply,
     /// Ours: members of the gossip.
     Members(Members),
     /// Ours: the keys of the gossip.
@@ -293,6 +295,7 @@ impl Endpoint {
         "published",
         "traefik",
         "chronos",
+        "apply",
         "flags",
         "system",
         "logging",
@@ -364,6 +367,7 @@ impl Endpoint {
             Endpoint::Keyring(_) => "keyring",
             Endpoint::Marathon(_) => "marathon",
             Endpoint::Chronos(_) => "chronos",
+            Endpoint::Apply => "apply",
             Endpoint::Leader => "leader",
             Endpoint::Ours(ours) => ours.label(),
         }
@@ -401,6 +405,7 @@ impl Endpoint {
             Endpoint::Quota => &["GET", "POST", "DELETE"],
             Endpoint::Maintenance(Maintenance::Schedule) => &["GET", "POST"],
             Endpoint::Scheduler
+            | Endpoint::Apply
             | Endpoint::Driver(_)
             | Endpoint::Operator
             | Endpoint::Reservations(_)

@@ -205,6 +205,7 @@ const OURS: &[(&str, MakeEndpoint)] = &[
         Endpoint::Members(Members::Reachability)
     }),
     ("leader", |_| Endpoint::Leader),
+    ("apply", |_| Endpoint::Apply),
     ("events", |_| Endpoint::Ours(Ours::Events)),
     ("agents", |_| Endpoint::Ours(Ours::Agents)),
     ("agents/{agent}/gone", |id| order(AgentVerb::Gone, id)),

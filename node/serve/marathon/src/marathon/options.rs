@@ -16,11 +16,11 @@ use super::{Call, Flag, told};
 /// Turns on `update.autoRollback` where a definition has no policy of its own.
 const AUTO_ROLLBACK: &str = "autoRollback";
 /// Creates no version and no deployment if nothing changes.
-const SKIP_UNCHANGED: &str = "skipUnchanged";
+pub(super) const SKIP_UNCHANGED: &str = "skipUnchanged";
 /// Acts as `force` if only failing deployments lock the services.
-const REPLACE_FAILING: &str = "replaceFailing";
+pub(super) const REPLACE_FAILING: &str = "replaceFailing";
 /// Limits the update of one service to these instance indexes.
-const INDEXES: &str = "indexes";
+pub(super) const INDEXES: &str = "indexes";
 
 impl Call<'_> {
     fn has(&self, option: &str) -> bool {

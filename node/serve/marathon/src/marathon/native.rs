@@ -1,0 +1,124 @@
+//! Deploys the services of `POST /shoal/v1/apply` through the commit path of Marathon's routes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::{HeaderMap, StatusCode};
+use shoal_api::ServiceSpec;
+use shoal_auth::authorize::Caller;
+use shoal_builtin::services::{ServiceChange, Wanted};
+use shoal_http::query::encode;
+use shoal_http::reply::{self, Reply};
+use shoal_marathon::App;
+use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::audit;
+use shoal_serve_core::state::Api;
+use shoal_spec::apply::{Applied, Apply, Outcome};
+use shoal_spec::export;
+use shoal_spec::translate::Translated;
+
+use super::change::Change;
+use super::options::{INDEXES, REPLACE_FAILING, SKIP_UNCHANGED};
+use super::{Call, Flag, refused};
+
+/// Deploys the services that differ from their stored definitions, in one deployment.
+pub(crate) async fn apply(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    request: &Apply,
+    services: &[Translated],
+) -> Result<Applied, Box<Reply>> {
+    let force = request.force;
+    let mut query = format!("{SKIP_UNCHANGED}=true&{REPLACE_FAILING}=true&force={force}");
+    if let Some(indexes) = &request.indexes {
+        query += &format!("&{INDEXES}={}", encode(indexes));
+    }
+    let call = Call {
+        api,
+        caller,
+        master,
+        query: Some(&query),
+        headers: &HeaderMap::new(),
+        accepts_events: false,
+        accepts_text: false,
+        body: &[],
+    };
+    let mut apps = BTreeMap::new();
+    for translated in services {
+        let app = match translated.is_pod {
+            true => App::read_named_pod(&translated.definition),
+            false => App::read_named(&translated.definition),
+        };
+        let app = app.map_err(|problem| refused(&problem))?;
+        audit::name_object(app.id.as_str());
+        call.check_scope(app.id.as_str())?;
+        if let Some(twin) = apps.insert(app.id.clone(), app) {
+            let error = format!("service {} is defined twice", twin.id);
+            let refusal = reply::problem(StatusCode::BAD_REQUEST, error, "", "");
+            return Err(Box::new(refusal));
+        }
+    }
+    let all = |view: &View| {
+        let services = apps.values().map(|app| change_of(view, app));
+        let (services, groups) = (services.collect(), Vec::new());
+        Change { services, groups }.keeping_equivalent(view)
+    };
+    let plan = |view: &View| {
+        let mut change = all(view);
+        call.may_change(view, &change)?;
+        (change.services.iter()).try_for_each(|one| check_sidecars(view, one))?;
+        let is_changed = |one: &ServiceChange| outcome(view, one) != Outcome::Unchanged;
+        if change.services.iter().any(is_changed) {
+            change.services.retain(is_changed);
+        }
+        Ok(change)
+    };
+    let (made, before) = call.change(call.others(Flag::No), plan).await?;
+    let outcomes = all(&before).services.into_iter();
+    let outcomes = outcomes.map(|one| (one.service.to_string(), outcome(&before, &one)));
+    Ok(Applied {
+        services: outcomes.collect(),
+        jobs: BTreeMap::new(),
+        deployment: Some(made.deployment.to_string()),
+        version: Some(made.version.to_string()),
+    })
+}
+
+/// The change to one service. It keeps a stored definition that is equivalent, so that no instance restarts.
+fn change_of(view: &View, app: &App) -> ServiceChange {
+    let row = view.state.services.service(&app.id);
+    let mut spec = app.spec.clone();
+    if let Some(row) = row {
+        export::keep_equivalent(&app.id, &row.spec, &mut spec);
+    }
+    ServiceChange {
+        service: app.id.clone(),
+        known: row.map(|row| row.version),
+        wanted: Wanted::Kept(Box::new(spec)),
+    }
+}
+
+fn outcome(view: &View, change: &ServiceChange) -> Outcome {
+    let services = &view.state.services;
+    match change.known {
+        None => Outcome::Created,
+        Some(_) if services.are_current(std::slice::from_ref(change)) => Outcome::Unchanged,
+        Some(_) => Outcome::Updated,
+    }
+}
+
+/// Refuses to turn an app into a pod or the reverse, which the ledger would refuse in Marathon's terms.
+fn check_sidecars(view: &View, change: &ServiceChange) -> Result<(), Box<Reply>> {
+    let (id, new) = (&change.service, change.wanted.spec());
+    let old = view.state.services.service(id).map(|row| row.spec.is_pod());
+    let error = match (old, new.map(ServiceSpec::is_pod)) {
+        (Some(false), Some(true)) => format!("cannot add the first sidecar to {id} in an update"),
+        (Some(true), Some(false)) => format!("cannot remove the last sidecar of {id} in an update"),
+        _ => return Ok(()),
+    };
+    let hint = format!("use another name, or remove the service first with `shoal stop {id}`");
+    let refusal = reply::problem(StatusCode::CONFLICT, error, "", hint);
+    Err(Box::new(refusal))
+}
