@@ -15,6 +15,7 @@ pub mod drain;
 pub mod events;
 pub mod exec;
 pub mod explain;
+pub mod files;
 pub mod flags;
 pub mod fs;
 pub mod get;

@@ -38,6 +38,8 @@ pub const FORWARDED_CONNECTIONS: usize = 128;
 pub const DEFINITION_FILE_BYTES: u64 = 256 * 1024 * 1024;
 /// Errors that `shoal apply` and `plan` print, and likewise warnings; the rest are counted.
 pub const DIAGNOSTICS: usize = 100;
+/// Addresses of a published port that `shoal apply --wait` prints; the rest are counted.
+pub const LISTED_ADDRESSES: usize = 3;
 
 /// How long a command waits for a gossip key rotation. Longer: it reports the rotation as in progress.
 pub const ROTATION_WAIT: Duration = Duration::from_secs(15);

@@ -325,12 +325,15 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (
         &["apply"],
         &[
-            "shoal apply web.json",
-            "shoal apply --wait --timeout 60 shop.toml",
+            "shoal apply --wait web.toml",
+            "shoal apply --var tag=1.27 --var-file prod.toml web.toml",
             "shoal apply --strict deploy/",
-            "shoal apply --stops 1,25% web.json",
+            "shoal apply --canaries 1,25% web.toml",
         ],
     ),
+    (&["init"], &["shoal init", "shoal init web.toml"]),
+    (&["validate"], &["shoal validate web.toml"]),
+    (&["schema"], &["shoal schema > shoal.schema.json"]),
     (
         &["plan"],
         &["shoal plan web.json", "shoal plan --strict - < web.yaml"],

@@ -123,6 +123,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
         Command::Services(command) => services::run(&client()?, form, command),
         Command::Get(flags) => shoal_cli::get::get(&client()?, form, flags),
+        Command::Files(command) => shoal_cli::files::run(form, command),
         Command::Jobs => jobs::jobs(&client()?, form),
         Command::Import { command } => import::run(&client()?, form, command),
         Command::Job { command } => {

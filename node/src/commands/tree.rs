@@ -163,6 +163,9 @@ pub enum Command {
     Services(ServicesCommand),
     /// Print deployed services and jobs in the native format.
     Get(shoal_cli::get::GetFlags),
+    /// Definition files.
+    #[command(flatten)]
+    Files(shoal_cli::files::FilesCommand),
     /// List jobs.
     Jobs,
     /// Run, inspect, disable or remove a job.

@@ -1,13 +1,16 @@
-//! Reads and checks the files of `shoal apply`, `plan` and `diff`, without a cluster.
+//! Reads and checks the files of `shoal apply`, `plan`, `diff` and `validate`, without a cluster.
 //!
-//! A value is either converted to the type that Marathon's or Chronos' API expects, or refused with its position.
+//! A native definition is translated to Marathon's or Chronos' format. In a file of those formats, a value is either
+//! converted to the type that the API expects, or refused with its position.
 
 mod job;
+mod native;
 mod report;
 mod service;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -18,11 +21,13 @@ use shoal_api::ServiceId;
 use shoal_document::{Diagnostic, Format, Node};
 use shoal_host::failure::Failure;
 use shoal_marathon::{App, Problem};
+use shoal_spec::read::{Spec, Variables, is_native};
 
 use crate::jobs::parents_first;
 use crate::output::text_at;
 pub use report::Warnings;
 use report::{Findings, Report};
+pub use variables::VariableFlags;
 
 /// What a definition defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,17 +79,19 @@ pub struct Definition {
     pub kind: Kind,
     /// The absolute id of a service or group, or the name of a job.
     pub name: String,
-    /// The body of its request.
+    /// The definition in Marathon's or Chronos' format.
     pub document: Value,
     /// Its file and position.
     pub origin: String,
-    format: Format,
+    /// What `document` was translated from, if the file is in the native format.
+    pub native: Option<Spec>,
+    rolls_back: bool,
 }
 
 impl Definition {
-    /// Whether failed updates roll back by default, as they do for TOML.
+    /// Whether failed updates roll back by default, as they do for the native format and for TOML.
     pub fn rolls_back(&self) -> bool {
-        self.format == Format::Toml
+        self.rolls_back
     }
 }
 
@@ -98,21 +105,38 @@ impl Borrow<Value> for Definition {
 ///
 /// # Errors
 /// Everything that is wrong in any of the files.
-pub fn load(paths: &[PathBuf], warnings: Warnings) -> Result<Vec<Definition>, Failure> {
+pub fn load(
+    paths: &[PathBuf],
+    flags: &VariableFlags,
+    warnings: Warnings,
+) -> Result<Vec<Definition>, Failure> {
     let (mut report, mut definitions) = (Report::default(), Vec::new());
-    for path in sources::expand(paths, &mut report) {
+    let mut variables = flags.read(&mut report);
+    if !report.errors.is_empty() {
+        return report.finish(warnings).map(|()| definitions);
+    }
+    for path in sources::expand(paths, &flags.variable_files, &mut report) {
         if let Some((name, text)) = sources::read(&path, &mut report) {
             let format = Format::of_path(&path).unwrap_or_else(|| Format::of_text(&text));
-            definitions.extend(read(&name, &text, format, &mut report));
+            definitions.extend(read(&name, &text, format, &mut variables, &mut report));
         }
+    }
+    if report.errors.is_empty() {
+        flags.check_used(&variables, &mut report);
     }
     let definitions = without_repeats(definitions, &mut report);
     report.finish(warnings)?;
     parents_first(definitions)
 }
 
-fn read(file: &str, text: &str, format: Format, report: &mut Report) -> Vec<Definition> {
-    let (mut findings, mut definitions) = (Findings::default(), Vec::new());
+fn read(
+    file: &str,
+    text: &str,
+    format: Format,
+    variables: &mut Variables,
+    report: &mut Report,
+) -> Vec<Definition> {
+    let mut findings = Findings::default();
     let documents = match format.parse(text) {
         Ok(documents) if documents.is_empty() => {
             report.errors.push(format!("{file}: the file is empty"));
@@ -124,6 +148,14 @@ fn read(file: &str, text: &str, format: Format, report: &mut Report) -> Vec<Defi
             Vec::new()
         }
     };
+    let (own, documents): (Vec<Node>, Vec<Node>) = documents.into_iter().partition(is_native);
+    let is_all_native = !own.is_empty() && documents.is_empty();
+    let mut definitions = native::read(file, own, variables, &mut findings);
+    if is_all_native && definitions.is_empty() && findings.errors.is_empty() {
+        report
+            .warnings
+            .push(format!("{file}: the file defines no service or job"));
+    }
     let mut nodes = Vec::new();
     for document in &documents {
         unwrap(document, &mut nodes, &mut findings);
@@ -143,7 +175,8 @@ fn read(file: &str, text: &str, format: Format, report: &mut Report) -> Vec<Defi
             name,
             document,
             origin: format!("{file}:{}", node.position),
-            format,
+            native: None,
+            rolls_back: format == Format::Toml,
         });
     }
     report.add(file, findings);
@@ -164,9 +197,10 @@ fn unwrap<'a>(node: &'a Node, all: &mut Vec<(Kind, &'a Node)>, findings: &mut Fi
     }
     if WRAPPERS.iter().all(|key| node.get(key).is_none()) {
         let message = format!(
-            "expected a service with an `id` or a job with a `name`, found {}",
+            "expected a service or a job (`service.NAME`, `job.NAME`, Marathon's `id` or Chronos' `name`), found {}; \
+             `shoal init` writes an example",
             match node.members() {
-                Some(_) => "neither key".to_owned(),
+                Some(_) => "none of these keys".to_owned(),
                 None => node.describe(),
             }
         );

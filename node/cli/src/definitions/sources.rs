@@ -12,8 +12,11 @@ use crate::output::say;
 
 const STDIN: &str = "-";
 
-/// Replaces each directory with its JSON, TOML and YAML files, by name. Hidden files and subdirectories are skipped.
-pub(super) fn expand(paths: &[PathBuf], report: &mut Report) -> Vec<PathBuf> {
+/// Replaces each directory with its JSON, TOML and YAML files, by name. Hidden files, subdirectories and the files in
+/// `skipped` are left out.
+pub(super) fn expand(paths: &[PathBuf], skipped: &[PathBuf], report: &mut Report) -> Vec<PathBuf> {
+    let skipped: Vec<PathBuf> = skipped.iter().flat_map(|it| it.canonicalize()).collect();
+    let is_kept = |path: &PathBuf| !path.canonicalize().is_ok_and(|it| skipped.contains(&it));
     let mut files = Vec::new();
     for path in paths {
         if path.as_os_str() == STDIN || !path.is_dir() {
@@ -21,7 +24,7 @@ pub(super) fn expand(paths: &[PathBuf], report: &mut Report) -> Vec<PathBuf> {
             continue;
         }
         match files_in(path) {
-            Ok(found) => files.extend(found),
+            Ok(found) => files.extend(found.into_iter().filter(is_kept)),
             Err(error) => report.errors.push(format!("{}: {error}", path.display())),
         }
     }

@@ -6,7 +6,13 @@ use super::*;
 
 fn outcome(text: &str) -> (Vec<Value>, Report) {
     let mut report = Report::default();
-    let definitions = read("f", text, Format::of_text(text), &mut report);
+    let definitions = read(
+        "f",
+        text,
+        Format::of_text(text),
+        &mut Variables::default(),
+        &mut report,
+    );
     let definitions = without_repeats(definitions, &mut report).into_iter();
     (definitions.map(|one| one.document).collect(), report)
 }
@@ -208,14 +214,40 @@ fn a_directory_is_read_whole_with_parents_first() {
     write("README.md", "text");
     write(".backup.json", "{");
     let paths = [directory.path().to_owned()];
-    let read = load(&paths, Warnings::Refuse).unwrap();
+    let read = load(&paths, &VariableFlags::default(), Warnings::Refuse).unwrap();
     assert_eq!([&read[0].name, &read[1].name], ["parent", "child"]);
     assert_eq!(read[1].document["command"], "x\n");
     write("c.json", "{");
     assert!(
-        load(&paths, Warnings::Print)
+        load(&paths, &VariableFlags::default(), Warnings::Print)
             .unwrap_err()
             .error
             .contains("c.json:1:1: ")
     );
+}
+
+#[test]
+fn a_native_file_takes_its_variables_and_its_templates_from_other_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        std::fs::write(directory.path().join(name), text).unwrap();
+        directory.path().join(name)
+    };
+    write("a.tpl", "${var.a} ${var.b} ${var.tag}");
+    write(
+        "web.toml",
+        "variables = { a = 1, b = 1, tag = 1 }\n[service.web]\ncommand = 'x'\ntemplates.a.source = 'a.tpl'",
+    );
+    let mut flags = VariableFlags {
+        values: vec![("tag".to_owned(), "3".to_owned())],
+        variable_files: vec![write("prod.yaml", "b: 2\ntag: 2\nother: 2")],
+    };
+    let paths = [directory.path().to_owned()];
+    let read = load(&paths, &flags, Warnings::Refuse).unwrap();
+    assert_eq!((read[0].kind, &*read[0].name), (Kind::App, "/web"));
+    let template = &read[0].document["shoal"]["templates"]["a"];
+    assert_eq!(template["content"], "1 2 3");
+    flags.values[0].0 = "tga".to_owned();
+    let error = load(&paths, &flags, Warnings::Print).unwrap_err().error;
+    assert!(error.ends_with("`tga`; did you mean `tag`?"), "{error}");
 }

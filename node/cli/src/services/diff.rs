@@ -1,17 +1,23 @@
 //! `shoal diff`: compares two versions of a service, or a file with the deployed services.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
+use shoal_chronos::Dialect;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
 use shoal_marathon::{stored, with_defaults};
+use shoal_spec::export::{self, Specs};
 
 use super::history::timestamp;
 use super::plan::{apps_of, removed_by};
+use super::stored::found;
+use super::wait::parse;
 use super::{older, pods};
-use crate::definitions::{Kind, Warnings, load};
+use crate::definitions::{Definition, Kind, VariableFlags, Warnings, load};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 
 /// `shoal diff`.
@@ -26,6 +32,9 @@ pub struct DiffFlags {
     /// The new version [default: the current version].
     #[arg(value_name = "OTHER")]
     pub to: Option<String>,
+    /// The variables of the file.
+    #[command(flatten)]
+    pub variables: VariableFlags,
 }
 
 /// The fields of an app that are not part of its definition.
@@ -56,8 +65,13 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             let why = "a file can only be compared with the current version";
             return Err(Failure::new(Exit::Usage, why, "omit VERSION"));
         }
-        let definitions = load(&[file.to_owned()], Warnings::Print)?;
-        for one in definitions.iter().filter(|one| one.kind != Kind::Job) {
+        let definitions = load(&[file.to_owned()], &flags.variables, Warnings::Print)?;
+        let (native, foreign): (Vec<_>, Vec<_>) =
+            definitions.iter().partition(|one| one.native.is_some());
+        for one in native {
+            rows.extend(native_rows(client, one)?);
+        }
+        for one in foreign.iter().filter(|one| one.kind != Kind::Job) {
             for (app, now) in apps_of(client, one)? {
                 let mut wanted = with_defaults(stored(&app.spec));
                 wanted.insert("instances".to_owned(), json!(app.spec.instances));
@@ -69,8 +83,8 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
                 compare(&text_at(&app, "/id"), "", &old, &json!({}), &mut rows);
             }
         }
-        if definitions.iter().any(|one| one.kind == Kind::Job) {
-            say("warning: `shoal diff` does not compare jobs; use `shoal plan`");
+        if foreign.iter().any(|one| one.kind == Kind::Job) {
+            say("warning: `shoal diff` does not compare jobs in Chronos' format; use `shoal plan`");
         }
     } else {
         let from = match &flags.from {
@@ -106,6 +120,51 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
         },
     ];
     print_list(form, &json!({ "diff": rows }), "diff", &columns)
+}
+
+/// The differences between a native definition and what is deployed, by native key. Both sides are exported, so
+/// spelling and written-out defaults do not count.
+fn native_rows(client: &Client, one: &Definition) -> Result<Vec<Value>, Failure> {
+    let name = one.name.trim_start_matches('/');
+    let specs = found(client.get(&format!("{}/{}", export::PATH, encode(name))))?;
+    let deployed = specs
+        .map(parse::<Specs>)
+        .transpose()?
+        .unwrap_or_default()
+        .document;
+    let (old, new) = match one.document.as_object().filter(|_| one.kind == Kind::Job) {
+        Some(job) => {
+            let job = shoal_chronos::read(job, Dialect::Three, shoal_host::clock::calendar());
+            let job = job.map_err(|why| Failure::new(Exit::Usage, why, ""))?;
+            let old = deployed.job.get(name).cloned().unwrap_or_default();
+            (json!(old), json!(export::job(&job.spec).native))
+        }
+        None => {
+            let (app, _) = apps_of(client, one)?.remove(0);
+            let old = deployed.service.get(name).cloned().unwrap_or_default();
+            (json!(old), json!(export::service(&app.spec).native))
+        }
+    };
+    let mut rows = Vec::new();
+    compare(&one.name, "", &old, &new, &mut rows);
+    Ok(rows)
+}
+
+/// Restates the `changes` in the plan of an existing service or job in the terms of its native definition.
+pub(super) fn restate(client: &Client, one: &Definition, plan: &mut Value) -> Result<(), Failure> {
+    if one.native.is_none() || plan["changes"] == "new" {
+        return Ok(());
+    }
+    let rows = native_rows(client, one)?;
+    let fields = rows.iter().filter_map(|row| row["field"].as_str());
+    let keys: BTreeSet<&str> = fields.filter_map(|field| field.split('.').next()).collect();
+    match (one.kind == Kind::Job, keys.is_empty()) {
+        (true, true) => plan["changes"] = json!("none"),
+        (true, false) => plan["changes"] = json!("written anew"),
+        (false, true) => {}
+        (false, false) => plan["changes"] = json!(Vec::from_iter(keys).join(" ")),
+    }
+    Ok(())
 }
 
 pub(super) fn definition(app: &Value) -> Map<String, Value> {

@@ -8,7 +8,7 @@ use shoal_http::query::encode;
 use shoal_marathon::AUTO_ROLLBACK;
 
 use super::wait::parse;
-use super::{Lines, RollbackFlags, ServiceFlags, change, finish, path_of, pods};
+use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 
 /// `shoal history`.
@@ -127,7 +127,8 @@ pub(super) fn rollback(
         ),
         false => format!("{service} is rolled back to version {number}"),
     };
-    finish(client, form, flags.change, &made, Lines { started, done })
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, Lines { started, done })
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ pub mod dependencies;
 pub mod deployments;
 pub mod diff;
 mod history;
+mod native;
 mod plan;
 pub mod pods;
 mod removal;
@@ -23,7 +24,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::definitions::{self, Definition, Kind, Warnings};
+use crate::definitions::{self, Definition, Kind, VariableFlags, Warnings};
 use crate::flags::seconds;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, print_json, print_list, say, text_at};
@@ -116,24 +117,27 @@ pub struct ApplyFlags {
     pub input: FileFlags,
 }
 
-/// The input of `shoal apply` and `shoal plan`.
+/// The input of `shoal apply`, `plan` and `validate`.
 #[derive(Args, Clone, Debug)]
 pub struct FileFlags {
     /// Treat warnings, such as unknown keys, as errors.
     #[arg(long)]
     pub strict: bool,
+    /// The variables of the files.
+    #[command(flatten)]
+    pub variables: VariableFlags,
     /// A TOML, YAML or JSON file, a directory of such files, or - for standard input. Marathon and Chronos definitions work too.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
 }
 
 impl FileFlags {
-    fn load(&self) -> Result<Vec<Definition>, Failure> {
+    pub(crate) fn load(&self) -> Result<Vec<Definition>, Failure> {
         let warnings = match self.strict {
             true => Warnings::Refuse,
             false => Warnings::Print,
         };
-        definitions::load(&self.files, warnings)
+        definitions::load(&self.files, &self.variables, warnings)
     }
 }
 
@@ -194,7 +198,7 @@ fn indexes(text: &str) -> Result<String, String> {
 fn check_indexes(client: &Client, definitions: &[Definition]) -> Result<(), Failure> {
     let is_service = |one: &Definition| matches!(one.kind, Kind::App | Kind::Pod);
     if !definitions.iter().all(is_service) {
-        let why = "--indexes applies to apps and pods, not to groups or jobs";
+        let why = "--indexes applies to services, not to groups or jobs";
         return Err(Failure::new(Exit::Usage, why, ""));
     }
     wait::rollouts(client, None)?.map(drop).ok_or_else(|| {
@@ -216,6 +220,19 @@ pub fn path_of(id: &str) -> String {
     parts.collect::<Vec<_>>().join("/")
 }
 
+/// Checks that the dependencies among the services of some definitions have no cycle.
+pub(crate) fn check_offline(definitions: &[Definition]) -> Result<(), Failure> {
+    let mut outlook = dependencies::Outlook::of(&Value::Null);
+    for one in definitions.iter().filter(|one| one.kind != Kind::Job) {
+        let apps = plan::apps_in(&one.document).unwrap_or_default();
+        outlook.take(&one.document, apps).map_err(|failure| {
+            let error = format!("{}: {}", one.origin, failure.error);
+            Failure { error, ..failure }
+        })?;
+    }
+    Ok(())
+}
+
 /// `shoal apply`.
 fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
     let definitions = flags.input.load()?;
@@ -226,8 +243,17 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
     if definitions.len() > 1 {
         plan::check_together(client, &definitions)?;
     }
-    for definition in definitions {
-        let (guarded, mut document) = (definition.rolls_back(), definition.document);
+    let batches = match flags.indexes {
+        Some(_) => definitions.iter().map(|one| vec![one]).collect(),
+        None => native::batches(&definitions),
+    };
+    for batch in batches {
+        let definition = batch[0];
+        if definition.native.is_some() {
+            native::submit(client, form, flags, &batch)?;
+            continue;
+        }
+        let (guarded, mut document) = (definition.rolls_back(), definition.document.clone());
         let id = text_at(&document, "/id");
         let route = match definition.kind {
             Kind::Job => {
@@ -249,13 +275,14 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
             stop_at(&mut document, stops);
         }
         let made = change(client, "PUT", &path, Some(&document), flags.change)?;
-        let started = format!("{id}: deployment started");
-        let done = match (made["unchanged"] == true, &flags.indexes) {
-            (true, _) => format!("{id} is unchanged"),
-            (false, Some(indexes)) => format!("{id} is deployed to indexes {indexes}"),
-            (false, None) => format!("{id} is deployed"),
-        };
-        finish(client, form, flags.change, &made, Lines { started, done })?;
+        let service = (definition.kind != Kind::Group).then_some(&*definition.name);
+        await_deployment(client, flags.change, &made, service)?;
+        report(
+            form,
+            flags.change,
+            &made,
+            Lines::of_apply(&id, &made, flags),
+        )?;
     }
     Ok(())
 }
@@ -289,7 +316,16 @@ fn change(
     flags: ChangeFlags,
 ) -> Result<Value, Failure> {
     let mark = if path.contains('?') { '&' } else { '?' };
-    client.deploy(method, &format!("{path}{mark}force={}", flags.force), body)
+    let made = client.deploy(method, &format!("{path}{mark}force={}", flags.force), body);
+    // Marathon's message names its query parameter.
+    made.map_err(|failure| match failure.error.starts_with("App is locked") {
+        true => Failure::new(
+            failure.exit,
+            "the service is locked by a deployment in progress",
+            "wait until it ends, or cancel it with --force; `shoal deployments` lists it",
+        ),
+        false => failure,
+    })
 }
 
 /// How a change is reported.
@@ -300,26 +336,47 @@ struct Lines {
     done: String,
 }
 
-/// Waits for a deployment if `--wait` is given, and reports the change.
-fn finish(
+impl Lines {
+    fn of_apply(id: &str, made: &Value, flags: &ApplyFlags) -> Lines {
+        let started = format!("{id}: deployment started");
+        let done = match (made["unchanged"] == true, &flags.indexes) {
+            (true, _) => format!("{id} is unchanged"),
+            (false, Some(indexes)) => format!("{id} is deployed to indexes {indexes}"),
+            (false, None) => format!("{id} is deployed"),
+        };
+        Lines { started, done }
+    }
+}
+
+/// Waits for the deployment of a change if `--wait` is given. The hint of a failure names `service`.
+fn await_deployment(
     client: &Client,
-    form: OutputForm,
     flags: ChangeFlags,
     made: &Value,
-    Lines { started, done }: Lines,
+    service: Option<&str>,
 ) -> Result<(), Failure> {
-    let deployment = text_at(made, "/deploymentId");
-    let is_unchanged = made["unchanged"] == true;
-    if flags.wait {
-        match wait::wait(client, &deployment, flags.timeout) {
-            // The deployment that made an unchanged definition may have been pruned.
-            Err(failure) if is_unchanged && failure.exit == Exit::NotFound => {}
-            waited => waited?,
-        }
-    } else if !is_unchanged {
-        return confirm(form, made, &format!("{started} ({deployment})\n"));
+    if !flags.wait {
+        return Ok(());
     }
-    confirm(form, made, &format!("{done}\n"))
+    match wait::wait(client, &text_at(made, "/deploymentId"), flags.timeout) {
+        // The deployment that made an unchanged definition may have been pruned.
+        Err(failure) if made["unchanged"] == true && failure.exit == Exit::NotFound => Ok(()),
+        waited => waited.map_err(|failure| {
+            let hint = failure
+                .hint
+                .replace("SERVICE", service.unwrap_or("SERVICE"));
+            Failure { hint, ..failure }
+        }),
+    }
+}
+
+/// Prints the state of a change.
+fn report(form: OutputForm, flags: ChangeFlags, made: &Value, lines: Lines) -> Result<(), Failure> {
+    let line = match flags.wait || made["unchanged"] == true {
+        true => lines.done + "\n",
+        false => format!("{} ({})\n", lines.started, text_at(made, "/deploymentId")),
+    };
+    confirm(form, made, &line)
 }
 
 /// `shoal scale`.
@@ -333,7 +390,8 @@ fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Fa
     let target = format!("{count} instance{}", if count == 1 { "" } else { "s" });
     let started = format!("{service}: scaling to {target} started");
     let done = format!("{service} is scaled to {target}");
-    finish(client, form, flags.change, &made, Lines { started, done })
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, Lines { started, done })
 }
 
 /// `shoal suspend`.
@@ -354,7 +412,8 @@ fn restart(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), 
     let made = or_pod(made, || send(format!("/v2/pods/{path}::restart")))?;
     let started = format!("{}: restart started", flags.service);
     let done = format!("{} is restarted", flags.service);
-    finish(client, form, flags.change, &made, Lines { started, done })
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, Lines { started, done })
 }
 
 /// `shoal stop`.
@@ -366,7 +425,8 @@ fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Fai
     let made = or_pod(made, || send(format!("/v2/pods/{path}")))?;
     let started = format!("{}: removal started", flags.service);
     let done = format!("{} is removed", flags.service);
-    let finished = finish(client, form, flags.change, &made, Lines { started, done });
+    let finished = await_deployment(client, flags.change, &made, Some(&flags.service))
+        .and_then(|()| report(form, flags.change, &made, Lines { started, done }));
     notes.iter().for_each(say);
     finished
 }

@@ -31,6 +31,13 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
             Kind::Job => jobs.push(jobs::planned(client, &definition.document)?),
             Kind::App | Kind::Pod | Kind::Group => gather(client, definition, &mut rows)?,
         }
+        let list = match definition.kind == Kind::Job {
+            true => &mut jobs,
+            false => &mut rows,
+        };
+        if let Some(row) = list.last_mut() {
+            super::diff::restate(client, definition, row)?;
+        }
     }
     if form == OutputForm::Table {
         print_text(&jobs.iter().map(jobs::tell).collect::<String>())?;
@@ -182,7 +189,7 @@ pub(super) fn apps_of(
 ) -> Result<Vec<(App, Option<Value>)>, Failure> {
     let mut all = Vec::new();
     for mut app in apps_in(&definition.document)? {
-        let now = current(client, &mut app)?;
+        let now = current(client, &mut app, definition)?;
         keep_count(&mut app, now.as_ref());
         // A service that has yet to gain the default is not shown as changed.
         let label = now.as_ref().map(|now| &now["labels"][AUTO_ROLLBACK]);
@@ -194,7 +201,7 @@ pub(super) fn apps_of(
     Ok(all)
 }
 
-fn apps_in(document: &Value) -> Result<Vec<App>, Failure> {
+pub(super) fn apps_in(document: &Value) -> Result<Vec<App>, Failure> {
     if !is_group(document) {
         let given = document.as_object().cloned().unwrap_or_default();
         let read = match is_pod(document) {

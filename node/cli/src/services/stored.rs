@@ -1,6 +1,7 @@
 //! The stored definitions of services, which differ from what Marathon's API shows: it adds assigned ports and defaults.
 
 use serde_json::{Value, json};
+use shoal_api::extension::Extension;
 use shoal_client::client::Client;
 use shoal_client::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_host::failure::{Exit, Failure};
@@ -8,7 +9,7 @@ use shoal_http::query::encode;
 use shoal_marathon::{App, keep_equivalent, with_defaults};
 
 use super::{diff, pods, wait};
-use crate::definitions::Kind;
+use crate::definitions::{Definition, Kind};
 
 /// Turns "not found" into `None`.
 pub(super) fn found<T>(response: Result<T, Failure>) -> Result<Option<T>, Failure> {
@@ -21,10 +22,18 @@ pub(super) fn found<T>(response: Result<T, Failure>) -> Result<Option<T>, Failur
 /// The definition of the service that `wanted` would replace, with Marathon's defaults and its `instances`.
 ///
 /// If `wanted` only spells that definition differently, it is given the stored spelling, as the master would do.
-pub(super) fn current(client: &Client, wanted: &mut App) -> Result<Option<Value>, Failure> {
+pub(super) fn current(
+    client: &Client,
+    wanted: &mut App,
+    file: &Definition,
+) -> Result<Option<Value>, Failure> {
     let id = wanted.id.as_str();
     if let Some(response) = found(client.get(&format!("{DEFINITIONS_PATH}/{}", encode(id))))? {
-        let stored: StoredDefinition = wait::parse(response)?;
+        let mut stored: StoredDefinition = wait::parse(response)?;
+        if file.native.is_none() {
+            // The master keeps the native-only fields, so they are no difference.
+            stored.definition.remove(Extension::KEY);
+        }
         let kind = match stored.definition.contains_key("containers") {
             true => Kind::Pod,
             false => Kind::App,
@@ -32,6 +41,9 @@ pub(super) fn current(client: &Client, wanted: &mut App) -> Result<Option<Value>
         if let Ok(mut old) = kind.parse(wanted.id.clone(), &stored.definition) {
             for (port, number) in old.spec.ports.iter_mut().zip(stored.ports) {
                 port.port = number;
+            }
+            if file.native.is_some() {
+                shoal_spec::export::keep_equivalent(&wanted.id, &old.spec, &mut wanted.spec);
             }
             keep_equivalent(&old.spec, &mut wanted.spec);
         }

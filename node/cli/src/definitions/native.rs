@@ -1,0 +1,45 @@
+//! Turns the objects of a file in the native format into definitions.
+
+use std::path::Path;
+
+use serde_json::Value;
+use shoal_document::Node;
+use shoal_host::text;
+use shoal_spec::read::{self, Spec, Variables};
+
+use super::report::Findings;
+use super::{Definition, Kind};
+use crate::limits::DEFINITION_FILE_BYTES;
+use crate::output::text_at;
+
+/// Reads the native documents of `file`. The `source` of a template is relative to the directory of that file.
+pub(super) fn read(
+    file: &str,
+    documents: Vec<Node>,
+    variables: &mut Variables,
+    findings: &mut Findings,
+) -> Vec<Definition> {
+    let source = |source: &str| {
+        let path = Path::new(file).with_file_name("").join(source);
+        let text = text::read_file(&path, DEFINITION_FILE_BYTES);
+        text.map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    let objects = read::read(documents, variables, &source, &mut findings.errors);
+    let definitions = objects.into_iter().map(|object| {
+        let document = Value::Object(object.translated.definition);
+        let (kind, key) = match object.spec {
+            Spec::Job(_) => (Kind::Job, "/name"),
+            Spec::Service(_) if object.translated.is_pod => (Kind::Pod, "/id"),
+            Spec::Service(_) => (Kind::App, "/id"),
+        };
+        Definition {
+            kind,
+            name: text_at(&document, key),
+            document,
+            origin: format!("{file}:{}", object.position),
+            native: Some(object.spec),
+            rolls_back: true,
+        }
+    });
+    definitions.collect()
+}

@@ -1,0 +1,74 @@
+//! `--var` and `--var-file`: the values of the variables in native files.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use shoal_document::{Content, Format, nearest};
+use shoal_spec::read::Variables;
+
+use super::report::Report;
+use super::sources;
+
+/// The values for `${var.NAME}`.
+#[derive(Args, Clone, Debug, Default)]
+pub struct VariableFlags {
+    /// Set the variable that files refer to as ${var.NAME}. Can be repeated, and overrides --var-file.
+    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = assignment)]
+    pub values: Vec<(String, String)>,
+    /// Read variables from a TOML, YAML or JSON file. Can be repeated; later files override earlier ones.
+    #[arg(long = "var-file", value_name = "FILE")]
+    pub variable_files: Vec<PathBuf>,
+}
+
+fn assignment(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
+    let (name, value) = pair.ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+impl VariableFlags {
+    pub(super) fn read(&self, report: &mut Report) -> Variables {
+        let mut variables = Variables::default();
+        for path in &self.variable_files {
+            let Some((file, text)) = sources::read(path, report) else {
+                continue;
+            };
+            let format = Format::of_path(path).unwrap_or_else(|| Format::of_text(&text));
+            let documents = format.parse(&text);
+            let documents = documents.map_err(|it| report.errors.push(format!("{file}:{it}")));
+            for document in documents.unwrap_or_default() {
+                let table = document.get("variables").unwrap_or(&document);
+                if table.members().is_none() {
+                    let (at, found) = (table.position, table.describe());
+                    let error = format!("{file}:{at}: expected names with values, found {found}");
+                    report.errors.push(error);
+                }
+                for (name, node) in table.members().into_iter().flatten() {
+                    if node.content != Content::Null && !node.is_blank() {
+                        variables.set(name, node.content.clone());
+                    }
+                }
+            }
+        }
+        for (name, value) in &self.values {
+            variables.set(name, Content::String(value.clone()));
+        }
+        variables
+    }
+
+    /// Refuses a `--var` that no file knows: a typo would otherwise deploy the default. Several projects can share a
+    /// `--var-file`, so its unused names are accepted unless they resemble a variable that it does not set.
+    pub(super) fn check_used(&self, variables: &Variables, report: &mut Report) {
+        let (known, unset) = (variables.known(), variables.unset());
+        for name in variables.unused() {
+            let hint = |names| nearest(name, names).map(|it| format!("; did you mean `{it}`?"));
+            let problem = format!("no file declares or uses the variable `{name}`");
+            if self.values.iter().any(|(own, _)| own == name) {
+                let hint = hint(&known).unwrap_or_default();
+                report.errors.push(format!("--var: {problem}{hint}"));
+            } else if let Some(hint) = hint(&unset) {
+                report.warnings.push(format!("--var-file: {problem}{hint}"));
+            }
+        }
+    }
+}
