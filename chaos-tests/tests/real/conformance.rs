@@ -1,4 +1,4 @@
-//! docs/conformance.md names tests that exist. Whether they show what a row says is for its readers.
+//! docs/internals/conformance.md names tests that exist. Whether they show what a row says is for its readers.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,7 +38,8 @@ fn every_scenario_has_a_test_or_says_why_not() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("the crate has a folder above");
-    let page = fs::read_to_string(root.join("docs/conformance.md")).expect("the page is there");
+    let page =
+        fs::read_to_string(root.join("docs/internals/conformance.md")).expect("the page is there");
     let rows = page
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
