@@ -1,4 +1,4 @@
-//! Source: docs/how-to/jobs.md: a run that was seen to start is started again only if its job's delivery is
+//! Source: docs/reference/scheduling.md: a run that was seen to start is started again only if its job's delivery is
 //! `at-least-once`.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Source: docs/how-to/jobs.md: a new job runs at most once for the times before its creation, and an edit runs no
+//! Source: docs/reference/scheduling.md: a new job runs at most once for the times before its creation, and an edit runs no
 //! past time.
 
 use std::collections::BTreeMap;

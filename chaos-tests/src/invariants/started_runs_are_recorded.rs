@@ -1,4 +1,4 @@
-//! Source: docs/how-to/jobs.md: the history shows every run that started, as soon as its agent has reported that.
+//! Source: docs/reference/scheduling.md: the history shows every run that started, as soon as its agent has reported that.
 
 use std::collections::BTreeMap;
 

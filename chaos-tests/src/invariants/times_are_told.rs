@@ -1,4 +1,4 @@
-//! Source: docs/how-to/jobs.md: what became of each time of a job is in the history, with the reason. An agent that was in
+//! Source: docs/reference/scheduling.md: what became of each time of a job is in the history, with the reason. An agent that was in
 //! order began what was due, or a run before it had not ended.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Source: docs/how-to/jobs.md: each time of a job is taken once. Where agents take the times by themselves, that holds
+//! Source: docs/reference/scheduling.md: each time of a job is taken once. Where agents take the times by themselves, that holds
 //! for each agent, through its crashes and whatever is done to its clock.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Source: Marathon's upgrade strategy, as docs/how-to/services.md has it: while the instances of a service are replaced, at
+//! Source: Marathon's upgrade strategy, as docs/how-to/updates.md has it: while the instances of a service are replaced, at
 //! least so many serve and at most so many are there. And who needs another service is deployed after that one.
 //!
 //! Each ledger is held against the one before it. Where a service was changed in between, both bounds may be others, and

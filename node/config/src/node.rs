@@ -359,7 +359,7 @@ pub fn read_credentials(settings: &Settings) -> Result<Option<Arc<Credentials>>,
 pub fn read_channels(file: Option<key::NotifyFile>) -> Result<Channels, Failure> {
     let channels = file.map(|file| Channels::read(&file.0)).transpose();
     channels.map(Option::unwrap_or_default).map_err(|why| {
-        let hint = "docs/how-to/jobs.md has a working example";
+        let hint = "docs/how-to/notifications.md has a working example";
         Failure::new(Exit::Usage, format!("notify: {why}"), hint)
     })
 }
