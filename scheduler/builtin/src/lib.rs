@@ -18,4 +18,4 @@ pub use jobs::{Jobs, JobsCommand};
 pub use plan::{Placement, Plan, plan};
 pub use runs::{RunRow, Runs, RunsCommand, SlotRow};
 pub use services::{Services, ServicesCommand};
-pub use spread::agent_filter;
+pub use spread::{Spread, agent_filter};

@@ -7,7 +7,8 @@ use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::{AgentInfo, Amount, AttributeValue};
 
 /// Constraints, with the values that the tasks they are of have already.
-pub(crate) struct Spread<'a> {
+#[derive(Debug)]
+pub struct Spread<'a> {
     rules: Vec<(&'a Constraint, Option<Pattern>, BTreeMap<String, u32>)>,
     /// Agents that are known to be in another region are not allowed.
     only_region: Option<&'a str>,
@@ -15,7 +16,7 @@ pub(crate) struct Spread<'a> {
 
 impl<'a> Spread<'a> {
     /// For tasks of which some are on these agents.
-    pub(crate) fn new<'b>(
+    pub fn new<'b>(
         constraints: &'a [Constraint],
         placed: impl IntoIterator<Item = &'b AgentInfo>,
     ) -> Spread<'a> {
@@ -44,7 +45,8 @@ impl<'a> Spread<'a> {
     }
 
     /// Restricts tasks to the masters' region, unless a constraint selects agents by location.
-    pub(crate) fn in_region(mut self, home_region: Option<&'a str>) -> Spread<'a> {
+    #[must_use]
+    pub fn in_region(mut self, home_region: Option<&'a str>) -> Spread<'a> {
         let mut rules = self.rules.iter();
         let selects = rules.any(|(constraint, ..)| selects_location(constraint));
         self.only_region = home_region.filter(|_| !selects);
@@ -52,7 +54,7 @@ impl<'a> Spread<'a> {
     }
 
     /// One more is there.
-    pub(crate) fn add(&mut self, agent: &AgentInfo) {
+    pub fn add(&mut self, agent: &AgentInfo) {
         self.count(agent, |_| Some(1));
     }
 
@@ -86,7 +88,7 @@ impl<'a> Spread<'a> {
     }
 
     /// Whether the next may be there.
-    pub(crate) fn allows(&self, agent: &AgentInfo) -> bool {
+    pub fn allows(&self, agent: &AgentInfo) -> bool {
         self.satisfies(agent, |_| true)
     }
 
@@ -95,16 +97,25 @@ impl<'a> Spread<'a> {
         self.satisfies(agent, |rule| !is_group_by(rule))
     }
 
-    fn satisfies(&self, agent: &AgentInfo, applies: impl Fn(&Rule) -> bool) -> bool {
+    /// Whether the agent is excluded because it is outside the masters' region.
+    pub fn is_remote(&self, agent: &AgentInfo) -> bool {
         let regions = self.only_region.zip(agent.domain());
-        if regions.is_some_and(|(home, domain)| *home != *domain.region) {
-            return false;
-        }
-        let mut rules = self
-            .rules
-            .iter()
-            .filter(|(constraint, ..)| applies(&constraint.rule));
-        rules.all(|(constraint, pattern, counts)| {
+        regions.is_some_and(|(home, domain)| *home != *domain.region)
+    }
+
+    /// The positions of the constraints that one more task on the agent would violate.
+    pub fn violations(&self, agent: &AgentInfo) -> Vec<usize> {
+        let all = 0..self.rules.len();
+        all.filter(|at| !self.holds(*at, agent)).collect()
+    }
+
+    fn satisfies(&self, agent: &AgentInfo, applies: impl Fn(&Rule) -> bool) -> bool {
+        let holds = |at: usize| !applies(&self.rules[at].0.rule) || self.holds(at, agent);
+        !self.is_remote(agent) && (0..self.rules.len()).all(holds)
+    }
+
+    fn holds(&self, at: usize, agent: &AgentInfo) -> bool {
+        let (constraint, pattern, counts) = &self.rules[at];
             let Some(value) = value_of(&constraint.field, agent) else {
                 return matches!(constraint.rule, Rule::Unlike(_));
             };
@@ -127,7 +138,6 @@ impl<'a> Spread<'a> {
                 Rule::MaxPer(most) => count < *most,
                 Rule::Is(wanted) => is_same(&value, wanted),
             }
-        })
     }
 }
 

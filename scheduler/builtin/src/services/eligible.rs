@@ -122,6 +122,10 @@ impl<'a> Eligibility<'a> {
         }
     }
 
+    pub(super) fn into_spread(self) -> Spread<'a> {
+        self.spread
+    }
+
     pub(super) fn affinity(&self, instance: InstanceId) -> Option<Affinity> {
         self.affinities.get(&instance).copied()
     }

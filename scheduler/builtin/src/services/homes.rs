@@ -251,6 +251,18 @@ pub(super) fn waiting_homes(
     services.vacant(row.number).filter(is_there).collect()
 }
 
+/// The agents of the vacant homes that a pending instance may return to.
+pub(super) fn pending_agents(
+    services: &Services,
+    row: &ServiceRow,
+    instance: InstanceId,
+    fleet: &dyn Fleet,
+) -> Vec<AgentId> {
+    let (homes, index) = (waiting_homes(services, row, fleet), services.index_of(instance));
+    let own = homes.into_iter().filter(|(home, _)| services.index_of_home(*home) == index);
+    own.map(|(_, agent)| agent).collect()
+}
+
 /// Which of these homes are offered, each with the offer: no two have the same volume.
 fn offered(
     homes: &[(InstanceId, AgentId)],

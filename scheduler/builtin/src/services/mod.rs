@@ -14,6 +14,7 @@ mod context;
 mod disks;
 mod eligible;
 mod events;
+pub mod feasibility;
 mod forecast;
 mod groups;
 mod health;

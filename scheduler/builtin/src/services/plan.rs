@@ -564,9 +564,7 @@ pub fn obstacles<'a>(
         number: 0,
     };
     let next = pending.map_or(any, |(id, _)| id);
-    let homes = homes::waiting_homes(services, row, now.fleet).into_iter();
-    let homes = homes.filter(|(home, _)| services.index_of_home(*home) == services.index_of(next));
-    let homes: Vec<AgentId> = homes.map(|(_, agent)| agent).collect();
+    let homes = homes::pending_agents(services, row, next, now.fleet);
     let looked = free.into_iter().map(|(agent, free)| {
         if !homes.is_empty() {
             return (!homes.contains(&agent)).then_some(Obstacle::Scarce("volumes"));

@@ -41,7 +41,7 @@ pub(super) fn amount(free: &Resources, name: &str, spec: &ServiceSpec) -> Amount
 }
 
 /// Whether instances may take a resource.
-fn is_open(resource: &Resource, holding: &Holding) -> bool {
+pub(super) fn is_open(resource: &Resource, holding: &Holding) -> bool {
     let Some(terms) = &resource.terms else {
         return holding.accepts != Accepts::Reserved;
     };
