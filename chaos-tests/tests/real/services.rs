@@ -364,9 +364,9 @@ fn who_goes_first_has_a_place(cluster: &Cluster) {
     apply("batch", 0, 2);
     apply("urgent", 10, 1);
     let why = cluster.run(&["why", "/batch"]);
-    let told = "1 of its instances ended to make room for /urgent";
+    let told = "1 instance was preempted by /urgent";
     assert!(
-        why.contains("1 of 2 instances serve") && why.contains(told),
+        why.contains("1 of 2 instances are healthy") && why.contains(told),
         "{why}"
     );
 }

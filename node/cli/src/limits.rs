@@ -48,3 +48,6 @@ pub const ROTATION_POLL: Duration = Duration::from_millis(250);
 
 /// `shoal token list` warns if every admin token expires within this time.
 pub const ADMIN_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);
+
+/// Problems, services and jobs that `shoal status` prints, of each. The others are counted.
+pub const STATUS_ROWS: usize = 20;

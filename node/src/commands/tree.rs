@@ -206,6 +206,8 @@ pub enum Command {
     Explain(ExplainFlags),
     /// Explain why a service, job, task or framework is waiting.
     Why(WhyFlags),
+    /// Show the cluster's problems, or the health of one service or job.
+    Status(shoal_cli::status::StatusFlags),
     /// List roles with their weights, quotas and allocations.
     Roles,
     /// List or set the weights of roles.

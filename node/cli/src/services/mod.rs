@@ -5,6 +5,7 @@ mod crash_loop;
 pub mod dependencies;
 pub mod deployments;
 pub mod diff;
+mod fit;
 mod history;
 mod native;
 mod plan;

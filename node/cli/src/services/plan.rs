@@ -1,4 +1,4 @@
-//! `shoal plan`: what `shoal apply` would change.
+//! `shoal plan`: what `shoal apply` would change, and what would not fit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use shoal_api::ServiceId;
 use shoal_api::service::ServiceKind;
 use shoal_client::client::{Client, of_marathon};
+use shoal_client::placement::PlanRequest;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{
@@ -17,19 +18,27 @@ use shoal_marathon::{
 use super::dependencies::Outlook;
 use super::pods::{self, is_pod};
 use super::stored::{current, found};
-use super::{FileFlags, is_group, path_of};
+use super::{FileFlags, fit, is_group, path_of};
 use crate::definitions::{Definition, Kind};
 use crate::jobs;
-use crate::output::{Column, OutputForm, print_list, print_text, text_at};
+use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
     let definitions = flags.load()?;
     check_together(client, &definitions)?;
     let (mut rows, mut jobs) = (Vec::new(), Vec::new());
+    let mut request = PlanRequest::default();
     for definition in &definitions {
         match definition.kind {
-            Kind::Job => jobs.push(jobs::planned(client, &definition.document)?),
-            Kind::App | Kind::Pod | Kind::Group => gather(client, definition, &mut rows)?,
+            Kind::Job => {
+                jobs.push(jobs::planned(client, &definition.document)?);
+                request
+                    .jobs
+                    .extend(definition.document.as_object().cloned());
+            }
+            Kind::App | Kind::Pod | Kind::Group => {
+                gather(client, definition, &mut rows, &mut request)?;
+            }
         }
         let list = match definition.kind == Kind::Job {
             true => &mut jobs,
@@ -39,12 +48,7 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
             super::diff::restate(client, definition, row)?;
         }
     }
-    if form == OutputForm::Table {
-        print_text(&jobs.iter().map(jobs::tell).collect::<String>())?;
-        if rows.is_empty() {
-            return Ok(());
-        }
-    }
+    let forecast = fit::forecast(client, &request)?;
     let columns = [
         Column {
             heading: "SERVICE",
@@ -59,8 +63,27 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
             cell: |row| text_at(row, "/instances"),
         },
     ];
-    let document = json!({ "plan": rows, "jobs": jobs });
-    print_list(form, &document, "plan", &columns)
+    match form {
+        OutputForm::Json => {
+            print_json(&json!({ "plan": rows, "jobs": jobs, "placement": forecast }))?;
+        }
+        OutputForm::Table => {
+            let mut text: String = jobs.iter().map(jobs::tell).collect();
+            if !rows.is_empty() {
+                text += &table(&rows, &columns);
+            }
+            text.extend(forecast.as_ref().map(fit::describe));
+            print_text(&text)?;
+        }
+    }
+    match forecast {
+        Some(forecast) if flags.strict => fit::require_fit(&forecast),
+        Some(_) => Ok(()),
+        None => {
+            say("shoal: placement was not checked, because the master is too old");
+            Ok(())
+        }
+    }
 }
 
 /// Checks that every parent job exists or is among the definitions, and that the dependencies of services have no cycle.
@@ -92,20 +115,27 @@ pub(super) fn check_together(client: &Client, definitions: &[Definition]) -> Res
     Ok(())
 }
 
-/// Adds the rows of an app, a pod or a group.
-fn gather(client: &Client, definition: &Definition, rows: &mut Vec<Value>) -> Result<(), Failure> {
+/// Adds an app, a pod or a group to the rows and to the request for a trial placement.
+fn gather(
+    client: &Client,
+    definition: &Definition,
+    rows: &mut Vec<Value>,
+    request: &mut PlanRequest,
+) -> Result<(), Failure> {
     for (app, now) in apps_of(client, definition)? {
         let kept = match now {
             Some(_) => Kept::of(client, app.id.as_str())?,
             None => Kept::default(),
         };
         rows.push(planned(&app, now.as_ref(), kept));
+        request.services.push(fit::planned(&app));
     }
     for app in removed_by(client, &definition.document)? {
         let kept = Kept::of(client, &text_at(&app, "/id"))?;
         let instances = format!("{} ended", kept.instances);
         let row = json!({ "service": app["id"], "changes": "removed", "instances": instances });
         rows.push(row);
+        request.removed.push(text_at(&app, "/id"));
     }
     if definition.kind == Kind::Group {
         let now = found(client.get(&format!("/v2/groups/{}", path_of(&definition.name))))?;

@@ -112,6 +112,7 @@ fn of_master(ours: &Ours) -> Wanted {
             Deployments::Rollouts | Deployments::History(_) | Deployments::Definition(_),
         )
         | Ours::Why(_)
+        | Ours::Status(_)
         | Ours::Upgrade
         | Ours::Quorum => read(),
         Ours::TaskLogs(_) | Ours::TaskFiles(_) | Ours::TaskFile(_) => some(List::AccessSandboxes),

@@ -58,7 +58,10 @@ fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool
             )
     );
     let is_write = || method != Method::GET && endpoint.methods().contains(&method.as_str());
+    // A plan is sent by POST and changes nothing.
+    let is_query = matches!(endpoint, Endpoint::Ours(Ours::Status(_)));
     !has_calls
+        && !is_query
         && (is_sensitive || is_write() || (*endpoint == Endpoint::Logging && query.is_some()))
 }
 

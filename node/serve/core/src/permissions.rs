@@ -158,6 +158,7 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::JobRuns(_)
         | Ours::Run(_)
         | Ours::Why(_)
+        | Ours::Status(_)
         | Ours::Trash(TrashRoute::List | TrashRoute::Preview)
         | Ours::Deployments(
             Deployments::List

@@ -9,4 +9,5 @@ pub mod keyring;
 pub mod limits;
 pub mod members;
 pub mod routes;
+mod placement;
 pub mod v1;

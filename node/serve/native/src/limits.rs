@@ -79,6 +79,21 @@ pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 /// Addresses that `/shoal/v1/published` lists for one port. More: counted and not listed.
 pub const PUBLISHED_ADDRESSES: usize = 100;
 
+/// Agents that one reason or problem names. The others are only counted.
+pub const NAMED_AGENTS: usize = 5;
+/// Attempts to put an instance on an agent in one `shoal plan`. More: the plan is marked as incomplete.
+pub const PLAN_ATTEMPTS: usize = 1_000_000;
+/// Pending services and jobs whose placement the cluster's status analyses. The others are listed without a reason.
+pub const STATUS_ANALYSES: usize = 100;
+/// Instances in the status of a service, the unhealthy ones first. The others are only counted.
+pub const STATUS_INSTANCES: usize = 50;
+/// Failures of a service, and ended runs of a job, in its status.
+pub const STATUS_HISTORY: usize = 5;
+/// How long a deployment may go without enough healthy instances before the status calls that a problem.
+pub const STATUS_SLOW_ROLLOUT: Duration = Duration::from_secs(300);
+/// How long the status reports a failed deployment as a problem.
+pub const STATUS_FAILED_ROLLOUT: Duration = Duration::from_secs(86_400);
+
 /// API tokens that have not expired. Every node stores their hashes. More: 409.
 pub const API_TOKENS: usize = 1000;
 /// Bytes in the name of an API token. More: 400.

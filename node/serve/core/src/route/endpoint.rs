@@ -7,6 +7,7 @@ use shoal_mesos::operator::form::Form;
 use super::chronos::Chronos;
 use super::marathon::Marathon;
 use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
+use super::orders::StatusRoute;
 use super::security::SecurityRoute;
 
 /// Which listener a request came in by.
@@ -256,6 +257,8 @@ pub enum Ours {
     Why(String),
     /// Services and jobs in the native format: all of them, or those of one name.
     Specs(Option<String>),
+    /// Health and placement of services and jobs.
+    Status(StatusRoute),
     /// The trash of volumes.
     Trash(TrashRoute),
     /// The quorum.
@@ -322,6 +325,7 @@ impl Endpoint {
         "roles",
         "deployments",
         "why",
+        "status",
         "trash",
         "quorum",
         "backup",
@@ -452,6 +456,7 @@ impl Ours {
             Ours::Roles | Ours::RoleWeight(_) | Ours::RoleQuota(_) => "roles",
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
+            Ours::Status(_) => "status",
             Ours::Trash(_) => "trash",
             Ours::Security(route) => route.label(),
             Ours::Specs(_) => "specs",
@@ -467,6 +472,7 @@ impl Ours {
     pub fn changes(&self) -> bool {
         match self {
             Ours::Deployments(which) => matches!(which, Deployments::Steer(..)),
+            Ours::Status(route) => *route == StatusRoute::Plan,
             Ours::Security(route) => route.changes(),
             Ours::Trash(route) => matches!(route, TrashRoute::Restore(_) | TrashRoute::Purge(_)),
             Ours::Runs

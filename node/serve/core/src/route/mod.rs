@@ -17,7 +17,7 @@ use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
 
 pub use endpoint::{Door, Endpoint, Files, KeyringRoute, Listing, Maintenance, Ours, Own, Page};
-pub use orders::{AgentVerb, Deployments, MachineVerb};
+pub use orders::{AgentVerb, Deployments, MachineVerb, StatusRoute};
 use shoal_http::query::decode;
 
 /// Mesos' routes of a master, without the process' name.
@@ -301,6 +301,9 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     }),
     ("scaling", |_| deploy(Deployments::Scaling)),
     ("why/{name}", |name| Endpoint::Ours(Ours::Why(name))),
+    ("status", |_| Endpoint::Ours(Ours::Status(StatusRoute::Cluster))),
+    ("status/{name}", |name| Endpoint::Ours(Ours::Status(StatusRoute::One(name)))),
+    ("plan", |_| Endpoint::Ours(Ours::Status(StatusRoute::Plan))),
     ("trash", |_| trash(TrashRoute::List)),
     ("trash/preview", |_| trash(TrashRoute::Preview)),
     ("trash/{entry}/archive", |id| trash(TrashRoute::Archive(id))),

@@ -90,6 +90,17 @@ impl Members {
     }
 }
 
+/// A request for a diagnosis. None of these changes anything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StatusRoute {
+    /// The cluster's problems, services and jobs.
+    Cluster,
+    /// The service or job with this name.
+    One(String),
+    /// Try the placement of the definitions in the body.
+    Plan,
+}
+
 /// A request about the trash of volumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrashRoute {

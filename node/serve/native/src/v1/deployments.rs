@@ -189,7 +189,7 @@ fn agents(state: &State, id: &ServiceId) -> Value {
     document
 }
 
-fn is_seen(seen: &Seen<'_>, row: &DeploymentRow) -> bool {
+pub(super) fn is_seen(seen: &Seen<'_>, row: &DeploymentRow) -> bool {
     let mut actions = row.steps.iter().flatten();
     actions.all(|action| seen.service(&action.service)) && seen.covers(row)
 }

@@ -20,6 +20,7 @@ mod runs;
 mod scaling;
 mod security;
 mod specs;
+mod status;
 mod targets;
 mod task_ports;
 mod tasks;
@@ -164,6 +165,7 @@ impl Call<'_> {
             Ours::Deployments(Deployments::Definition(service)) => self.definition(&service).await,
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
+            Ours::Status(route) => self.status(route).await,
             Ours::Trash(route) => self.trash(route).await,
             Ours::Security(route) => self.security(route).await,
             Ours::Quorum => self.quorum().await,

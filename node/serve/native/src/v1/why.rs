@@ -1,5 +1,4 @@
-//! Why a framework gets no offers, or why a run's task waits: what the leader's allocator says, with what
-//! the ledger knows beside it.
+//! `/shoal/v1/why`: why a service, a job or a run's task is pending, or why a framework gets no offers.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -9,7 +8,9 @@ use shoal_master::{Answer, Request, State, runs_framework};
 use shoal_offers::allocator::{Explanation, Reasons, RoleExplanation};
 use shoal_serve_core::visibility::Seen;
 
+use super::drains::to_json;
 use super::names::framework_named;
+use super::status::Inspector;
 use super::tasks::slot_named;
 use super::{Call, Outcome, allowed, listing, refusal, unexpected};
 
@@ -19,14 +20,20 @@ impl Call<'_> {
         let state = &view.state;
         let sight = self.sight();
         let seen = Seen::new(state, &sight);
-        if let Some(document) = self.why_service(&view, &seen, name) {
+        let inspector = Inspector::new(&view, &sight);
+        if let Some(mut document) = self.why_service(&view, &seen, name) {
+            document["placement"] = to_json(&inspector.placement_of_service(name));
             return Ok(listing(&view, &document));
         }
-        let task = waiting(state, &seen, name);
+        let task = waiting(state, &seen, &inspector, name);
         let framework = match &task {
-            Some(_) => runs_framework(),
-            None => framework_named(state, &sight, name)
-                .map_err(|refusal| placed(state, &seen, name, refusal))?,
+            Some(_) => Ok(runs_framework()),
+            None => framework_named(state, &sight, name),
+        };
+        let framework = match (framework, inspector.job(name, &mut Vec::new())) {
+            (Ok(framework), _) => framework,
+            (Err(_), Some(job)) => return Ok(listing(&view, &to_json(&job))),
+            (Err(refusal), None) => return Err(placed(state, &seen, name, refusal)),
         };
         let action = "explain a framework";
         allowed(self.caller.check_prefix(action, |_| task.is_some()))?;
@@ -64,7 +71,7 @@ fn placed(state: &State, seen: &Seen<'_>, name: &str, otherwise: Box<Reply>) -> 
             StatusCode::NOT_FOUND,
             format!("service '{name}' does not exist"),
             "",
-            "`shoal services` lists them",
+            "`shoal status` lists the services and jobs",
         ));
     }
     if !is_known {
@@ -72,14 +79,14 @@ fn placed(state: &State, seen: &Seen<'_>, name: &str, otherwise: Box<Reply>) -> 
     }
     Box::new(reply::problem(
         StatusCode::CONFLICT,
-        format!("task '{name}' does not wait: it was placed, or has ended"),
+        format!("task '{name}' is not pending: it was placed, or has ended"),
         "",
-        format!("`shoal explain {name}` tells its life"),
+        format!("`shoal explain {name}` shows its history"),
     ))
 }
 
 /// A run's task of that name that waits, and which agents could hold it.
-fn waiting(state: &State, seen: &Seen<'_>, name: &str) -> Option<Value> {
+fn waiting(state: &State, seen: &Seen<'_>, inspector: &Inspector<'_>, name: &str) -> Option<Value> {
     let task = TaskId::new(name).ok()?;
     let slot = slot_named(state, &task)?;
     let row = state.runs.slot(slot)?;
@@ -96,6 +103,7 @@ fn waiting(state: &State, seen: &Seen<'_>, name: &str) -> Option<Value> {
         "agents": connected().count(),
         "large_enough": large.count(),
         "free_enough": free.count(),
+        "placement": inspector.placement_of_run(wanted),
     }))
 }
 

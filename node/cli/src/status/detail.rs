@@ -1,0 +1,162 @@
+//! The page of `shoal status NAME`.
+
+use shoal_client::placement::Placement;
+use shoal_client::published::Published;
+use shoal_client::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStatus};
+
+use super::text::{Page, rollout, span};
+use crate::output::printable;
+use crate::placement;
+
+pub(super) fn write(page: &mut Page, detail: &Detail, published: &Published) {
+    page.problems(&detail.problems);
+    if let Some(status) = &detail.service {
+        service(page, status, published);
+    }
+    if let Some(status) = &detail.job {
+        job(page, status);
+    }
+}
+
+fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
+    let summary = &status.summary;
+    page.paragraph();
+    page.field("Service", &summary.service);
+    let mut state = format!(
+        "{}, {}/{} instances healthy",
+        summary.state, summary.healthy, summary.wanted
+    );
+    if summary.pending > 0 {
+        state += &format!(", {} pending", summary.pending);
+    }
+    page.field("State", &state);
+    for port in &published.ports {
+        let mut addresses = match port.addresses.is_empty() {
+            true => format!("no agent listens on port {}", port.port),
+            false => port.addresses.join(" "),
+        };
+        if let more @ 1.. = (port.agents as usize).saturating_sub(port.addresses.len()) {
+            addresses += &format!(" and {more} more");
+        }
+        page.field("Address", &format!("{addresses} ({})", port.name));
+    }
+    let number = summary
+        .version
+        .map(|number| format!("{number}, "))
+        .unwrap_or_default();
+    page.field(
+        "Version",
+        &format!("{number}applied {}", page.moment(status.changed)),
+    );
+    if let Some(latest) = &summary.rollout {
+        page.field("Rollout", &rollout(latest, summary.wanted));
+    }
+    if let Some(seconds) = status.backoff_seconds {
+        page.field(
+            "Backoff",
+            &format!("the next instance starts in {}", span(seconds.ceil())),
+        );
+    }
+    let rows: Vec<_> = status
+        .instances
+        .iter()
+        .map(|one| instance_row(page, one))
+        .collect();
+    page.table(
+        ["INDEX", "STATE", "AGENT", "ADDRESS", "UPTIME", "NOTE"],
+        rows.into_iter(),
+    );
+    if status.unlisted > 0 {
+        let id = printable(&summary.service);
+        page.push(&format!(
+            "and {} more; `shoal ps {id}` lists all\n",
+            status.unlisted
+        ));
+    }
+    blocked(page, status.placement.as_ref());
+    let failures = status.failures.iter();
+    let rows: Vec<_> = failures
+        .map(|one| {
+            [
+                page.relative(one.time),
+                one.state.clone(),
+                one.message.clone(),
+            ]
+        })
+        .collect();
+    page.table(["FAILED", "STATE", "MESSAGE"], rows.into_iter());
+}
+
+fn instance_row(page: &Page, instance: &InstanceStatus) -> [String; 6] {
+    let notes = instance.outdated.then_some("old version").into_iter();
+    let notes: Vec<&str> = notes.chain(instance.check_failure.as_deref()).collect();
+    [
+        instance
+            .index
+            .map(|index| index.to_string())
+            .unwrap_or_default(),
+        instance.state.clone(),
+        instance.agent.clone(),
+        instance.addresses.join(" "),
+        instance
+            .started
+            .map(|time| span(page.now - time))
+            .unwrap_or_default(),
+        notes.join("; "),
+    ]
+}
+
+fn blocked(page: &mut Page, placement: Option<&Placement>) {
+    if let Some(found) = placement.filter(|found| found.feasible == 0) {
+        page.paragraph();
+        page.push(&placement::describe(found));
+    }
+}
+
+/// Writes the state, the schedule and the runs of a job.
+pub fn job(page: &mut Page, status: &JobStatus) {
+    page.paragraph();
+    page.field("Job", &status.summary.job);
+    page.field("State", &status.summary.state);
+    match (&status.schedule, &status.timezone) {
+        (Some(schedule), Some(zone)) if !zone.is_empty() => {
+            page.field("Schedule", &format!("{schedule} ({zone})"))
+        }
+        (Some(schedule), _) => page.field("Schedule", schedule),
+        (None, _) if status.depends_on.is_empty() => {
+            page.field("Schedule", "none; start it with `shoal job run`")
+        }
+        (None, _) => page.field("After", &status.depends_on.join(", ")),
+    }
+    if let Some(next) = status.summary.next {
+        page.field("Next run", &page.moment(next));
+    }
+    let last = status.summary.last.as_ref();
+    let last = last.map(|run| {
+        format!(
+            "{}, {}",
+            run.state,
+            page.moment(run.ended.unwrap_or(run.due))
+        )
+    });
+    page.field("Last run", last.as_deref().unwrap_or("never"));
+    let rows: Vec<_> = status.runs.iter().map(|run| run_row(page, run)).collect();
+    page.table(
+        ["DUE", "STATE", "HOST", "DURATION", "MESSAGE"],
+        rows.into_iter(),
+    );
+    blocked(page, status.placement.as_ref());
+}
+
+fn run_row(page: &Page, run: &RunStatus) -> [String; 5] {
+    let duration = run
+        .started
+        .map(|started| span(run.ended.unwrap_or(page.now) - started));
+    [
+        page.relative(run.due),
+        run.state.clone(),
+        run.host.clone().unwrap_or_default(),
+        duration.unwrap_or_default(),
+        run.message.clone(),
+    ]
+}

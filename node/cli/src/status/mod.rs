@@ -1,0 +1,153 @@
+//! `shoal status`: the cluster's problems, or one service or job.
+
+mod detail;
+mod overview;
+mod text;
+
+use clap::Args;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_client::published::{self, Published, PublishedPort};
+use shoal_client::status::{Detail, Overview, PATH, Problem, Severity};
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+
+use crate::names::{self, Kind};
+use crate::output::{OutputForm, print_json, print_text};
+use crate::style::Style;
+pub use detail::job;
+pub use text::Page;
+
+/// `shoal status`.
+#[derive(Args, Clone, Debug)]
+pub struct StatusFlags {
+    /// A service or a job [default: the whole cluster].
+    pub name: Option<String>,
+}
+
+/// The JSON output: the master's document, and the published ports of its services.
+#[derive(Serialize)]
+struct Output<'a, T> {
+    #[serde(flatten)]
+    status: &'a T,
+    published: &'a [PublishedPort],
+}
+
+/// `shoal status`. Problems do not change the exit code.
+///
+/// # Errors
+/// The name is unknown, the master is too old, or a request fails.
+pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<(), Failure> {
+    let mut page = Page::new(Style::stdout());
+    let Some(name) = &flags.name else {
+        let mut overview: Overview = parse(client.get(PATH).map_err(too_old)?)?;
+        let published = published(client, None, &mut overview.problems)?;
+        overview::write(&mut page, &overview, &published);
+        return print(form, &overview, &published, page);
+    };
+    let mut detail: Detail = parse(find(client, name)?)?;
+    let id = detail
+        .service
+        .as_ref()
+        .map_or("", |service| &service.summary.service);
+    let published = published(client, Some(id), &mut detail.problems)?;
+    detail::write(&mut page, &detail, &published);
+    print(form, &detail, &published, page)
+}
+
+fn print(
+    form: OutputForm,
+    status: &impl Serialize,
+    published: &Published,
+    page: Page,
+) -> Result<(), Failure> {
+    let published = &published.ports;
+    match form {
+        OutputForm::Json => print_json(
+            &serde_json::to_value(Output { status, published }).expect("it is plain data"),
+        ),
+        OutputForm::Table => print_text(&page.finish()),
+    }
+}
+
+/// The status of a name. The resolver handles `NAME:INDEX`, and suggests a name for an unknown one.
+fn find(client: &Client, name: &str) -> Result<Value, Failure> {
+    let get = |name: &str| client.get(&format!("{PATH}/{}", encode(name)));
+    match get(name) {
+        Err(failure) if failure.exit == Exit::NotFound => {
+            let resolved = names::resolve(client, name)?.ok_or_else(|| too_old(failure))?;
+            match resolved.kind {
+                Kind::Service | Kind::Job => get(&resolved.name),
+                Kind::Task => {
+                    let error = format!("{} is a task, not a service or a job", resolved.name);
+                    let hint = format!("`shoal explain {}` shows its history", resolved.name);
+                    Err(Failure::new(Exit::NotFound, error, hint))
+                }
+            }
+        }
+        found => found,
+    }
+}
+
+fn too_old(failure: Failure) -> Failure {
+    if failure.exit != Exit::NotFound {
+        return failure;
+    }
+    let hint =
+        "upgrade the masters; until then use `shoal services`, `shoal jobs` and `shoal agents`";
+    Failure::new(
+        Exit::Failed,
+        "this master is too old for `shoal status`",
+        hint,
+    )
+}
+
+fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    serde_json::from_value(document).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot parse the master's response: {error}"),
+            "",
+        )
+    })
+}
+
+/// The published ports of all services or of one. Adds a problem for each port that an agent cannot listen on.
+fn published(
+    client: &Client,
+    only: Option<&str>,
+    problems: &mut Vec<Problem>,
+) -> Result<Published, Failure> {
+    let has_leader = problems.iter().all(|problem| problem.kind != "leader");
+    let query = if has_leader { "" } else { "?stale=ok" };
+    let mut published: Published = match client.get(&format!("{}{query}", published::PATH)) {
+        Err(failure) if failure.exit == Exit::NotFound || !has_leader => Published::default(),
+        response => parse(response?)?,
+    };
+    published
+        .ports
+        .retain(|port| only.is_none_or(|id| id == port.service));
+    problems.extend(published.ports.iter().filter_map(taken));
+    problems.sort_by_key(|problem| problem.severity);
+    Ok(published)
+}
+
+fn taken(port: &PublishedPort) -> Option<Problem> {
+    let first = port.taken.first()?;
+    let others = match port.taken.len() - 1 {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let (service, number) = (&port.service, port.port);
+    Some(Problem {
+        severity: Severity::Error,
+        kind: "port".to_owned(),
+        message: format!(
+            "service {service} cannot publish port {number} on {}{others}: {}",
+            first.agent, first.error
+        ),
+        next: format!("ss -ltnp 'sport = :{number}'  # on {}", first.agent),
+    })
+}

@@ -1,0 +1,112 @@
+//! The page of `shoal status` without a name.
+
+use shoal_client::published::Published;
+use shoal_client::status::{JobSummary, Overview, ServiceSummary};
+
+use super::text::{Page, rollout};
+use crate::limits::STATUS_ROWS;
+
+pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published) {
+    let problems = &overview.problems;
+    page.problems(&problems[..problems.len().min(STATUS_ROWS)]);
+    more(page, problems.len(), "shoal status -o json");
+    if problems.is_empty() {
+        page.push("No problems.\n");
+    }
+    if let Some(nodes) = &overview.nodes {
+        page.paragraph();
+        let leader = nodes
+            .leader
+            .as_ref()
+            .map_or_else(|| "no leader".to_owned(), |name| format!("leader {name}"));
+        page.field(
+            "Masters",
+            &format!("{}/{} alive, {leader}", nodes.masters_alive, nodes.masters),
+        );
+        page.field(
+            "Agents",
+            &format!("{}/{} ready", nodes.agents_ready, nodes.agents),
+        );
+    }
+
+    let mut services: Vec<&ServiceSummary> = overview.services.iter().collect();
+    services.sort_by_key(|service| matches!(service.state.as_str(), "healthy" | "suspended"));
+    let rows = services
+        .iter()
+        .take(STATUS_ROWS)
+        .map(|service| service_row(service, published));
+    page.table(
+        [
+            "SERVICE", "STATE", "HEALTHY", "VERSION", "ROLLOUT", "ADDRESS",
+        ],
+        rows,
+    );
+    more(page, services.len(), "shoal services");
+
+    let mut jobs: Vec<&JobSummary> = overview.jobs.iter().collect();
+    jobs.sort_by_key(|job| !matches!(job.state.as_str(), "failing" | "pending"));
+    let rows: Vec<_> = jobs
+        .iter()
+        .take(STATUS_ROWS)
+        .map(|job| job_row(page, job))
+        .collect();
+    page.table(["JOB", "STATE", "LAST RUN", "NEXT RUN"], rows.into_iter());
+    more(page, jobs.len(), "shoal jobs");
+
+    if services.is_empty() && jobs.is_empty() {
+        page.paragraph();
+        page.push(
+            "No services or jobs. `shoal init` writes an example, and `shoal apply` deploys it.\n",
+        );
+    }
+}
+
+fn more(page: &mut Page, count: usize, command: &str) {
+    if count > STATUS_ROWS {
+        page.push(&format!(
+            "and {} more; `{command}` lists all\n",
+            count - STATUS_ROWS
+        ));
+    }
+}
+
+fn service_row(service: &ServiceSummary, published: &Published) -> [String; 6] {
+    let addresses = published
+        .of(&service.service)
+        .filter_map(|port| port.addresses.first());
+    let unfinished = service
+        .rollout
+        .as_ref()
+        .filter(|rollout| rollout.state != "succeeded");
+    [
+        service.service.clone(),
+        service.state.clone(),
+        format!("{}/{}", service.healthy, service.wanted),
+        service
+            .version
+            .map(|number| number.to_string())
+            .unwrap_or_default(),
+        unfinished
+            .map(|one| rollout(one, service.wanted))
+            .unwrap_or_default(),
+        addresses.map(String::as_str).collect::<Vec<_>>().join(" "),
+    ]
+}
+
+fn job_row(page: &Page, job: &JobSummary) -> [String; 4] {
+    let last = job.last.as_ref();
+    let last = last.map(|run| {
+        format!(
+            "{} {}",
+            run.state,
+            page.relative(run.ended.unwrap_or(run.due))
+        )
+    });
+    let next = job.next.map(|time| page.relative(time));
+    [
+        job.job.clone(),
+        job.state.clone(),
+        last.unwrap_or_default(),
+        next.unwrap_or_default(),
+    ]
+}

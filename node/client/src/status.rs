@@ -1,0 +1,209 @@
+//! The routes and documents of `shoal status`, shared by the server and the CLI.
+//!
+//! Times are seconds since 1970. States are strings, so that a newer master can add some.
+
+use serde::{Deserialize, Serialize};
+
+use crate::placement::Placement;
+
+/// `GET` returns an [`Overview`]. With a slash and a percent-encoded name it returns a [`Detail`]. A master of release
+/// 0.1.0 answers 404.
+pub const PATH: &str = "/shoal/v1/status";
+
+/// The state of everything that the caller can see.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Overview {
+    /// Errors first, then warnings.
+    pub problems: Vec<Problem>,
+    /// Absent for a token with a prefix.
+    pub nodes: Option<Nodes>,
+    /// Ordered by id.
+    pub services: Vec<ServiceSummary>,
+    /// Ordered by name.
+    pub jobs: Vec<JobSummary>,
+}
+
+/// The service and the job with one name. At least one of them is present.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Detail {
+    /// Their problems, and a missing leader.
+    pub problems: Vec<Problem>,
+    /// The service, if there is one.
+    pub service: Option<ServiceStatus>,
+    /// The job, if there is one.
+    pub job: Option<JobStatus>,
+}
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Something does not work.
+    Error,
+    /// Something works with less capacity or redundancy, or waits for an operator.
+    Warning,
+}
+
+/// Something that needs attention.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// How urgent it is.
+    pub severity: Severity,
+    /// `leader`, `masters`, `agents`, `service`, `rollout`, `job` or `port`.
+    pub kind: String,
+    /// What is wrong, beginning with the object.
+    pub message: String,
+    /// The command to run next.
+    pub next: String,
+}
+
+/// The masters and agents.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Nodes {
+    /// The leader's name.
+    pub leader: Option<String>,
+    /// The number of voting masters.
+    pub masters: u32,
+    /// How many of them are alive.
+    pub masters_alive: u32,
+    /// The number of agents.
+    pub agents: u32,
+    /// How many of them accept new tasks.
+    pub agents_ready: u32,
+}
+
+/// One line about a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceSummary {
+    /// The service id.
+    pub service: String,
+    /// `healthy`, `deploying`, `degraded`, `down` or `suspended`.
+    pub state: String,
+    /// The wanted number of instances.
+    pub wanted: u32,
+    /// Instances that run, are ready and pass their health checks.
+    pub healthy: u32,
+    /// Instances that have no agent yet.
+    pub pending: u32,
+    /// Its number in `shoal history`.
+    pub version: Option<u64>,
+    /// Its latest deployment, if that is still recorded.
+    pub rollout: Option<RolloutStatus>,
+}
+
+/// The latest deployment of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutStatus {
+    /// The deployment id.
+    pub deployment: String,
+    /// `running`, `paused`, `canary`, `rolling_back`, `rolled_back`, `failed` or `succeeded`.
+    pub state: String,
+    /// Why it is paused, failed or was rolled back.
+    pub reason: Option<String>,
+    /// Healthy instances of the newest definition.
+    pub updated: u32,
+    /// Instances of earlier definitions.
+    pub old: u32,
+}
+
+/// Everything about one service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ServiceStatus {
+    /// Its health and rollout.
+    #[serde(flatten)]
+    pub summary: ServiceSummary,
+    /// When its current version was written.
+    pub changed: f64,
+    /// Its placed instances by index. A large service lists a sample that favours the unhealthy ones.
+    pub instances: Vec<InstanceStatus>,
+    /// How many placed instances are not listed.
+    pub unlisted: u32,
+    /// Present if an instance is pending.
+    pub placement: Option<Placement>,
+    /// How long new instances are delayed after failures.
+    pub backoff_seconds: Option<f64>,
+    /// Its recent failures, newest first.
+    pub failures: Vec<TaskFailure>,
+}
+
+/// A placed instance.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct InstanceStatus {
+    /// The instance id.
+    pub id: String,
+    /// Its index; absent at format level 1.
+    pub index: Option<u32>,
+    /// `healthy`, `unhealthy`, `starting`, `stopping` or `unreachable`.
+    pub state: String,
+    /// The agent's name.
+    pub agent: String,
+    /// `HOST:PORT` of each of its ports.
+    pub addresses: Vec<String>,
+    /// Whether it runs an earlier definition.
+    pub outdated: bool,
+    /// When it began to run.
+    pub started: Option<f64>,
+    /// Why its health check fails.
+    pub check_failure: Option<String>,
+}
+
+/// A task that ended unexpectedly.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TaskFailure {
+    /// The task id.
+    pub task: String,
+    /// When it ended.
+    pub time: f64,
+    /// Its last state, such as `TASK_FAILED`.
+    pub state: String,
+    /// The message of that state.
+    pub message: String,
+}
+
+/// One line about a job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct JobSummary {
+    /// The job name.
+    pub job: String,
+    /// `running`, `pending`, `failing`, `disabled`, `paused`, `scheduled` or `idle`.
+    pub state: String,
+    /// The run that ended last.
+    pub last: Option<RunStatus>,
+    /// When it is due next.
+    pub next: Option<f64>,
+}
+
+/// Everything about one job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct JobStatus {
+    /// Its state.
+    #[serde(flatten)]
+    pub summary: JobSummary,
+    /// Its cron expression or ISO 8601 interval.
+    pub schedule: Option<String>,
+    /// The time zone of the schedule.
+    pub timezone: Option<String>,
+    /// The jobs after which it runs.
+    pub depends_on: Vec<String>,
+    /// Its open and recent runs, newest first.
+    pub runs: Vec<RunStatus>,
+    /// Present if a run is pending, or if no agent could ever start one.
+    pub placement: Option<Placement>,
+}
+
+/// A run of a job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunStatus {
+    /// When it was due.
+    pub due: f64,
+    /// `pending`, `queued`, `retrying` or `running`, or how it ended, such as `succeeded`.
+    pub state: String,
+    /// The host of its agent.
+    pub host: Option<String>,
+    /// When it began to run.
+    pub started: Option<f64>,
+    /// When it ended.
+    pub ended: Option<f64>,
+    /// The message of its last state.
+    pub message: String,
+}

@@ -1,0 +1,187 @@
+//! The status of jobs.
+
+use shoal_api::Timestamp;
+use shoal_api::job::{JobName, Switch, Trigger};
+use shoal_builtin::jobs::{EndedRow, JobRow, RunRow, Stage};
+use shoal_chronos::show;
+use shoal_client::placement::Placement;
+use shoal_client::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
+use shoal_serve_core::visibility::sees;
+
+use super::{Inspector, blocker, problem};
+use crate::limits::STATUS_HISTORY;
+use crate::placement::Workload;
+
+impl Inspector<'_> {
+    /// Summarizes the visible jobs, and adds their problems.
+    pub(super) fn jobs(&self, problems: &mut Vec<Problem>) -> Vec<JobSummary> {
+        let jobs = &self.view.state.jobs;
+        let visible = jobs
+            .jobs()
+            .filter(|(name, row)| sees(self.sight, name, row));
+        let summaries = visible.map(|(name, row)| self.examine_job(name, row, problems).0);
+        let summaries: Vec<JobSummary> = summaries.collect();
+        if jobs.is_paused() && !summaries.is_empty() {
+            let (message, next) = (
+                "all jobs are paused".to_owned(),
+                "shoal job resume".to_owned(),
+            );
+            problems.push(problem(Severity::Warning, "job", message, next));
+        }
+        summaries
+    }
+
+    /// Describes the job with this name, if it is visible, and adds its problems.
+    pub(in super::super) fn job(
+        &self,
+        name: &str,
+        problems: &mut Vec<Problem>,
+    ) -> Option<JobStatus> {
+        let jobs = &self.view.state.jobs;
+        let name = JobName::new(
+            name.strip_prefix("job:")
+                .unwrap_or(name)
+                .trim_start_matches('/'),
+        )
+        .ok()?;
+        let row = jobs.job(&name).filter(|row| sees(self.sight, &name, row))?;
+        let (summary, placement) = self.examine_job(&name, row, problems);
+        let hopeless = || {
+            self.placement_alone(Workload::Job(&row.spec.task))
+                .filter(|found| found.permanent)
+        };
+        let mut runs: Vec<RunStatus> = jobs
+            .ended_of(row.number)
+            .map(|(_, run)| ended(run))
+            .collect();
+        runs.drain(..runs.len().saturating_sub(STATUS_HISTORY));
+        runs.extend(
+            jobs.runs_of(row.number)
+                .take(STATUS_HISTORY)
+                .map(|(_, run)| open(run)),
+        );
+        runs.reverse();
+        let schedule = match &row.spec.trigger {
+            // A schedule without repetitions stands for a job that is started manually.
+            Trigger::Schedule(schedule) => Some(schedule).filter(|it| it.times != Some(0)),
+            Trigger::Parents(_) => None,
+        };
+        let expression = |schedule| {
+            show::stored_schedule(schedule)["expression"]
+                .as_str()
+                .map(str::to_owned)
+        };
+        Some(JobStatus {
+            summary,
+            schedule: schedule.and_then(expression),
+            timezone: schedule.map(|schedule| schedule.zone.to_string()),
+            depends_on: row.parents().iter().map(ToString::to_string).collect(),
+            runs,
+            placement: placement.or_else(hopeless),
+        })
+    }
+
+    fn examine_job(
+        &self,
+        name: &JobName,
+        row: &JobRow,
+        problems: &mut Vec<Problem>,
+    ) -> (JobSummary, Option<Placement>) {
+        let jobs = &self.view.state.jobs;
+        let stages = || jobs.runs_of(row.number).map(|(_, run)| &run.stage);
+        let is_pending = stages().any(|stage| *stage == Stage::Waiting);
+        let placement = is_pending
+            .then(|| self.placement_alone(Workload::Job(&row.spec.task)))
+            .flatten();
+        let last = jobs.ended_of(row.number).last().map(|(_, run)| ended(run));
+        let is_enabled = row.spec.switch == Switch::On;
+        let argument = shell_word(name.as_str());
+        if let Some(reason) = placement.as_ref().and_then(blocker) {
+            let message = format!("job {name} cannot be placed: {reason}");
+            problems.push(problem(
+                Severity::Error,
+                "job",
+                message,
+                format!("shoal why {argument}"),
+            ));
+        }
+        if row.errors_since > 0 {
+            let mut message = match row.errors_since {
+                1 => format!("job {name} failed"),
+                count => format!("job {name} failed {count} times in a row"),
+            };
+            if let Some(last) = last.as_ref().filter(|last| !last.message.is_empty()) {
+                message += &format!(": {}", last.message);
+            }
+            let severity = if is_enabled {
+                Severity::Error
+            } else {
+                Severity::Warning
+            };
+            problems.push(problem(
+                severity,
+                "job",
+                message,
+                format!("shoal logs {argument}"),
+            ));
+        }
+        let next = row.next.filter(|_| is_enabled && !jobs.is_paused());
+        let state = match () {
+            () if stages().any(|stage| matches!(stage, Stage::Placed { .. })) => "running",
+            () if stages().next().is_some() => "pending",
+            () if !is_enabled => "disabled",
+            () if row.errors_since > 0 => "failing",
+            () if jobs.is_paused() => "paused",
+            () if next.is_some() => "scheduled",
+            () => "idle",
+        };
+        let summary = JobSummary {
+            job: name.to_string(),
+            state: state.to_owned(),
+            last,
+            next: next.map(Timestamp::as_seconds),
+        };
+        (summary, placement)
+    }
+}
+
+/// A job name as one word of a shell command.
+fn shell_word(name: &str) -> String {
+    match name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    {
+        true => name.to_owned(),
+        false => format!("'{}'", name.replace('\'', r"'\''")),
+    }
+}
+
+fn ended(run: &EndedRow) -> RunStatus {
+    let place = run.place.as_ref();
+    RunStatus {
+        due: run.due.as_seconds(),
+        state: run.fate.as_str().to_owned(),
+        host: place.map(|place| place.host.to_string()),
+        started: place
+            .and_then(|place| place.started)
+            .map(Timestamp::as_seconds),
+        ended: Some(run.ended.as_seconds()),
+        message: run.message.to_string(),
+    }
+}
+
+fn open(run: &RunRow) -> RunStatus {
+    let (state, host, started) = match &run.stage {
+        Stage::Placed { host, started, .. } => ("running", Some(host.to_string()), *started),
+        Stage::Paused => ("retrying", None, None),
+        Stage::Behind => ("queued", None, None),
+        Stage::Waiting => ("pending", None, None),
+    };
+    RunStatus {
+        due: run.due.as_seconds(),
+        state: state.to_owned(),
+        host,
+        started: started.map(Timestamp::as_seconds),
+        ..RunStatus::default()
+    }
+}

@@ -1,0 +1,164 @@
+//! `/shoal/v1/status` and `/shoal/v1/plan`: what is wrong, and what would not fit.
+
+mod jobs;
+mod nodes;
+mod plan;
+mod services;
+
+use std::cell::Cell;
+use std::sync::OnceLock;
+
+use http::StatusCode;
+use shoal_api::Resources;
+use shoal_auth::authorize::Sight;
+use shoal_client::placement::Placement;
+use shoal_client::status::{Detail, Overview, Problem, Severity};
+use shoal_http::reply::{self, Reply};
+use shoal_master::View;
+use shoal_serve_core::route::StatusRoute;
+use shoal_serve_core::visibility::Seen;
+
+use super::drains::to_json;
+use super::{Call, Outcome, listing};
+use crate::limits::STATUS_ANALYSES;
+use crate::placement::{Cluster, Workload};
+
+impl Call<'_> {
+    pub(super) async fn status(&self, route: StatusRoute) -> Outcome {
+        match route {
+            StatusRoute::Cluster => self.overview().await,
+            StatusRoute::One(name) => self.detail(&name).await,
+            StatusRoute::Plan => self.plan().await,
+        }
+    }
+
+    /// The current ledger. Without a leader it is this master's copy, and `leader` is `None`.
+    async fn best_view(&self) -> Result<View, Box<Reply>> {
+        let leadership = self.api.board.leadership();
+        if leadership.is_some_and(|now| now.leader.is_some())
+            && let Ok(view) = self.view().await
+        {
+            return Ok(view);
+        }
+        let mut view = self.stale().await?;
+        view.leader = None;
+        Ok(view)
+    }
+
+    async fn overview(&self) -> Outcome {
+        let (view, sight) = (self.best_view().await?, self.sight());
+        let masters = nodes::masters(self.api, &view);
+        self.written(view, move |view| {
+            let inspector = Inspector::new(view, &sight);
+            let mut overview = Overview::default();
+            overview.problems.extend(nodes::no_leader(view));
+            if inspector.sees_nodes() {
+                overview.nodes = Some(nodes::describe(view, &masters, &mut overview.problems));
+            }
+            overview.services = inspector.services(&mut overview.problems);
+            overview.jobs = inspector.jobs(&mut overview.problems);
+            overview.problems.sort_by_key(|problem| problem.severity);
+            to_json(&overview)
+        })
+        .await
+    }
+
+    async fn detail(&self, name: &str) -> Outcome {
+        let (view, sight) = (self.best_view().await?, self.sight());
+        let inspector = Inspector::new(&view, &sight);
+        let mut problems = Vec::from_iter(nodes::no_leader(&view));
+        let service = inspector.service(name, &mut problems);
+        let job = inspector.job(name, &mut problems);
+        if service.is_none() && job.is_none() {
+            let error = format!("no service or job is named '{name:.200}'");
+            let hint = "`shoal status` lists them";
+            return Err(Box::new(reply::problem(
+                StatusCode::NOT_FOUND,
+                error,
+                "",
+                hint,
+            )));
+        }
+        problems.sort_by_key(|problem| problem.severity);
+        Ok(listing(
+            &view,
+            &to_json(&Detail {
+                problems,
+                service,
+                job,
+            }),
+        ))
+    }
+}
+
+/// Reads the health of what one caller can see.
+pub(super) struct Inspector<'a> {
+    view: &'a View,
+    sight: &'a Sight,
+    seen: Seen<'a>,
+    /// Built for the first analysis.
+    cluster: OnceLock<Cluster<'a>>,
+    analyses: Cell<usize>,
+}
+
+impl<'a> Inspector<'a> {
+    pub(super) fn new(view: &'a View, sight: &'a Sight) -> Inspector<'a> {
+        Inspector {
+            view,
+            sight,
+            seen: Seen::new(&view.state, sight),
+            cluster: OnceLock::new(),
+            analyses: Cell::new(0),
+        }
+    }
+
+    /// A token with a prefix may not list masters or agents.
+    fn sees_nodes(&self) -> bool {
+        self.sight.prefix().is_none()
+    }
+
+    fn new_cluster(&self) -> Cluster<'a> {
+        let cluster = Cluster::of(&self.view.state);
+        match self.sees_nodes() {
+            true => cluster.naming_agents(),
+            false => cluster,
+        }
+    }
+
+    /// The cluster for one more analysis, unless this request has had its share.
+    fn cluster(&self) -> Option<&Cluster<'a>> {
+        let done = self.analyses.replace(self.analyses.get() + 1);
+        (done < STATUS_ANALYSES).then(|| self.cluster.get_or_init(|| self.new_cluster()))
+    }
+
+    fn placement_alone(&self, workload: Workload<'_>) -> Option<Placement> {
+        let cluster = self.cluster()?;
+        Some(cluster.explain(workload, &cluster.no_siblings(workload)))
+    }
+
+    /// Where a task of `shoal run` can start.
+    pub(super) fn placement_of_run(&self, resources: &Resources) -> Option<Placement> {
+        self.placement_alone(Workload::Run(resources))
+    }
+}
+
+fn problem(severity: Severity, kind: &str, message: String, next: String) -> Problem {
+    Problem {
+        severity,
+        kind: kind.to_owned(),
+        message,
+        next,
+    }
+}
+
+/// The main reason why no agent can start a task, or `None` if one can.
+fn blocker(placement: &Placement) -> Option<&str> {
+    let reasons = || placement.reasons.iter();
+    let everywhere = reasons().find(|reason| [0, placement.agents].contains(&reason.agents));
+    // A permanent reason that excludes only some agents is often intended, as a constraint is.
+    let main = everywhere
+        .or_else(|| reasons().find(|reason| !reason.permanent))
+        .or_else(|| reasons().next());
+    let message = main.map_or("the cluster has no agents", |reason| &reason.message);
+    (placement.feasible == 0).then_some(message)
+}

@@ -1,0 +1,117 @@
+//! The problems of masters and agents.
+
+use std::collections::BTreeMap;
+
+use shoal_api::member::MemberStatus;
+use shoal_client::status::{Nodes, Problem, Severity};
+use shoal_master::View;
+use shoal_serve_core::state::Api;
+
+use super::problem;
+use crate::limits::NAMED_AGENTS;
+use crate::placement::{Unavailable, unavailable};
+
+/// A voting master.
+pub(super) struct Voter {
+    name: String,
+    is_alive: bool,
+    is_leader: bool,
+}
+
+/// The voters, as this master's gossip sees them.
+pub(super) fn masters(api: &Api, view: &View) -> Vec<Voter> {
+    let (masters, members) = (api.board.masters(), api.board.members());
+    let voters = view.membership.voters.iter().map(|raft| {
+        let info = masters.iter().find(|info| info.raft == *raft);
+        let member = info.and_then(|info| members.iter().find(|member| member.id == info.node));
+        Voter {
+            name: info.map_or_else(|| raft.to_string(), |info| info.name.to_string()),
+            is_alive: member.is_some_and(|member| member.status == MemberStatus::Alive),
+            is_leader: view.leader == Some(*raft),
+        }
+    });
+    voters.collect()
+}
+
+pub(super) fn no_leader(view: &View) -> Option<Problem> {
+    let message = "the cluster has no leader: tasks keep running, changes are refused, and this status may be stale";
+    let found = || {
+        problem(
+            Severity::Error,
+            "leader",
+            message.to_owned(),
+            "shoal members".to_owned(),
+        )
+    };
+    view.leader.is_none().then(found)
+}
+
+/// Counts the nodes, and adds their problems.
+pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem>) -> Nodes {
+    let missing = voters.iter().filter(|voter| !voter.is_alive);
+    let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
+    let alive = voters.len() - missing.len();
+    if !missing.is_empty() {
+        let (subject, majority) = (subject("master", missing), voters.len() / 2 + 1);
+        let message = format!(
+            "{subject} missing: {alive} of {} are alive, and {majority} are required",
+            voters.len()
+        );
+        let (severity, next) = match alive < majority {
+            true => (Severity::Error, "shoal members"),
+            false => (Severity::Warning, "shoal quorum list"),
+        };
+        problems.push(problem(severity, "masters", message, next.to_owned()));
+    }
+    let (mut agents, mut groups) = (0, BTreeMap::<Unavailable, Vec<&str>>::new());
+    for (id, row) in view.state.offers.agents() {
+        agents += 1;
+        if let Some(why) = unavailable(&view.state, id) {
+            groups.entry(why).or_default().push(row.info.name.as_str());
+        }
+    }
+    let ready = agents - groups.values().map(Vec::len).sum::<usize>();
+    if agents == 0 {
+        let (message, next) = (
+            "the cluster has no agents".to_owned(),
+            "shoal members".to_owned(),
+        );
+        problems.push(problem(Severity::Warning, "agents", message, next));
+    }
+    problems.extend(groups.into_iter().map(|(why, names)| of_agents(why, names)));
+    Nodes {
+        leader: voters
+            .iter()
+            .find(|voter| voter.is_leader)
+            .map(|voter| voter.name.clone()),
+        masters: voters.len() as u32,
+        masters_alive: alive as u32,
+        agents: agents as u32,
+        agents_ready: ready as u32,
+    }
+}
+
+fn of_agents(why: Unavailable, mut names: Vec<&str>) -> Problem {
+    names.sort_unstable();
+    let (severity, next) = match why {
+        Unavailable::Disconnected | Unavailable::DiskFull => {
+            (Severity::Error, "shoal agents".to_owned())
+        }
+        Unavailable::Draining => (Severity::Warning, "shoal agents".to_owned()),
+        Unavailable::Drained => (Severity::Warning, format!("shoal undrain {}", names[0])),
+        Unavailable::Cordoned => (Severity::Warning, format!("shoal uncordon {}", names[0])),
+    };
+    let message = format!("{} {}", subject("agent", names), why.as_str());
+    problem(severity, "agents", message, next)
+}
+
+/// `agent a1 is`, or `agents a1, a2 are`.
+fn subject(noun: &str, mut names: Vec<&str>) -> String {
+    let more = names.len().saturating_sub(NAMED_AGENTS);
+    names.truncate(NAMED_AGENTS);
+    match (&names[..], more) {
+        ([name], _) => format!("{noun} {name} is"),
+        (_, 0) => format!("{noun}s {} are", names.join(", ")),
+        _ => format!("{noun}s {} and {more} more are", names.join(", ")),
+    }
+}

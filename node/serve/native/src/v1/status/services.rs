@@ -1,0 +1,357 @@
+//! The status of services.
+
+use std::collections::BTreeMap;
+
+use shoal_api::service::{DeploymentId, ServiceKind};
+use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
+use shoal_builtin::services::{
+    DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
+};
+use shoal_client::placement::Placement;
+use shoal_client::status::{
+    InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,
+};
+use shoal_master::services_framework;
+
+use super::{Inspector, blocker, problem};
+use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_SLOW_ROLLOUT};
+use crate::placement::{Siblings, Workload};
+
+type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
+
+impl<'a> Inspector<'a> {
+    /// Summarizes the visible services, and adds their problems.
+    pub(super) fn services(&self, problems: &mut Vec<Problem>) -> Vec<ServiceSummary> {
+        let latest = self.latest_deployments();
+        let visible = self
+            .view
+            .state
+            .services
+            .services()
+            .filter(|(id, _)| self.seen.service(id));
+        let summaries = visible.map(|(id, row)| {
+            self.examine(id, row, latest.get(&row.number).copied(), problems)
+                .0
+        });
+        summaries.collect()
+    }
+
+    /// Describes the service with this name, if it is visible, and adds its problems.
+    pub(super) fn service(&self, name: &str, problems: &mut Vec<Problem>) -> Option<ServiceStatus> {
+        let (id, row) = self.find_service(name)?;
+        let deployment = self.latest_deployments().remove(&row.number);
+        let (summary, placement) = self.examine(&id, row, deployment, problems);
+        let all = self.view.state.services.instances_of(row.number);
+        let all = all.filter_map(|(instance, one)| self.instance((&id, row), instance, one));
+        let mut instances: Vec<InstanceStatus> = all.collect();
+        let unlisted = instances.len().saturating_sub(STATUS_INSTANCES) as u32;
+        instances.sort_by_key(|one| (one.state == "healthy", one.index));
+        instances.truncate(STATUS_INSTANCES);
+        instances.sort_by_key(|one| one.index);
+        let backoff = row.delay.until.since(self.view.time);
+        let is_delayed = summary.pending > 0 && !backoff.is_zero() && !row.delay.is_for_ever();
+        Some(ServiceStatus {
+            summary,
+            changed: row.version.as_seconds(),
+            instances,
+            unlisted,
+            placement,
+            backoff_seconds: is_delayed.then_some(backoff.as_secs_f64()),
+            failures: self.failures(row),
+        })
+    }
+
+    /// Where the next pending instance of the service with this name can start.
+    pub(in super::super) fn placement_of_service(&self, name: &str) -> Option<Placement> {
+        self.placement(self.find_service(name)?.1)
+    }
+
+    fn find_service(&self, name: &str) -> Option<(ServiceId, &'a ServiceRow)> {
+        let id = ServiceId::new(&format!("/{}", name.trim_matches('/'))).ok()?;
+        let row = self.view.state.services.service(&id)?;
+        self.seen.service(&id).then_some((id, row))
+    }
+
+    fn placement(&self, row: &ServiceRow) -> Option<Placement> {
+        let (state, spec) = (&self.view.state, &*row.goal.spec);
+        let instances = || {
+            state
+                .services
+                .instances_of(row.number)
+                .map(|(_, one)| one.placed())
+        };
+        instances().find(Option::is_none)?;
+        let (cluster, fleet) = (self.cluster()?, state.fleet());
+        let now = Moment::new(self.view.time, shoal_host::clock::calendar());
+        let occupied = instances()
+            .flatten()
+            .filter(|_| spec.kind == ServiceKind::Everywhere);
+        let siblings = Siblings {
+            spread: feasibility::spread(&state.services, row, now.with(&fleet)),
+            occupied: occupied.map(|placed| placed.agent).collect(),
+            volumes: feasibility::volume_agents(&state.services, row, &fleet),
+        };
+        Some(cluster.explain(Workload::Service(spec), &siblings))
+    }
+
+    /// The newest visible deployment of each service, by the service's number.
+    fn latest_deployments(&self) -> BTreeMap<u64, Deployment<'a>> {
+        let mut latest = BTreeMap::new();
+        for (id, row) in self.view.state.services.all_deployments() {
+            if super::super::deployments::is_seen(&self.seen, row) {
+                for action in row.steps.iter().flatten() {
+                    let known: &mut Deployment<'a> =
+                        latest.entry(action.number).or_insert((id, row));
+                    if id > known.0 {
+                        *known = (id, row);
+                    }
+                }
+            }
+        }
+        latest
+    }
+
+    fn examine(
+        &self,
+        id: &ServiceId,
+        row: &ServiceRow,
+        deployment: Option<Deployment<'_>>,
+        problems: &mut Vec<Problem>,
+    ) -> (ServiceSummary, Option<Placement>) {
+        let (services, now) = (&self.view.state.services, self.view.time);
+        let instances = || {
+            services
+                .instances_of(row.number)
+                .map(|(_, one)| one.placed())
+        };
+        let healthy = instances()
+            .flatten()
+            .filter(|placed| placed.serves())
+            .count() as u32;
+        let placement = self.placement(row);
+        let blocked = placement.as_ref().and_then(blocker);
+        let age = deployment.map(|(_, deployment)| now.since(deployment.began));
+        let rollout = deployment.map(|deployment| self.rollout(id, row, deployment));
+        let is_deploying = rollout
+            .as_ref()
+            .is_some_and(|rollout| rollout.state == "running");
+        // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
+        let wanted = match is_deploying && row.spec.kind != ServiceKind::Everywhere {
+            true => row.spec.instances,
+            false => row.goal.instances,
+        };
+        let is_on_track = is_deploying && blocked.is_none() && row.goal.failures == 0;
+        let state = match () {
+            () if wanted == 0 => "suspended",
+            () if healthy >= wanted => "healthy",
+            () if is_on_track && age < Some(STATUS_SLOW_ROLLOUT) => "deploying",
+            () if healthy == 0 => "down",
+            () => "degraded",
+        };
+        let summary = ServiceSummary {
+            service: id.to_string(),
+            state: state.to_owned(),
+            wanted,
+            healthy,
+            pending: instances().filter(Option::is_none).count() as u32,
+            version: services
+                .history(id, now)
+                .iter()
+                .find(|one| one.version == row.version)
+                .map(|one| one.number),
+            rollout,
+        };
+        problems.extend(self.health_problem(id, row, &summary, blocked));
+        let is_recent = age < Some(STATUS_FAILED_ROLLOUT);
+        problems.extend(
+            summary
+                .rollout
+                .as_ref()
+                .and_then(|rollout| rollout_problem(id, rollout, is_recent)),
+        );
+        (summary, placement)
+    }
+
+    fn health_problem(
+        &self,
+        id: &ServiceId,
+        row: &ServiceRow,
+        summary: &ServiceSummary,
+        blocked: Option<&str>,
+    ) -> Option<Problem> {
+        let ServiceSummary {
+            state,
+            healthy,
+            wanted,
+            ..
+        } = summary;
+        let severity = match state.as_str() {
+            "down" => Severity::Error,
+            "degraded" => Severity::Warning,
+            _ => {
+                let message = format!("service {id} cannot place a new instance: {}", blocked?);
+                return Some(problem(
+                    Severity::Warning,
+                    "service",
+                    message,
+                    format!("shoal why {id}"),
+                ));
+            }
+        };
+        let services = &self.view.state.services;
+        let crash = services
+            .last_crash(id, row)
+            .filter(|_| row.goal.failures > 0);
+        let is_lost =
+            |(_, one): (_, &InstanceRow)| one.placed().is_some_and(|placed| placed.lost.is_some());
+        let (cause, verb) = match (blocked, crash) {
+            _ if row.delay.is_for_ever() => ("its restart limit is reached", "logs"),
+            (Some(reason), _) => (reason, "why"),
+            _ if services.instances_of(row.number).any(is_lost) => {
+                ("an agent is unreachable", "why")
+            }
+            (None, Some(crash)) => (crash, "logs"),
+            (None, None) if summary.pending > 0 => ("instances are pending", "why"),
+            (None, None) => ("instances are starting or fail their health checks", "logs"),
+        };
+        let message = format!("service {id} is {state} ({healthy}/{wanted} healthy): {cause}");
+        Some(problem(
+            severity,
+            "service",
+            message,
+            format!("shoal {verb} {id}"),
+        ))
+    }
+
+    fn rollout(
+        &self,
+        id: &ServiceId,
+        row: &ServiceRow,
+        (number, deployment): Deployment<'_>,
+    ) -> RolloutStatus {
+        let services = &self.view.state.services;
+        let undone = deployment.undoes.as_deref();
+        let (state, reason) = match &deployment.done {
+            Done::Not if deployment.paused.is_some() => ("paused", deployment.paused.as_deref()),
+            Done::Not if services.waits_for_word(number) => ("canary", None),
+            Done::Not if undone.is_some() => ("rolling_back", undone),
+            Done::Not => ("running", None),
+            Done::Now | Done::All if services.is_rolled_back(id, row) => ("rolled_back", undone),
+            Done::Now | Done::All => ("succeeded", None),
+            Done::Failed(why) => ("failed", Some(&**why)),
+        };
+        let (mut updated, mut old) = (0, 0);
+        for (_, one) in services.instances_of(row.number) {
+            match one.configured == row.configured {
+                true => updated += u32::from(one.placed().is_some_and(Placed::serves)),
+                false => old += 1,
+            }
+        }
+        RolloutStatus {
+            deployment: number.to_string(),
+            state: state.to_owned(),
+            reason: reason.map(str::to_owned),
+            updated,
+            old,
+        }
+    }
+
+    fn instance(
+        &self,
+        (service, row): (&ServiceId, &ServiceRow),
+        id: InstanceId,
+        one: &InstanceRow,
+    ) -> Option<InstanceStatus> {
+        let (state, placed) = (&self.view.state, one.placed()?);
+        let spec = row.goal.definition(one.configured);
+        let addresses = (0..placed.ports.len()).filter_map(|at| {
+            let (own, port) = placed.place(spec, at);
+            let host = own.map_or_else(|| placed.host.to_string(), |ip| ip.to_string());
+            Some(HostPort::new(&host, port?).to_string())
+        });
+        let health = state
+            .services
+            .health(id)
+            .filter(|health| health.failures > 0 && !placed.serves());
+        let word = match () {
+            () if placed.lost.is_some() || placed.state == TaskState::Unreachable => "unreachable",
+            () if placed.fate == Fate::Ends => "stopping",
+            () if placed.serves() => "healthy",
+            () if placed.healthy == Some(false) => "unhealthy",
+            () => "starting",
+        };
+        let agent = state.offers.agent(placed.agent);
+        Some(InstanceStatus {
+            id: id.name(service),
+            index: state.services.index_of(id),
+            state: word.to_owned(),
+            agent: agent.map_or_else(
+                || placed.host.to_string(),
+                |agent| agent.info.name.to_string(),
+            ),
+            addresses: addresses.collect(),
+            outdated: one.configured != row.configured,
+            started: placed.started.map(Timestamp::as_seconds),
+            check_failure: health.map(|health| health.cause.to_string()),
+        })
+    }
+
+    /// The failed tasks that the ledger still has, and the service's last failure, which outlives them.
+    fn failures(&self, row: &ServiceRow) -> Vec<TaskFailure> {
+        let framework = services_framework();
+        let ended = self.view.state.offers.completed_tasks().filter(|task| {
+            let key = &task.assignment.key;
+            key.framework == framework
+                && task.state != TaskState::Killed
+                && InstanceId::parse(key.task.as_str()).is_some_and(|id| id.service == row.number)
+        });
+        let ended = ended.filter_map(|task| {
+            let report = task.statuses.last()?;
+            Some((
+                task.assignment.key.task.as_str(),
+                report.timestamp,
+                task.state,
+                &report.message,
+            ))
+        });
+        let last = row
+            .failure
+            .as_ref()
+            .map(|last| (&*last.task, last.at, last.state, &last.message));
+        let mut all: Vec<_> = ended
+            .filter(|one| last.is_none_or(|last| last.0 != one.0))
+            .chain(last)
+            .collect();
+        all.sort_by_key(|(_, time, ..)| std::cmp::Reverse(*time));
+        let recent = all.into_iter().take(STATUS_HISTORY);
+        let recent = recent.map(|(task, time, state, message)| TaskFailure {
+            task: task.to_owned(),
+            time: time.as_seconds(),
+            state: state.as_str().to_owned(),
+            message: message.to_string(),
+        });
+        recent.collect()
+    }
+}
+
+fn rollout_problem(id: &ServiceId, rollout: &RolloutStatus, is_recent: bool) -> Option<Problem> {
+    let (what, verb) = match rollout.state.as_str() {
+        "paused" => ("is paused", "resume"),
+        "canary" => ("is waiting for its canaries to be promoted", "promote"),
+        "rolling_back" => ("failed and is being rolled back", "history"),
+        "rolled_back" if is_recent => ("failed and was rolled back", "history"),
+        "failed" if is_recent => ("failed", "history"),
+        _ => return None,
+    };
+    let reason = rollout.reason.as_ref().map(|reason| format!(": {reason}"));
+    let message = format!(
+        "the deployment of {id} {what}{}",
+        reason.unwrap_or_default()
+    );
+    Some(problem(
+        Severity::Warning,
+        "rollout",
+        message,
+        format!("shoal {verb} {id}"),
+    ))
+}
