@@ -26,7 +26,6 @@ const PATIENCE: Duration = seconds(90);
 /// What ends the output of a command.
 const END: &str = "@@end ";
 /// Ports of the documents, and by how much each is off the first.
-const PORTS: [(&str, u16); 4] = [("5050", 0), ("5051", 1), ("7946", 2896), ("7947", 2897)];
 /// Ports that documents publish, and their offsets from the API port. The results lie between the
 /// gossip ports and the task ports of tests.
 const PUBLISHED_PORTS: [(&str, u16); 2] = [("8080", 5000), ("8081", 5001)];
@@ -66,6 +65,7 @@ documents! {
     members: "docs/how-to/members.md",
     migrate: "docs/how-to/migrate.md",
     notifications: "docs/how-to/notifications.md",
+    placement: "docs/how-to/placement.md",
     production: "docs/how-to/production.md",
     publish: "docs/how-to/publish.md",
     readme: "README.md",
