@@ -105,7 +105,7 @@ fn a_cluster_is_measured_and_nothing_is_left() {
         "--in-flight",
         "4",
         "--duration",
-        "0.2",
+        "1",
     ];
     let report = document(&bench(&[&["ledger"], &few[..], &own[..]].concat()));
     let names = report["figures"].as_array().unwrap().iter();
