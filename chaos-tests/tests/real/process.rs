@@ -13,10 +13,23 @@ use crate::wait::{check, seconds, until};
 pub struct ProcessId(pub i32);
 
 impl ProcessId {
-    /// Sends a signal; panics if there is no such process.
+    /// Sends a signal; panics if there is no such process. After STOP it waits, because threads can run on for a while.
     pub fn signal(self, signal: Signal) {
         let pid = Pid::from_raw(self.0).expect("a pid is not zero");
         kill_process(pid, signal).unwrap_or_else(|why| panic!("pid {}: {why}", self.0));
+        if signal == Signal::STOP {
+            until("all threads have stopped", seconds(30), || {
+                self.is_stopped()
+            });
+        }
+    }
+
+    fn is_stopped(self) -> Result<(), String> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.0));
+        let threads = threads.into_iter().flatten().flatten();
+        let mut stats = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
+        let running = stats.find(|stat| !stat.contains(") T ") && !stat.contains(") Z "));
+        running.map_or(Ok(()), Err)
     }
 
     /// Sends a signal to a process that may have exited already.
