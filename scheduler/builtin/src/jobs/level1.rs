@@ -52,6 +52,11 @@ pub(super) fn retakes_times(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
+/// Whether a job whose schedule has no times is disabled after its first run.
+pub(super) fn disables_manual_jobs(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}
+
 /// Replaces what a ledger or an agent of `level` cannot decode.
 pub(super) fn downgrade(spec: &mut JobSpec, level: FormatLevel) {
     let (FormatLevel::FIRST, Trigger::Schedule(schedule)) = (level, &mut spec.trigger) else {

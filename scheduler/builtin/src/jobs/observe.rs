@@ -326,7 +326,10 @@ impl Jobs {
         // Its agents may not have had all of its times when they are over here.
         let is_local = row.spec.delivery == Delivery::Local;
         let over = row.left == Some(0) && matches!(row.spec.trigger, Trigger::Schedule(_));
-        let over = over && !is_local;
+        // A schedule without any time marks a job that runs only on request.
+        let is_manual = matches!(&row.spec.trigger, Trigger::Schedule(own) if own.times == Some(0))
+            && !level1::disables_manual_jobs(now.level);
+        let over = over && !is_local && !is_manual;
         let is_last = || self.runs_of(job).next().is_none();
         if over && row.spec.switch == Switch::On && is_last() {
             let (name, mut spec) = (name.clone(), JobSpec::clone(&row.spec));
