@@ -249,6 +249,20 @@ fn a_time_is_taken_once() {
 }
 
 #[test]
+fn a_job_without_times_runs_on_every_request() {
+    let mut world = World::new();
+    world.set("manual", spec(every(10, Some(0)))).unwrap();
+    for _ in 0..2 {
+        world.pass(20);
+        let (job, arguments) = (name("manual"), None);
+        world.apply(JobsCommand::Start { job, arguments }).unwrap();
+        assert_eq!(world.run(TaskState::Finished), ["manual"]);
+    }
+    let row = world.jobs.job(&name("manual")).unwrap();
+    assert_eq!((row.successes, row.spec.switch), (2, Switch::On));
+}
+
+#[test]
 fn what_is_made_up_for_is_the_jobs_to_say() {
     let fates = |catch_up, lateness: Option<u64>| {
         let mut world = World::new();
