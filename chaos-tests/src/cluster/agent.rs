@@ -471,15 +471,13 @@ impl Cluster {
             } => {
                 let (probe, _) = assignment.spec.probe(kind).expect("it has such a check");
                 let (found, why) = (probe.nothing(), Arc::from("nobody looks"));
-                self.step_agent(
-                    host,
-                    Input::Probed {
-                        task,
-                        kind,
-                        found,
-                        why,
-                    },
-                );
+                let probed = Input::Probed {
+                    task,
+                    kind,
+                    found,
+                    why,
+                };
+                self.step_agent(host, probed);
             }
             Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
             Output::TrashVolume(volume) => {

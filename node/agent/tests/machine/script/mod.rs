@@ -169,10 +169,6 @@ fn used(words: &Words<'_>) -> Input {
 }
 
 fn input(command: &str, words: &Words<'_>) -> Input {
-    let message = |message| Input::Message {
-        connection: words.connection(),
-        message,
-    };
     match command {
         "masters" => {
             let masters = words.plain.iter().map(|host| HostPort::new(host, 7947));
@@ -235,11 +231,17 @@ fn input(command: &str, words: &Words<'_>) -> Input {
                 complete: true,
             }),
         },
-        "pre-stopped" => Input::PreStopped {
-            task: key(words.plain[0]),
+        "pre-stopped" => pre_stopped(words),
+        _ => Input::Message {
+            connection: words.connection(),
+            message: master_message(command, words),
         },
-        _ => message(master_message(command, words)),
     }
+}
+
+fn pre_stopped(words: &Words<'_>) -> Input {
+    let task = key(words.plain[0]);
+    Input::PreStopped { task }
 }
 
 fn lifecycle(words: &Words<'_>) -> Option<Demand> {
