@@ -21,6 +21,11 @@ pub(super) fn of_service(out: &mut Output, service: &Service) {
         let at = At::default().join("", "sidecars").item(name);
         exposures(out, &at, &sidecar.ports, &mut extension);
     }
+    // Even an empty extension marks the service as native, so that a changed secret restarts it.
+    if out.has_secrets() {
+        let at = At::default().join(Extension::KEY, "");
+        out.insert(&at, "", "", serde_json::json!({}));
+    }
     store(out, &extension);
 }
 

@@ -122,6 +122,11 @@ impl Output {
         name.to_owned()
     }
 
+    /// Whether the definition refers to a secret.
+    pub(super) fn has_secrets(&self) -> bool {
+        self.definition.get("secrets").is_some()
+    }
+
     /// Sets a size that must be a whole number of MiB.
     pub(super) fn set_whole(&mut self, at: &At, field: &str, key: &str, size: Option<Size>) {
         if size.is_some_and(|size| size.0.fract() != 0.0 || size.0 == 0.0) {
