@@ -353,13 +353,8 @@ impl Node {
         // Ends with this master: dropping its other half says so.
         let (_listening, listen) = stop::pair();
         let policy = self.api.policy.clone();
-        tokio::spawn(shoal_peer::serve(
-            peer,
-            self.me.clone(),
-            policy,
-            accepted,
-            listen,
-        ));
+        let serving = shoal_peer::serve(peer, self.me.clone(), policy, accepted, listen);
+        tokio::spawn(serving);
         let search = Search {
             bootstrap_expect: self.config.bootstrap_expect,
             me: &self.me,

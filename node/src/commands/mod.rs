@@ -21,6 +21,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches};
 use shoal_auth::credentials::Credential;
+use shoal_cli::agents::undrain;
 use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
@@ -41,7 +42,9 @@ pub fn main() -> ExitCode {
     let outcome = direct::run().unwrap_or_else(|| {
         let matches = matches();
         let flags = Flags::from_arg_matches(&matches);
-        execute(flags.unwrap_or_else(|error| error.exit()), &matches)
+        let flags = flags.unwrap_or_else(|error| error.exit());
+        speak(&flags)?;
+        execute(flags, &matches)
     });
     match outcome {
         Ok(code) => code,
@@ -89,7 +92,6 @@ fn speak(flags: &Flags) -> Result<(), Failure> {
 
 fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let form = flags.output;
-    speak(&flags)?;
     let (target, typed) = (target::given(matches).install(), target::typed(matches));
     let client = || target.client();
     match &flags.command {
@@ -116,9 +118,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Drain(flags) => shoal_cli::drain::run(&client()?, form, flags),
         Command::Cordon(flags) => agents::cordon(&client()?, form, &flags.agent),
         Command::Rebalance(flags) => shoal_cli::rebalance::run(&client()?, form, flags),
-        Command::Undrain(flags) | Command::Uncordon(flags) => {
-            agents::undrain(&client()?, form, flags)
-        }
+        Command::Undrain(flags) | Command::Uncordon(flags) => undrain(&client()?, form, flags),
         Command::Gone(flags) => agents::gone(&client()?, form, flags),
         Command::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
         Command::Services(command) => services::run(&client()?, form, command),
@@ -126,9 +126,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Files(command) => shoal_cli::files::run(form, command),
         Command::Jobs => jobs::jobs(&client()?, form),
         Command::Import { command } => import::run(&client()?, form, command),
-        Command::Job { command } => {
-            return jobs::run(&client()?, form, command).map(ExitCode::from);
-        }
+        Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
         Command::Frameworks => list::frameworks(&client()?, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
         Command::Logs(flags) => shoal_cli::logs::run(&client()?, flags),
