@@ -52,6 +52,7 @@ pub mod secret;
 pub mod services;
 pub mod status;
 pub mod style;
+pub mod task_commands;
 pub mod tasks;
 pub mod teardown;
 pub mod tokens;

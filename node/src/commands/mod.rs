@@ -25,9 +25,8 @@ use shoal_cli::agents::undrain;
 use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
-    agents, backup, context, dashboards, events, exec, explain, fs, import, inspect, jobs, keyring,
-    list, maintenance, members, quorum, resources, restore, roles, run, services, tasks, teardown,
-    top, upgrade,
+    agents, backup, context, dashboards, events, import, inspect, jobs, keyring, list, maintenance,
+    members, quorum, resources, restore, roles, run, services, teardown, upgrade,
 };
 use shoal_client::client;
 use shoal_host::failure::{Exit, Failure};
@@ -101,10 +100,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::DemoServer => return crate::dev::demo::serve(),
         Command::Keeper(flags) => return keeper(flags),
         Command::Enter(flags) => return Ok(enter(flags)),
-        Command::Exec(flags) => return exec::exec(&client()?, flags).map(ExitCode::from),
-        Command::Fs { command } => fs::run(&client()?, form, command),
-        Command::Stats(flags) => top::stats(&client()?, form, flags),
-        Command::Top(flags) => top::top(&client()?, form, flags),
+        Command::Task(command) => return command.run(&client()?, form),
         Command::Doctor(flags) => return doctor::run(target, form, flags),
         Command::Cluster { command } => return cluster::run(&client, form, command),
         Command::Config { command } => return config::run(form, command),
@@ -129,9 +125,6 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
         Command::Frameworks => list::frameworks(&client()?, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
-        Command::Logs(flags) => shoal_cli::logs::run(&client()?, flags),
-        Command::PortForward(flags) => shoal_cli::port_forward::run(&client()?, flags),
-        Command::Kill(flags) => tasks::kill(&client()?, form, flags),
         Command::Backup(flags) => backup::run(&client()?, form, flags),
         Command::Upgrade { command } => upgrade::run(&client()?, form, command),
         Command::Version => version::run(form),
@@ -140,7 +133,6 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Inspect(flags) => inspect::run(form, flags),
         Command::Quorum { command } => quorum::run(target, form, command),
         Command::Keyring { command } => return keyring::run(target, form, command),
-        Command::Explain(flags) => explain::explain(&client()?, form, flags),
         Command::Roles => roles::roles(&client()?, form),
         Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
         Command::Quota { command } => roles::quota(&client()?, form, command.as_ref()),

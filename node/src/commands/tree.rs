@@ -7,14 +7,12 @@ use shoal_bench::flags::BenchFlags;
 use shoal_cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
 use shoal_cli::context::ContextCommand;
 use shoal_cli::flags::{
-    BackupFlags, DashboardsFlags, EventsFlags, ExplainFlags, InspectFlags, KeyringCommand,
-    KillFlags, LogsFlags, OffersFlags, QuorumCommand, QuotaCommand, RestoreFlags, RunFlags,
-    TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
+    BackupFlags, DashboardsFlags, EventsFlags, InspectFlags, KeyringCommand, OffersFlags,
+    QuorumCommand, QuotaCommand, RestoreFlags, RunFlags, TasksFlags, TeardownFlags, WeightsCommand,
+    WhyFlags,
 };
 use shoal_cli::import::ImportCommand;
-use shoal_cli::inside_flags::{
-    EnterFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags,
-};
+use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::jobs::JobCommand;
 use shoal_cli::maintenance::MaintenanceCommand;
 use shoal_cli::members_flags::MembersCommand;
@@ -184,26 +182,9 @@ pub enum Command {
     Frameworks,
     /// Run a one-off command in the cluster and print its output.
     Run(RunFlags),
-    /// Print the logs of a service, a job or a task.
-    Logs(LogsFlags),
-    /// Run a command inside a running service instance or task.
-    Exec(ExecFlags),
-    /// Forward a local port to a port of a service or a task.
-    PortForward(PortForwardFlags),
-    /// List, print or download the files of a task.
-    Fs {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: FsCommand,
-    },
-    /// Show the CPU and memory usage of a task.
-    Stats(StatsFlags),
-    /// Watch the tasks that use the most CPU or memory.
-    Top(TopFlags),
-    /// Kill a task.
-    Kill(KillFlags),
-    /// Show the history of a task, from placement to exit.
-    Explain(ExplainFlags),
+    /// Tasks.
+    #[command(flatten)]
+    Task(shoal_cli::task_commands::TaskCommand),
     /// Explain why a service, job, task or framework is waiting.
     Why(WhyFlags),
     /// Show the cluster's problems, or the health of one service or job.

@@ -1,0 +1,57 @@
+//! The commands that inspect or act on tasks.
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use shoal_client::client::Client;
+use shoal_host::failure::Failure;
+
+use crate::flags::{ExplainFlags, KillFlags, LogsFlags};
+use crate::inside_flags::{ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags};
+use crate::output::OutputForm;
+use crate::{exec, explain, fs, logs, port_forward, tasks, top};
+
+/// A command for tasks.
+#[derive(Clone, Debug, Subcommand)]
+pub enum TaskCommand {
+    /// Print the logs of a service, a job or a task.
+    Logs(LogsFlags),
+    /// Run a command inside a running service instance or task.
+    Exec(ExecFlags),
+    /// Forward a local port to a port of a service or a task.
+    PortForward(PortForwardFlags),
+    /// List, print or download the files of a task.
+    Fs {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: FsCommand,
+    },
+    /// Show the CPU and memory usage of a task.
+    Stats(StatsFlags),
+    /// Watch the tasks that use the most CPU or memory.
+    Top(TopFlags),
+    /// Kill a task.
+    Kill(KillFlags),
+    /// Show the history of a task, from placement to exit.
+    Explain(ExplainFlags),
+}
+
+impl TaskCommand {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The command's.
+    pub fn run(&self, client: &Client, form: OutputForm) -> Result<ExitCode, Failure> {
+        match self {
+            TaskCommand::Exec(flags) => return exec::exec(client, flags).map(ExitCode::from),
+            TaskCommand::Logs(flags) => logs::run(client, flags),
+            TaskCommand::PortForward(flags) => port_forward::run(client, flags),
+            TaskCommand::Fs { command } => fs::run(client, form, command),
+            TaskCommand::Stats(flags) => top::stats(client, form, flags),
+            TaskCommand::Top(flags) => top::top(client, form, flags),
+            TaskCommand::Kill(flags) => tasks::kill(client, form, flags),
+            TaskCommand::Explain(flags) => explain::explain(client, form, flags),
+        }?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
