@@ -116,28 +116,28 @@ impl<'a> Spread<'a> {
 
     fn holds(&self, at: usize, agent: &AgentInfo) -> bool {
         let (constraint, pattern, counts) = &self.rules[at];
-            let Some(value) = value_of(&constraint.field, agent) else {
-                return matches!(constraint.rule, Rule::Unlike(_));
-            };
-            let count = counts.get(&value).copied().unwrap_or_default();
-            let matches = || {
-                pattern
-                    .as_ref()
-                    .is_some_and(|pattern| pattern.matches(&value))
-            };
-            match &constraint.rule {
-                Rule::Unique => count == 0,
-                Rule::Cluster(Some(wanted)) => is_same(&value, wanted),
-                Rule::Cluster(None) => counts.is_empty() || count > 0,
-                Rule::GroupBy(groups) => {
-                    let least = counts.values().min().copied().unwrap_or_default();
-                    count == 0 || (counts.len() >= *groups as usize && count == least)
-                }
-                Rule::Like(_) => matches(),
-                Rule::Unlike(_) => !matches(),
-                Rule::MaxPer(most) => count < *most,
-                Rule::Is(wanted) => is_same(&value, wanted),
+        let Some(value) = value_of(&constraint.field, agent) else {
+            return matches!(constraint.rule, Rule::Unlike(_));
+        };
+        let count = counts.get(&value).copied().unwrap_or_default();
+        let matches = || {
+            pattern
+                .as_ref()
+                .is_some_and(|pattern| pattern.matches(&value))
+        };
+        match &constraint.rule {
+            Rule::Unique => count == 0,
+            Rule::Cluster(Some(wanted)) => is_same(&value, wanted),
+            Rule::Cluster(None) => counts.is_empty() || count > 0,
+            Rule::GroupBy(groups) => {
+                let least = counts.values().min().copied().unwrap_or_default();
+                count == 0 || (counts.len() >= *groups as usize && count == least)
             }
+            Rule::Like(_) => matches(),
+            Rule::Unlike(_) => !matches(),
+            Rule::MaxPer(most) => count < *most,
+            Rule::Is(wanted) => is_same(&value, wanted),
+        }
     }
 }
 

@@ -50,5 +50,7 @@ pub fn spread<'a>(services: &Services, row: &'a ServiceRow, now: Context<'a>) ->
 pub fn volume_agents(services: &Services, row: &ServiceRow, fleet: &dyn Fleet) -> Vec<AgentId> {
     let mut all = services.instances_of(row.number);
     let next = all.find(|(_, one)| one.placed().is_none());
-    next.map_or_else(Vec::new, |(next, _)| homes::pending_agents(services, row, next, fleet))
+    next.map_or_else(Vec::new, |(next, _)| {
+        homes::pending_agents(services, row, next, fleet)
+    })
 }

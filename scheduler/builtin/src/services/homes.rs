@@ -258,8 +258,13 @@ pub(super) fn pending_agents(
     instance: InstanceId,
     fleet: &dyn Fleet,
 ) -> Vec<AgentId> {
-    let (homes, index) = (waiting_homes(services, row, fleet), services.index_of(instance));
-    let own = homes.into_iter().filter(|(home, _)| services.index_of_home(*home) == index);
+    let (homes, index) = (
+        waiting_homes(services, row, fleet),
+        services.index_of(instance),
+    );
+    let own = homes
+        .into_iter()
+        .filter(|(home, _)| services.index_of_home(*home) == index);
     own.map(|(_, agent)| agent).collect()
 }
 

@@ -6,8 +6,8 @@ use shoal_mesos::operator::form::Form;
 
 use super::chronos::Chronos;
 use super::marathon::Marathon;
-use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
 use super::orders::StatusRoute;
+use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
 use super::security::SecurityRoute;
 
 /// Which listener a request came in by.

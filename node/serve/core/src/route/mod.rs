@@ -301,8 +301,12 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     }),
     ("scaling", |_| deploy(Deployments::Scaling)),
     ("why/{name}", |name| Endpoint::Ours(Ours::Why(name))),
-    ("status", |_| Endpoint::Ours(Ours::Status(StatusRoute::Cluster))),
-    ("status/{name}", |name| Endpoint::Ours(Ours::Status(StatusRoute::One(name)))),
+    ("status", |_| {
+        Endpoint::Ours(Ours::Status(StatusRoute::Cluster))
+    }),
+    ("status/{name}", |name| {
+        Endpoint::Ours(Ours::Status(StatusRoute::One(name)))
+    }),
     ("plan", |_| Endpoint::Ours(Ours::Status(StatusRoute::Plan))),
     ("trash", |_| trash(TrashRoute::List)),
     ("trash/preview", |_| trash(TrashRoute::Preview)),
