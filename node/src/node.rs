@@ -217,7 +217,7 @@ impl Node {
         introduce_metrics(&config);
         let seed = entropy::draw().map_err(|error| refused(&error))?;
         let dice = Dice::new((seed >> 64) as u64 ^ seed as u64);
-        let me = introduce(&config, &data, trust);
+        let me = introduce(&config, &data, trust)?;
         let socket = gossip::bind(config.gossip);
         let socket = socket.map_err(|error| cannot_listen("--gossip", config.gossip, &error))?;
         let peer = match config.roles.master {
@@ -237,9 +237,7 @@ impl Node {
         } = start_gossip(socket, told, found, given, &config)?;
         let (leave, leaving) = stop::pair();
         let api = new_api(&config, &isolation, started, &gossip, &keys, leave);
-        if let Some(trust) = &me.trust {
-            api.trust.get_or_init(|| trust.clone());
-        }
+        security::equip(&api, &me);
         let listeners = listeners.serve(&config, &api);
         tokio::spawn(show_members(gossip.watch_members(), Arc::clone(&api)));
         let handlers = handlers::start(gossip.clone(), config.event_handlers.clone());
@@ -586,13 +584,17 @@ fn introduce_metrics(config: &NodeConfig) {
     shoal_proxy::metrics::register();
 }
 
-fn introduce(config: &NodeConfig, data: &DataDirectory, trust: Option<TrustStore>) -> Identity {
+fn introduce(
+    config: &NodeConfig,
+    data: &DataDirectory,
+    trust: Option<TrustStore>,
+) -> Result<Identity, Failure> {
     let identity = data.identity();
     let cluster = OnceLock::new();
     if let Some(known) = identity.cluster {
         cluster.set(known).expect("a new cell is empty");
     }
-    Identity {
+    Ok(Identity {
         node: identity.node,
         generation: identity.generation,
         raft: config.roles.master.then_some(identity.raft),
@@ -601,7 +603,8 @@ fn introduce(config: &NodeConfig, data: &DataDirectory, trust: Option<TrustStore
         cluster: Arc::new(cluster),
         level: shoal_peer::SharedLevel::new(identity.level),
         trust,
-    }
+        dev_secrets_key: security::dev_secrets_key(config)?,
+    })
 }
 
 /// The addresses that the operator gave, and those of members known before, unless this node left

@@ -14,7 +14,7 @@ use shoal_host::stop::{Stop, Stopper};
 use shoal_master_shell::drive::hello::SITE;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::{Connection, Identity};
-use shoal_pki::TrustStore;
+use shoal_pki::{ClusterKey, TrustStore};
 use shoal_security::master::Master;
 use shoal_security::trust::sync::Syncer;
 use shoal_security::trust::{Local, Standing, keyring};
@@ -61,6 +61,33 @@ pub fn open(config: &NodeConfig) -> Result<Option<TrustStore>, Failure> {
         return Err(Failure::new(Exit::Usage, error, hint));
     }
     Ok(Some(trust))
+}
+
+/// Reads the key of the secrets of a development cluster, if the configuration names one.
+pub fn dev_secrets_key(config: &NodeConfig) -> Result<Option<ClusterKey>, Failure> {
+    let Some(path) = &config.dev_secrets_key_file else {
+        return Ok(None);
+    };
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let key = text.and_then(|text| ClusterKey::parse(&text).map_err(|error| error.to_string()));
+    key.map(Some).map_err(|why| {
+        let error = format!("cannot read dev_secrets_key_file {}: {why}", path.display());
+        Failure::new(
+            Exit::Usage,
+            error,
+            "`shoal dev --clean` creates a new cluster and key",
+        )
+    })
+}
+
+/// Gives the API the node's trust store or development key.
+pub fn equip(api: &Api, me: &Identity) {
+    if let Some(trust) = &me.trust {
+        api.trust.get_or_init(|| trust.clone());
+    }
+    if let Some(key) = &me.dev_secrets_key {
+        api.dev_secrets_key.get_or_init(|| key.clone());
+    }
 }
 
 /// The gossip keys that the node starts with: those of its bundle, or else the configured ones.
@@ -126,7 +153,7 @@ pub async fn leave_if_evicted(
     Some(Failure::new(Exit::Gone, error, hint))
 }
 
-/// Starts the services of a master, if it uses TLS.
+/// Starts the services of a master, if it uses TLS or a development key.
 pub fn start_master(
     api: &Api,
     local: Option<&Local>,
@@ -144,6 +171,14 @@ pub fn start_master(
             cluster_key: key.clone(),
         };
         shoal_security::start(master, local.clone(), connections, stop.clone());
+    } else if let Some(key) = api.dev_secrets_key.get() {
+        shoal_security::plain_secrets::start(
+            mailbox.clone(),
+            Arc::clone(&api.board),
+            key.clone(),
+            connections,
+            stop.clone(),
+        );
     }
 }
 

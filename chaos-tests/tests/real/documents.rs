@@ -26,9 +26,16 @@ const PATIENCE: Duration = seconds(90);
 /// What ends the output of a command.
 const END: &str = "@@end ";
 /// Ports of the documents, and by how much each is off the first.
+const PORTS: [(&str, u16); 5] = [
+    ("5050", 0),
+    ("5051", 1),
+    ("7946", 2896),
+    ("7947", 2897),
+    ("9953", 4903),
+];
 /// Ports that documents publish, and their offsets from the API port. The results lie between the
-/// gossip ports and the task ports of tests.
-const PUBLISHED_PORTS: [(&str, u16); 2] = [("8080", 5000), ("8081", 5001)];
+/// DNS ports and the task ports of tests.
+const PUBLISHED_PORTS: [(&str, u16); 2] = [("8080", 7000), ("8081", 7001)];
 /// What documents find in the clone that they are read in.
 const OF_THE_CLONE: [&str; 3] = ["chaos-tests", "dashboards", "docs"];
 /// Words in a command which show that tasks listen on ports of the default range.

@@ -234,6 +234,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
         cluster,
         level: Default::default(),
         trust: None,
+        dev_secrets_key: None,
     }
 }
 

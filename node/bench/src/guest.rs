@@ -45,6 +45,7 @@ impl Guest {
             cluster: no_cluster(),
             level: Default::default(),
             trust: None,
+            dev_secrets_key: None,
         };
         Ok(Guest {
             identity,
@@ -168,6 +169,7 @@ impl Played {
             cluster: no_cluster(),
             level: Default::default(),
             trust: None,
+            dev_secrets_key: None,
         };
         Ok(Played {
             identity,

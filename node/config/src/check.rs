@@ -28,6 +28,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
         found.extend(open(&reachable));
     }
     found.extend(shared(&all));
+    found.extend(exposed_secrets(settings));
     found.extend(unreachable(settings, &listeners));
     let usual = match settings.gossip.ip().is_loopback() {
         true => Profile::Local,
@@ -200,4 +201,17 @@ fn clash(one: SocketAddr, other: SocketAddr) -> bool {
     };
     let everywhere = covers(one, other) || covers(other, one);
     one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || everywhere)
+}
+
+/// Secrets without TLS are safe only on loopback. Without `insecure` and `tls`, other addresses are refused.
+fn exposed_secrets(settings: &Settings) -> Option<Found> {
+    let has_access_control =
+        settings.tls || settings.credentials.is_some() || settings.acls.is_some();
+    (settings.dev_secrets_key_file.is_some() && (settings.insecure || has_access_control)).then(|| {
+        (
+            "dev_secrets_key_file",
+            "dev_secrets_key_file cannot be combined with insecure, tls, credentials or acls".to_owned(),
+            "remove it; for secrets outside development, create the cluster with `shoal cluster init`".to_owned(),
+        )
+    })
 }

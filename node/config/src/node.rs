@@ -77,6 +77,8 @@ pub struct NodeConfig {
     pub audit_log_bytes: u64,
     /// An address of the API without TLS.
     pub plain_http: Option<SocketAddr>,
+    /// The file with the key of the secrets of a development cluster.
+    pub dev_secrets_key_file: Option<PathBuf>,
     /// Whether executors on this machine must send their token, with `tls`.
     pub require_executor_tokens: bool,
     /// The operator's certificate for the HTTP ports. A reload replaces it.
@@ -236,6 +238,7 @@ impl NodeConfig {
             http: listen(settings.http.primary, settings.advertise_http),
             other_http: settings.http.others,
             plain_http: settings.plain_http,
+            dev_secrets_key_file: settings.dev_secrets_key_file,
             https_certificate,
             require_executor_tokens: settings.require_executor_tokens,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),

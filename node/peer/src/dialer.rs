@@ -77,6 +77,7 @@ pub async fn dial_enroll(to: &HostPort, ca_pin: &[u8]) -> Result<Connection, Dia
         cluster: Default::default(),
         level: Default::default(),
         trust: None,
+        dev_secrets_key: None,
     };
     let (purpose, anchor) = (Purpose::Enroll, Anchor::Pin(ca_pin.to_vec()));
     Dial { me, to, purpose }.run(Some(anchor)).await
@@ -131,9 +132,11 @@ impl Dial<'_> {
     }
 
     fn allows_plain(&self) -> bool {
-        let trust = self.me.trust.as_ref();
+        let Some(trust) = &self.me.trust else {
+            return self.me.works_without_tls(self.purpose);
+        };
         methods::proof(self.purpose) == Proof::Certificate
-            && trust.is_none_or(|trust| trust.current().bundle.authority.permissive)
+            && trust.current().bundle.authority.permissive
     }
 
     async fn connect(&self) -> Result<TcpStream, DialError> {

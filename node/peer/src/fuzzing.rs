@@ -27,6 +27,7 @@ fn me(node: u128) -> Identity {
         cluster,
         level: Default::default(),
         trust: None,
+        dev_secrets_key: None,
     }
 }
 

@@ -126,7 +126,7 @@ impl Acceptor {
                 let bundle = &trust.current().bundle;
                 admission::admit(bundle, presented, purpose, &mut peer, clock::calendar())?;
             }
-            None if methods::proof(purpose) == Proof::Certificate => {}
+            None if self.me.works_without_tls(purpose) => {}
             None => return Err(HandshakeError::NoTls),
         }
         let roles = peer.roles;
@@ -160,7 +160,9 @@ impl Acceptor {
         let body = Some(AnswerBody::Welcome(self.me.handshake(purpose)));
         let sent = send_first_frame(&mut transport, &Answer { body }).await;
         sent.ok()?;
-        let frame_bytes = match peer.is_verified || methods::proof(purpose) == Proof::Certificate {
+        let is_plain =
+            methods::proof(purpose) == Proof::Certificate || self.me.works_without_tls(purpose);
+        let frame_bytes = match peer.is_verified || is_plain {
             true => limits::PEER_FRAME_BYTES,
             false => limits::PEER_UNVERIFIED_FRAME_BYTES,
         };

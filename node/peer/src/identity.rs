@@ -6,10 +6,11 @@ use bytes::Bytes;
 use shoal_api::{ClusterId, Generation, Name, NodeId, Protocol, RaftId};
 use shoal_auth::purpose::Purpose;
 use shoal_host::roles::NodeRoles;
-use shoal_pki::{CertificateInfo, TrustStore};
+use shoal_pki::{CertificateInfo, ClusterKey, TrustStore};
 
 use crate::frame::{Handshake, MAGIC, PROTOCOL_MAX};
 use crate::level::SharedLevel;
+use crate::methods::{self, Proof};
 
 /// This node, as it introduces itself. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -30,9 +31,17 @@ pub struct Identity {
     pub level: SharedLevel,
     /// Its certificate and trusted CAs, if it uses TLS.
     pub trust: Option<TrustStore>,
+    /// The key of the secrets of a development cluster, which has no TLS and listens on loopback only.
+    pub dev_secrets_key: Option<ClusterKey>,
 }
 
 impl Identity {
+    /// Whether this node has no TLS and may use a connection for this purpose all the same.
+    pub(crate) fn works_without_tls(&self, purpose: Purpose) -> bool {
+        let is_exempt = purpose == Purpose::Secrets && self.dev_secrets_key.is_some();
+        self.trust.is_none() && (methods::proof(purpose) == Proof::Certificate || is_exempt)
+    }
+
     /// The handshake for a purpose.
     pub fn handshake(&self, purpose: Purpose) -> Handshake {
         let cluster = self.cluster.get();
@@ -264,6 +273,7 @@ pub mod tests {
             cluster: id,
             level: SharedLevel::default(),
             trust: None,
+            dev_secrets_key: None,
         }
     }
 

@@ -17,7 +17,7 @@ enum Dialer {
 pub enum Proof {
     /// An unexpired certificate from a trusted CA. Nothing, in a cluster that does not enforce TLS.
     Certificate,
-    /// The same, and TLS is always required.
+    /// The same, and TLS is required even during a migration. Only a development cluster is exempt.
     CertificateAlways,
     /// TLS with any certificate that the cluster has issued. The service checks the key and the eviction in the
     /// node's record.

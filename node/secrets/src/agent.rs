@@ -72,14 +72,16 @@ pub struct TaskSecrets<S = Masters> {
 }
 
 impl TaskSecrets {
-    /// For the agent with this directory. Returns `None` if it does not use TLS.
+    /// For the agent with this directory. Returns `None` if it has neither TLS nor the key of a development cluster.
     pub fn open(
         directory: &Path,
         identity: &Identity,
         addresses: watch::Receiver<Vec<HostPort>>,
     ) -> Option<TaskSecrets> {
-        let node_key = identity.trust.as_ref()?.key().private_der();
-        let key = ClusterKey::derive(node_key, "copies of task secrets");
+        let key = match &identity.trust {
+            Some(trust) => ClusterKey::derive(trust.key().private_der(), "copies of task secrets"),
+            None => identity.dev_secrets_key.clone()?,
+        };
         let masters = Masters {
             identity: identity.clone(),
             addresses,

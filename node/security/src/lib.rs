@@ -11,6 +11,7 @@ mod leader;
 pub mod limits;
 pub mod master;
 pub mod offline;
+pub mod plain_secrets;
 mod rollouts;
 pub mod rotation;
 mod secrets;

@@ -3,34 +3,35 @@
 use std::convert::Infallible;
 
 use shoal_master::{Answer, Request};
+use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records;
+use shoal_master_shell::status_cache::Board;
 use shoal_secrets::rollout::{self, Pending, Step};
 use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::time::sleep;
 
 use crate::limits;
-use crate::master::Master;
 
 /// Runs on every master until it is dropped, and acts while that master leads.
-pub async fn run(master: &Master) {
-    let mut applied = master.board.watch_records();
+pub async fn run(mailbox: &Mailbox, board: &Board) {
+    let mut applied = board.watch_records();
     loop {
         // Most of the time there is no record, and the loop sleeps here.
         let due = applied.wait_for(|it| it.records.list::<Pending>().next().is_some());
         if due.await.is_err() {
             return std::future::pending().await;
         }
-        if master.board.leadership().is_some_and(|it| it.leading) {
-            take_steps(master).await;
+        if board.leadership().is_some_and(|it| it.leading) {
+            take_steps(mailbox).await;
         }
         sleep(limits::LEADER_TICK).await;
     }
 }
 
 /// A step that is refused is repeated at the next tick.
-async fn take_steps(master: &Master) {
+async fn take_steps(mailbox: &Mailbox) {
     // A stale view is safe: a restart names the version of the service that it expects.
-    let Answer::State(view) = master.mailbox.ask(Request::ReadStale).await else {
+    let Answer::State(view) = mailbox.ask(Request::ReadStale).await else {
         return;
     };
     for (service, pending) in view.state.records.list::<Pending>() {
@@ -38,7 +39,7 @@ async fn take_steps(master: &Master) {
             Step::Wait => continue,
             Step::Finish => {}
             Step::Restart(command) => {
-                let answer = master.mailbox.ask(Request::ChangeServices(command)).await;
+                let answer = mailbox.ask(Request::ChangeServices(command)).await;
                 if !matches!(answer, Answer::Deployed(_)) {
                     continue;
                 }
@@ -46,7 +47,7 @@ async fn take_steps(master: &Master) {
                 counter(&catalogue::SECRET_ROLLOUTS, &[]).increment(1);
             }
         }
-        let finished = records::update(&master.mailbox, |records, transaction| {
+        let finished = records::update(mailbox, |records, transaction| {
             rollout::finish(records, transaction, service, &pending);
             Ok::<(), Infallible>(())
         });

@@ -4,8 +4,10 @@ use std::net::IpAddr;
 
 use shoal_api::NodeId;
 use shoal_audit::Event;
+use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records;
 use shoal_peer::Connection;
+use shoal_pki::ClusterKey;
 use shoal_secrets::delivery;
 use shoal_secrets::limits::REQUEST;
 use shoal_secrets::protocol::{Outcome, Request, Response};
@@ -15,16 +17,26 @@ use tokio::time::timeout;
 use crate::master::Master;
 
 /// Serves one connection. Without a verified certificate it is closed unanswered.
-pub async fn answer(master: &Master, mut connection: Connection) {
+pub async fn answer(master: &Master, connection: Connection) {
     let peer = &connection.peer;
     let Some(certificate) = peer.certificate.as_ref().filter(|_| peer.is_verified) else {
         return;
     };
     let node = certificate.identity.node;
+    deliver(&master.mailbox, &master.cluster_key, node, connection).await;
+}
+
+/// Serves one connection of the agent on `node`.
+pub async fn deliver(
+    mailbox: &Mailbox,
+    key: &ClusterKey,
+    node: NodeId,
+    mut connection: Connection,
+) {
     let from = connection.remote_ip();
     let exchange = async {
         let request = connection.receive().await.ok()?;
-        let outcome = Some(decide(master, node, from, &request).await);
+        let outcome = Some(decide(mailbox, key, node, from, &request).await);
         connection.send(&Response { outcome }).await.ok()
     };
     if !matches!(timeout(REQUEST, exchange).await, Ok(Some(()))) {
@@ -32,9 +44,15 @@ pub async fn answer(master: &Master, mut connection: Connection) {
     }
 }
 
-async fn decide(master: &Master, node: NodeId, from: Option<IpAddr>, request: &Request) -> Outcome {
-    let outcome = match records::read(&master.mailbox).await {
-        Ok(state) => delivery::answer(&state, &master.cluster_key, node, request),
+async fn decide(
+    mailbox: &Mailbox,
+    key: &ClusterKey,
+    node: NodeId,
+    from: Option<IpAddr>,
+    request: &Request,
+) -> Outcome {
+    let outcome = match records::read(mailbox).await {
+        Ok(state) => delivery::answer(&state, key, node, request),
         Err(refused) => Outcome::Unavailable(refused.to_string()),
     };
     let task = request.task().map(tracing::field::display);

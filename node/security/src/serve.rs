@@ -30,7 +30,7 @@ pub fn start(
                 () = accepting => {}
                 () = publisher::run(&master, &local, published) => {}
                 () = leader::run(&master, feed.clone()) => {}
-                () = rollouts::run(&master) => {}
+                () = rollouts::run(&master.mailbox, &master.board) => {}
             }
         };
         tokio::select! {

@@ -8,11 +8,14 @@ use shoal_disk::atomic_write_private;
 use shoal_gossip_shell::keyring::{self, file};
 use shoal_host::failure::{Exit, Failure};
 use shoal_membership::{Key, KeyId, Keyring, limits};
+use shoal_pki::ClusterKey;
 
 /// The file that says that a folder is ours to remove.
 const MARK: &str = "shoal-dev";
 /// The file with the keys that new nodes of the cluster begin with.
 pub const KEY: &str = "gossip-key";
+/// The file with the key that encrypts the cluster's secrets.
+pub const SECRETS_KEY: &str = "secrets-key";
 
 /// Makes the folder usable; with `clean` set, what an earlier cluster left is removed first.
 ///
@@ -23,7 +26,7 @@ pub fn prepare(folder: &Path, clean: Clean) -> Result<(), Failure> {
         Failure::new(
             Exit::Failed,
             format!("cannot {what} {}: {error}", folder.display()),
-            "choose another folder by --data",
+            "choose another directory with --data",
         )
     };
     let marked = folder.join(MARK).exists();
@@ -36,10 +39,10 @@ pub fn prepare(folder: &Path, clean: Clean) -> Result<(), Failure> {
         return Err(Failure::new(
             Exit::Failed,
             format!(
-                "{} holds files that are not of `shoal dev`",
+                "{} contains files that `shoal dev` did not create",
                 folder.display()
             ),
-            "choose another folder by --data",
+            "choose another directory with --data",
         ));
     }
     if filled && clean == Clean::Yes {
@@ -84,14 +87,14 @@ pub fn refuse_other_size(folder: &Path, masters: &[&str]) -> Result<(), Failure>
     Err(Failure::new(
         Exit::Usage,
         format!(
-            "{} holds a cluster with the masters {}, and {} would not continue it",
+            "{} holds a cluster with the masters {}, which does not match the requested masters {}",
             folder.display(),
             found.join(", "),
             masters.join(", ")
         ),
         format!(
-            "go on with it by --masters {count} --agents {agents}, remove it by --clean, or choose another folder by \
-             --data"
+            "resume it with --masters {count} --agents {agents}, delete it with --clean, or choose another directory \
+             with --data"
         ),
     ))
 }
@@ -150,8 +153,23 @@ pub fn keys(folder: &Path) -> Result<(), Failure> {
         Failure::new(
             Exit::Failed,
             format!("cannot write the keys {}: {error}", path.display()),
-            "choose another folder by --data",
+            "choose another directory with --data",
         )
+    })
+}
+
+/// Creates the key of the cluster's secrets, unless it exists.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn secrets_key(folder: &Path) -> Result<(), Failure> {
+    let path = folder.join(SECRETS_KEY);
+    if path.exists() {
+        return Ok(());
+    }
+    atomic_write_private(&path, ClusterKey::generate().text().as_bytes()).map_err(|error| {
+        let error = format!("cannot write {}: {error}", path.display());
+        Failure::new(Exit::Failed, error, "choose another directory with --data")
     })
 }
 

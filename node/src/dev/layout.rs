@@ -18,6 +18,7 @@ use super::folder;
 const API_PORT: u16 = 5050;
 const GOSSIP_PORT: u16 = 7946;
 const PEER_PORT: u16 = 7947;
+const DNS_PORT: u16 = 9953;
 
 /// The ports that every node of one cluster uses, each on an address of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub struct Ports {
     pub gossip: u16,
     /// Peers.
     pub peer: u16,
+    /// DNS, unless it would be out of range.
+    pub dns: Option<u16>,
 }
 
 impl Ports {
@@ -50,14 +53,17 @@ impl Ports {
                 agent_http: http.checked_add(1)?,
                 gossip: shifted(GOSSIP_PORT)?,
                 peer: shifted(PEER_PORT)?,
+                dns: shifted(DNS_PORT),
             })
         });
         ports.ok_or_else(|| {
             let top = u16::MAX - (PEER_PORT - API_PORT);
             Failure::new(
                 Exit::Usage,
-                format!("port {http} leaves no room for the other ports, which follow it"),
-                format!("choose a port from 1 to {top} by --http"),
+                format!(
+                    "--http port {http} is too high or too low: the other ports are derived from it"
+                ),
+                format!("choose a port from 1 to {top}"),
             )
         })
     }
@@ -79,7 +85,7 @@ pub fn data_folder(flags: &DevFlags) -> Result<PathBuf, Failure> {
     std::path::absolute(&folder).map_err(|error| {
         Failure::new(
             Exit::Usage,
-            format!("--data {} is no path: {error}", folder.display()),
+            format!("--data {} is not a valid path: {error}", folder.display()),
             "",
         )
     })
@@ -140,6 +146,11 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             switch_user: flags.switch_user,
             notify: flags.notify.clone().map(NotifyFile),
             prometheus: flags.prometheus.clone(),
+            dns: ports
+                .dns
+                .filter(|_| master)
+                .map(|port| SocketAddr::new(*ip, port)),
+            dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
             tls: flags.tls,
             // For frameworks without TLS. A node that is no agent does not use that port.
             plain_http: (flags.tls && agent.is_none())
@@ -162,7 +173,7 @@ fn addresses(first: IpAddr, count: u32) -> Result<Vec<IpAddr>, Failure> {
         Err(Failure::new(
             Exit::Usage,
             format!("--http {first}: {why}"),
-            "a development cluster lives on loopback, 127.0.0.1 for example",
+            "a development cluster needs a loopback address, such as 127.0.0.1",
         ))
     };
     if !first.is_loopback() {
@@ -171,7 +182,7 @@ fn addresses(first: IpAddr, count: u32) -> Result<Vec<IpAddr>, Failure> {
     let start = match first {
         IpAddr::V4(start) => u32::from(start),
         IpAddr::V6(_) if count == 1 => return Ok(vec![first]),
-        IpAddr::V6(_) => return bad("there is only one loopback address of IPv6"),
+        IpAddr::V6(_) => return bad("IPv6 has only one loopback address"),
     };
     let all = (start..start.saturating_add(count)).map(|bits| IpAddr::V4(Ipv4Addr::from(bits)));
     let all: Vec<IpAddr> = all.collect();
@@ -220,6 +231,8 @@ mod tests {
             (ports.agent_http, ports.gossip, ports.peer),
             (6051, 8946, 8947)
         );
+        assert_eq!(ports.dns, Some(10_953));
+        assert_eq!(Ports::following(62_000).unwrap().dns, None);
         assert!(Ports::following(0).is_err());
         assert!(Ports::following(65_000).is_err());
         assert!(Ports::following(1).is_ok());
@@ -268,6 +281,23 @@ mod tests {
             let loaded = shoal_config::load(&read).unwrap();
             assert_eq!(format!("{:?}", loaded.settings), format!("{node:?}"));
         }
+    }
+
+    #[test]
+    fn secrets_without_tls_are_refused_on_a_node_that_may_leave_loopback() {
+        let node = nodes(&dev(&[]), Path::new("/d"), machine())
+            .unwrap()
+            .remove(0);
+        let all = ["shoal".to_owned()].into_iter().chain(arguments(&node));
+        let parsed = Flags::try_parse_from(all.chain(["--insecure".to_owned()]));
+        let Command::Node(read) = parsed.unwrap().command else {
+            panic!("not a node");
+        };
+        let error = format!("{:?}", shoal_config::load(&read).unwrap_err());
+        assert!(
+            error.contains("dev_secrets_key_file cannot be combined"),
+            "{error}"
+        );
     }
 
     #[test]

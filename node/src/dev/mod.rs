@@ -5,6 +5,7 @@
 
 mod child;
 pub mod demo;
+mod dns;
 pub mod flags;
 mod folder;
 mod layout;
@@ -13,6 +14,7 @@ mod tls;
 mod upgrade;
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -47,7 +49,7 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
         return Err(Failure::new(Exit::Usage, why, "set --agents to 1 or more"));
     }
     let data = layout::data_folder(flags)?;
-    let nodes = layout::nodes(flags, &data, shoal_config::node::detect(&data)?)?;
+    let mut nodes = layout::nodes(flags, &data, shoal_config::node::detect(&data)?)?;
     for node in &nodes {
         refuse_taken_ports(node)?;
     }
@@ -58,6 +60,8 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     folder::prepare(&data, if flags.clean { Clean::Yes } else { Clean::No })?;
     folder::refuse_other_size(&data, &masters(&nodes))?;
     folder::keys(&data)?;
+    folder::secrets_key(&data)?;
+    dns::skip_taken(&mut nodes);
     orphans::adopt().map_err(|error| system("adopt orphans", &error))?;
     let runtime = io_runtime::runtime()?;
     let outcome = runtime.block_on(async {
@@ -67,7 +71,7 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
             Err(nodes) => run_children(nodes, flags, &data, &mut signals).await,
         };
         let left = orphans::end().await;
-        outcome.and(left.map_err(|error| system("end what is left over", &error)))
+        outcome.and(left.map_err(|error| system("stop the remaining processes", &error)))
     });
     // A question that still waits for its answer must not hold up the end.
     runtime.shutdown_background();
@@ -129,8 +133,7 @@ fn refuse_taken_ports(node: &Settings) -> Result<(), Failure> {
             Failure::new(
                 Exit::Failed,
                 format!("cannot listen on {address}: {error}"),
-                "another cluster may run already: choose other ports by --http 127.0.0.1:PORT, \
-                 all others follow it",
+                "another cluster may be running; move all ports with --http 127.0.0.1:PORT",
             )
         })?;
     }
@@ -165,15 +168,16 @@ async fn run_here(
     tls::provision(&settings)?;
     announce(&settings, std::process::id())?;
     let api = settings.http.primary.to_string();
-    let lifeline = Lifeline::new().map_err(|error| system("make a socket pair", &error))?;
+    let lifeline = Lifeline::new().map_err(|error| system("create a socket pair", &error))?;
     let keeper = lifeline
         .far_end()
         .map_err(|error| system("copy a socket", &error))?;
+    let dns = settings.dns;
     let config = NodeConfig::of(settings)?;
     let (stop_node, stopped) = stop::pair();
     let life = node::run(config, Some(keeper), stopped, |_, _, _| ());
     tokio::pin!(life);
-    let usable = announce_usable(api, flags, data);
+    let usable = announce_usable(api, dns, flags, data);
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -194,7 +198,7 @@ async fn run_here(
     lifeline
         .cut(limits::DEV_END)
         .await
-        .map_err(|error| system("end the tasks", &error))
+        .map_err(|error| system("stop the tasks", &error))
 }
 
 /// Nodes as children, each started again when it dies.
@@ -209,14 +213,16 @@ async fn run_children(
         .filter(|node| NodeRoles::of(&node.roles).master)
         .map(|node| node.http.primary.to_string())
         .collect();
+    let dns = dns::address(&nodes);
     let (end, ended) = stop::pair();
     let mut lives = JoinSet::new();
     for settings in nodes {
-        let mut node = Node::new(settings).map_err(|error| system("make a socket pair", &error))?;
+        let mut node =
+            Node::new(settings).map_err(|error| system("create a socket pair", &error))?;
         start(&mut node)?;
         lives.spawn(keep_alive(node, ended.clone()));
     }
-    let usable = announce_usable(api.join(","), flags, data);
+    let usable = announce_usable(api.join(","), dns, flags, data);
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -265,7 +271,7 @@ async fn keep_alive(mut node: Node, mut end: Stop) -> Result<(), Failure> {
         ));
         if status.code() == Some(i32::from(Exit::Gone.code())) {
             say(format_args!(
-                "shoal: {name} is gone for ever; {}",
+                "shoal: {name} was removed permanently; {}",
                 node::GONE
             ));
             end.wanted().await;
@@ -279,7 +285,7 @@ async fn keep_alive(mut node: Node, mut end: Stop) -> Result<(), Failure> {
     node.terminate();
     node.end(limits::DEV_END)
         .await
-        .map_err(|error| system("end a node with its tasks", &error))
+        .map_err(|error| system("stop a node and its tasks", &error))
 }
 
 /// Waits until the node of that data may be started again: a master that halted would only halt again, until
@@ -291,7 +297,9 @@ async fn rest(data: &Path) {
         match DataDirectory::look(data) {
             Err(DirectoryError::Halted { .. }) if told => {}
             Err(why @ DirectoryError::Halted { .. }) => {
-                say(format_args!("shoal: {why}; it is started again then"));
+                say(format_args!(
+                    "shoal: {why}; the node then restarts automatically"
+                ));
                 told = true;
             }
             Ok(_) | Err(_) => return,
@@ -300,7 +308,12 @@ async fn rest(data: &Path) {
 }
 
 /// Waits until there is a leader and all agents can be offered, finalizes an upgrade, then prints where the API is.
-async fn announce_usable(api: String, flags: &DevFlags, data: &Path) -> Result<(), Failure> {
+async fn announce_usable(
+    api: String,
+    dns: Option<SocketAddr>,
+    flags: &DevFlags,
+    data: &Path,
+) -> Result<(), Failure> {
     let first = api.split(',').next().unwrap_or_default().to_owned();
     let (masters, agents) = (usize::from(flags.masters), usize::from(flags.agents));
     let (client, scheme) = match flags.tls {
@@ -325,11 +338,14 @@ async fn announce_usable(api: String, flags: &DevFlags, data: &Path) -> Result<(
             Ok(voters) => {
                 if voters < masters {
                     say(format_args!(
-                        "shoal: {voters} of {masters} masters vote; one that was removed comes back as a new one: end \
-                         this, `shoal quorum reset` its data, start again, and `shoal quorum promote` it"
+                        "shoal: {voters} of {masters} masters vote; to restore a removed master, stop the cluster, run \
+                         `shoal quorum reset` on its data, start again and run `shoal quorum promote`"
                     ));
                 }
-                print_text(&format!("api {scheme}://{first}\n"))?;
+                let dns = dns
+                    .map(|address| format!("dns {address}\n"))
+                    .unwrap_or_default();
+                print_text(&format!("api {scheme}://{first}\n{dns}"))?;
                 if let Some(context) = demo::context_in_use() {
                     say(format_args!(
                         "shoal: commands use context {context}; for this cluster, run `export SHOAL_ADDR={first}`"
@@ -367,7 +383,7 @@ fn usable(client: &Client, agents: usize) -> Result<usize, String> {
     let named = voters.iter().filter(|row| row["name"].is_string()).count();
     if voters.is_empty() || named < voters.len() {
         return Err(format!(
-            "{named} of {} masters have said who they are",
+            "{named} of {} masters have registered",
             voters.len()
         ));
     }

@@ -117,6 +117,7 @@ fn identity(node: u128, roles: u32) -> Identity {
         cluster,
         level: Default::default(),
         trust: None,
+        dev_secrets_key: None,
     }
 }
 

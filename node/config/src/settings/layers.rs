@@ -306,6 +306,7 @@ mod tests {
         ("https_certificate", "/api.crt"),
         ("https_key", "/api.key"),
         ("plain_http", "127.0.0.1:8080"),
+        ("dev_secrets_key_file", "/k"),
         ("require_executor_tokens", "false"),
         ("tags", "db=mongo,rack=a"),
         ("event_handlers", "user:deploy=/bin/true"),

@@ -259,6 +259,8 @@ settings! {
         "the PEM private key of `https_certificate`";
     plain_http: Option<SocketAddr>, Unset("none"), Restart,
         "an additional address of the API without TLS, for clients that cannot use it; needs `tls`, and still requires tokens, which travel unencrypted";
+    dev_secrets_key_file: Option<PathBuf>, Unset("cluster secrets need `tls`"), Restart,
+        "a key that enables cluster secrets without TLS or tokens; set by `shoal dev`, and refused unless the node listens on loopback only";
     require_executor_tokens: bool, Value("true"), Restart,
         "whether, with `tls`, Mesos executors on this machine must send their token; some libraries, such as pymesos, cannot";
     tags: GivenTags, Unset("none"), Live,

@@ -180,6 +180,7 @@ mod tests {
             cluster: Arc::new(OnceLock::new()),
             level: Default::default(),
             trust: None,
+            dev_secrets_key: None,
         };
         Addresses::new(me, Handle::current(), mpsc::channel(1).0)
     }

@@ -14,7 +14,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
 use shoal_master_shell::status_cache::Board;
-use shoal_pki::TrustStore;
+use shoal_pki::{ClusterKey, TrustStore};
 use shoal_proxy::hub::Hub;
 use tokio::sync::Semaphore;
 
@@ -43,6 +43,8 @@ pub struct Api {
     pub keys: OnceLock<Arc<Keys>>,
     /// The node's certificate and bundle, if it uses TLS. Set before anything is served.
     pub trust: OnceLock<TrustStore>,
+    /// The key of the secrets of a development cluster. Set before anything is served.
+    pub dev_secrets_key: OnceLock<ClusterKey>,
     /// How the node was started.
     pub facts: Facts,
     /// Room for listings that are being written or sent.
@@ -96,6 +98,7 @@ impl Api {
             agent: OnceLock::new(),
             keys: OnceLock::new(),
             trust: OnceLock::new(),
+            dev_secrets_key: OnceLock::new(),
             facts,
             listings: Arc::new(Semaphore::new(limits::LISTINGS)),
             lines: lines::Lines::default(),
