@@ -214,10 +214,7 @@ impl NodeConfig {
     /// [`Exit::Usage`] with what to do, or [`Exit::Failed`] if the machine does not tell.
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
         let roles = NodeRoles::of(&settings.roles);
-        let data = std::path::absolute(&settings.data).map_err(|error| {
-            let why = format!("invalid data {}: {error}", settings.data.display());
-            Failure::new(Exit::Usage, why, "")
-        })?;
+        let data = data_directory(&settings)?;
         let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
         let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
@@ -283,6 +280,13 @@ impl NodeConfig {
             tls: settings.tls,
         })
     }
+}
+
+fn data_directory(settings: &Settings) -> Result<PathBuf, Failure> {
+    std::path::absolute(&settings.data).map_err(|error| {
+        let why = format!("invalid data {}: {error}", settings.data.display());
+        Failure::new(Exit::Usage, why, "")
+    })
 }
 
 /// The configured resources, or else an agent's share of the machine.

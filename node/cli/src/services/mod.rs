@@ -121,7 +121,7 @@ pub struct ApplyFlags {
 /// The input of `shoal apply`, `plan` and `validate`.
 #[derive(Args, Clone, Debug)]
 pub struct FileFlags {
-    /// Treat warnings, such as unknown keys, as errors.
+    /// Treat warnings, such as unknown keys, as errors. `plan` also fails if an instance would not fit.
     #[arg(long)]
     pub strict: bool,
     /// The variables of the files.
