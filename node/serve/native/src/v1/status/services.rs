@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use shoal_api::service::{DeploymentId, ServiceKind};
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
+use shoal_builtin::limits::STABLE_UPTIME;
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
 };
@@ -18,6 +19,12 @@ use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STA
 use crate::placement::{Siblings, Workload};
 
 type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
+
+/// Whether instances have failed repeatedly, most recently a moment ago. One without a health check counts as healthy
+/// between its crashes.
+fn is_crashing(row: &ServiceRow, now: shoal_api::Instant) -> bool {
+    row.goal.failures > 1 && now.since(row.delay.until) < STABLE_UPTIME
+}
 
 impl<'a> Inspector<'a> {
     /// Summarizes the visible services, and adds their problems.
@@ -143,6 +150,7 @@ impl<'a> Inspector<'a> {
         let is_on_track = is_deploying && blocked.is_none() && row.goal.failures == 0;
         let state = match () {
             () if wanted == 0 => "suspended",
+            () if healthy >= wanted && is_crashing(row, now) => "degraded",
             () if healthy >= wanted => "healthy",
             () if is_on_track && age < Some(STATUS_SLOW_ROLLOUT) => "deploying",
             () if healthy == 0 => "down",
