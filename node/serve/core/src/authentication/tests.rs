@@ -191,14 +191,15 @@ async fn each_role_reaches_only_its_routes() {
         "GET /shoal/v1/tokens/self",
     ];
     assert_eq!(besides(&metrics, &[&leader[..], &scraped].concat()), rest);
-    assert_eq!(besides(&viewer, &["GET "]), ["POST /api/v1"]);
+    let queries = ["POST /api/v1", "POST /shoal/v1/plan"];
+    assert_eq!(besides(&viewer, &["GET "]), queries);
 
     let added = &deployer - &viewer;
     let paths = added
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let workloads = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
-                     tasks/task/ runs jobs/job/ deployments/ rebalance trash/entry/ secrets/secret";
+                     tasks/task/ runs jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply";
     let workloads: Vec<&str> = workloads.split(' ').collect();
     assert_eq!(besides(&paths.collect(), &workloads), ["/api/v1/scheduler"]);
     for group in ["backup", "audit", "cluster", "keyring", "tokens"] {
@@ -218,7 +219,8 @@ async fn each_role_reaches_only_its_routes() {
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs tasks jobs deployments rollouts history/ definitions/ \
-                    scaling why/ usage events targets trash secrets tokens/self";
+                    scaling why/ usage events targets trash secrets tokens/self \
+                    resolve names published traefik specs status plan";
     let filtered = [workloads, filtered.split(' ').collect()].concat();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];
     assert_eq!(besides(&paths.collect(), &filtered), rest);
