@@ -69,7 +69,7 @@ mod tests {
 
     fn job(schedule: &str, extension: &Value) -> Result<Job, String> {
         let job = json!({ "name": "a", "command": "b", "schedule": schedule, "shoal": extension });
-        let now = Timestamp::default();
+        let now = Timestamp::from_seconds(1.7e9);
         read(job.as_object().unwrap(), Dialect::Three, now)
     }
 
