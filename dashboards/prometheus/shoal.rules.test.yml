@@ -17,8 +17,8 @@ tests:
               severity: critical
               job: "shoal"
             exp_annotations:
-              summary: "no master leads"
-              description: "Nothing can be launched, killed or changed. Running tasks go on, and all resumes by itself once a majority of the masters sees each other."
+              summary: "the cluster has no leader"
+              description: "Nothing can be launched, killed or changed. Running tasks continue. The cluster recovers automatically when a majority of the masters can reach each other."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNoLeader"
   - name: ShoalNoLeader is quiet
     interval: 15s
@@ -46,8 +46,8 @@ tests:
               severity: critical
               job: "shoal"
             exp_annotations:
-              summary: "more than one master says that it leads"
-              description: "Only one of them can commit anything, so nothing is decided twice. But a master that is cut off gives up within seconds, so that one which does not hangs, or two clusters are scraped under one job."
+              summary: "more than one master reports that it is the leader"
+              description: "Only one of them can commit, so the ledger stays consistent. A partitioned leader steps down within seconds, so either a master hangs or two clusters are scraped under one job."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalSeveralLeaders"
   - name: ShoalSeveralLeaders is quiet
     interval: 15s
@@ -74,7 +74,7 @@ tests:
               job: "shoal"
             exp_annotations:
               summary: "the leader changed more than four times in 15 minutes"
-              description: "Each change stops writes for a moment. Many of them mean that masters do not hear each other in time."
+              description: "Each change pauses writes briefly. Frequent changes mean that heartbeats between the masters arrive late."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLeaderUnstable"
   - name: ShoalLeaderUnstable is quiet
     interval: 15s
@@ -103,7 +103,7 @@ tests:
               job: "shoal"
             exp_annotations:
               summary: "the loss of one more master stops all writes"
-              description: "As few masters are alive as the quorum needs. Everything works."
+              description: "The cluster works, but only the minimum number of voters for a quorum is alive."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalQuorumAtRisk"
   - name: ShoalQuorumAtRisk is quiet
     interval: 15s
@@ -134,7 +134,7 @@ tests:
               job: "shoal"
             exp_annotations:
               summary: "a voting master has been absent for 10 minutes"
-              description: "The cluster works, and bears fewer further losses than it is built for."
+              description: "The cluster works, but tolerates fewer failures than intended."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalVoterAbsent"
   - name: ShoalVoterAbsent is quiet
     interval: 15s
@@ -163,8 +163,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a knows no leader"
-              description: "This master answers neither reads nor writes. Frameworks at it are disconnected after 30 s and go to another one."
+              summary: "a has no known leader"
+              description: "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to another master."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterCutOff"
   - name: ShoalMasterCutOff is quiet
     interval: 15s
@@ -196,7 +196,7 @@ tests:
               instance: "b"
             exp_annotations:
               summary: "b is more than 10 000 entries behind"
-              description: "Reads at this master wait until it has caught up. It is no use as a leader until then."
+              description: "Reads on this master block until it has caught up, and it cannot lead until then."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalReplicaBehind"
   - name: ShoalReplicaBehind is quiet
     interval: 15s
@@ -227,8 +227,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a has heard of no leader for more than 10 s"
-              description: "What it answers with `?stale=ok` is as old as that; everything else it refuses."
+              summary: "a has had no contact with a leader for more than 10 s"
+              description: "The master serves outdated data for `?stale=ok`, and refuses all other requests."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalReplicaStale"
   - name: ShoalReplicaStale is quiet
     interval: 15s
@@ -259,8 +259,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "the log of a takes more than 0.25 s to become durable"
-              description: "Every write waits for a majority of the disks. One slow disk is borne, and slows everything as soon as its master leads."
+              summary: "the p99 log sync latency of a is above 0.25 s"
+              description: "Every write waits for a majority of the disks. One slow disk is tolerated on a follower, but slows all writes on the leader."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDiskSlow"
   - name: ShoalDiskSlow is quiet
     interval: 15s
@@ -287,8 +287,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "the log of a waits for room on its disk"
-              description: "This master keeps its promises and takes part in nothing new. With a majority of such masters all writes stop."
+              summary: "the log disk of a is full"
+              description: "This master keeps its committed data but accepts no new entries. If a majority of the masters is affected, all writes stop."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDiskFull"
   - name: ShoalDiskFull is quiet
     interval: 15s
@@ -312,8 +312,8 @@ tests:
               severity: warning
               job: "shoal"
             exp_annotations:
-              summary: "requests find no leader in time"
-              description: "Clients get 503 and ask again. A change of the leader costs none of them, so that this is more than that."
+              summary: "requests time out waiting for a leader"
+              description: "Clients get 503 and retry. A normal leader change fails no requests, so the problem lasts longer than an election."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalRequestsUnavailable"
   - name: ShoalRequestsUnavailable is quiet
     interval: 15s
@@ -337,8 +337,8 @@ tests:
               severity: warning
               job: "shoal"
             exp_annotations:
-              summary: "the leader drops commands, since too many wait"
-              description: "Each is sent again under its id, so that nothing is lost and nothing happens twice; it happens later. The cluster is asked for more than it can commit."
+              summary: "the leader drops commands because its queue is full"
+              description: "The load exceeds what the cluster can commit. Dropped commands are retried with the same id, so they are delayed but neither lost nor duplicated."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCommandsDropped"
   - name: ShoalCommandsDropped is quiet
     interval: 15s
@@ -363,8 +363,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a is at work for more than 80 % of the time"
-              description: "Its machine has one thread. Answers become slow, then elections begin."
+              summary: "a is busy more than 80 % of the time"
+              description: "The master's state machine is single-threaded. When it saturates, responses slow down and elections follow."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterBusy"
   - name: ShoalMasterBusy is quiet
     interval: 15s
@@ -415,7 +415,7 @@ tests:
               job: "shoal"
             exp_annotations:
               summary: "agents are unreachable"
-              description: "Their tasks are UNREACHABLE (LOST to frameworks that do not know that), and nothing new starts there. Tasks that still run on them come back with them."
+              description: "Their tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start on them. Tasks that still run are recovered when the agent returns."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentsUnreachable"
   - name: ShoalAgentsUnreachable is quiet
     interval: 15s
@@ -439,8 +439,8 @@ tests:
               severity: critical
               job: "shoal"
             exp_annotations:
-              summary: "many agents vanished together, and their removal is paused"
-              description: "More likely a network is down than all of these machines. Their tasks are not given up for 10 minutes."
+              summary: "many agents disconnected at once, and agent removal is paused"
+              description: "A network failure is more likely than the failure of all these machines. Their tasks are not marked unreachable for 10 minutes."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentRemovalPaused"
   - name: ShoalAgentRemovalPaused is quiet
     interval: 15s
@@ -467,8 +467,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "no master commands the agent a"
-              description: "Its tasks run on. It takes no new ones, and updates wait until it is back."
+              summary: "the agent a is not connected to a master"
+              description: "Its tasks keep running. It accepts no new tasks, and queues status updates until it reconnects."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentDisconnected"
   - name: ShoalAgentDisconnected is quiet
     interval: 15s
@@ -497,8 +497,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "the agent a does not reach its keeper"
-              description: "The keeper is the parent of the tasks. Without it nothing can be started or ended there, and the exit codes of running tasks are lost."
+              summary: "the agent a cannot reach its keeper"
+              description: "The keeper is the parent process of the tasks. Without it, the agent cannot start or stop tasks, and the exit codes of running tasks are lost."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalKeeperLost"
   - name: ShoalKeeperLost is quiet
     interval: 15s
@@ -526,7 +526,7 @@ tests:
               instance: "a"
             exp_annotations:
               summary: "the disk of the agent a is full or read-only"
-              description: "It is offered to nobody and starts no task. Its tasks run on; what they report waits on it until there is room."
+              description: "The agent is not offered and starts no tasks. Its tasks keep running, and their status updates are held until the disk is writable."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentDiskFull"
   - name: ShoalAgentDiskFull is quiet
     interval: 15s
@@ -552,7 +552,7 @@ tests:
               instance: "a"
             exp_annotations:
               summary: "the agent a does not trust its clock"
-              description: "It is before the last time that the agent knew, or far from those of other members. Jobs that the agent runs by itself go by the best time that it has, or are held, as each says."
+              description: "The clock is earlier than the agent's last recorded time, or far from the clocks of other members. Jobs that the agent schedules locally use its best time estimate or are held, as each job specifies."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentClockUntrusted"
   - name: ShoalAgentClockUntrusted is quiet
     interval: 15s
@@ -577,7 +577,7 @@ tests:
               job: "shoal"
             exp_annotations:
               summary: "tasks have been waiting for resources for 10 minutes"
-              description: "No agent has enough free for at least one task of `shoal run`."
+              description: "At least one task of `shoal run` does not fit on any agent."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTasksWaiting"
   - name: ShoalTasksWaiting is quiet
     interval: 15s
@@ -603,8 +603,8 @@ tests:
               severity: warning
               job: "shoal"
             exp_annotations:
-              summary: "nobody knows whether some tasks run"
-              description: "Their agents are unreachable. Frameworks decide whether to start others in their place."
+              summary: "tasks are unreachable"
+              description: "Their agents are unreachable, so the tasks may or may not be running. Each framework decides whether to replace them."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTasksUnreachable"
   - name: ShoalTasksUnreachable is quiet
     interval: 15s
@@ -630,7 +630,7 @@ tests:
               instance: "a"
             exp_annotations:
               summary: "a refuses to run tasks"
-              description: "These tasks ask for something that the agent does not have or cannot do. Their status updates say what."
+              description: "The tasks request something that the agent lacks or does not support. Their status updates give the reason."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLaunchesRefused"
   - name: ShoalLaunchesRefused is quiet
     interval: 15s
@@ -656,8 +656,8 @@ tests:
               instance: "a"
               kind: "again"
             exp_annotations:
-              summary: "a sends status updates again and again"
-              description: "An update is repeated until it is committed. Commits are slow, or this agent's session is."
+              summary: "a keeps retrying status updates"
+              description: "An update is retried until it is committed. Commits are slow, or this agent's connection is."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalUpdatesRepeated"
   - name: ShoalUpdatesRepeated is quiet
     interval: 15s
@@ -683,8 +683,8 @@ tests:
               severity: warning
               job: "shoal"
             exp_annotations:
-              summary: "nodes do not agree on who is alive"
-              description: "Within seconds they should. Some nodes cannot exchange datagrams with some others."
+              summary: "nodes disagree about which members are alive"
+              description: "Membership normally converges within seconds. Some nodes cannot exchange UDP packets with others."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalGossipSplit"
   - name: ShoalGossipSplit is quiet
     interval: 15s
@@ -710,8 +710,8 @@ tests:
               severity: warning
               job: "shoal"
             exp_annotations:
-              summary: "living nodes are suspected often"
-              description: "Datagrams are lost, or nodes answer too late. Nothing is given up because of a suspicion that is refuted."
+              summary: "live nodes are often suspected of having failed"
+              description: "Packets are lost, or nodes respond too late. A refuted suspicion has no effect on tasks."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalFalseSuspicions"
   - name: ShoalFalseSuspicions is quiet
     interval: 15s
@@ -736,8 +736,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "the others held a for failed although it lived"
-              description: "It was paused, or cut off, for longer than a suspicion lasts, more than once."
+              summary: "a was declared failed while it was running"
+              description: "More than once, the node was paused or partitioned for longer than the suspicion timeout."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHeldForFailed"
   - name: ShoalHeldForFailed is quiet
     interval: 15s
@@ -762,8 +762,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a is woken much too late again and again"
-              description: "The node gets no processor when it needs one, so that it may be held for failed."
+              summary: "a stalls repeatedly"
+              description: "The node is starved of CPU, so other members may declare it failed."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNodeStalls"
   - name: ShoalNodeStalls is quiet
     interval: 15s
@@ -788,8 +788,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "another living node has the name of a"
-              description: "The one that came later gives up after 30 s. A master or an agent that is a member goes on."
+              summary: "another live node has the same name as a"
+              description: "The newer node exits after 30 s. A master or agent that is already a member keeps running."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNameConflict"
   - name: ShoalNameConflict is quiet
     interval: 15s
@@ -814,8 +814,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a gets gossip that is not of this cluster"
-              description: "It is dropped. Somebody sends to the wrong address, or what is sent arrives damaged."
+              summary: "a receives gossip from outside this cluster"
+              description: "The packets are dropped. A sender uses the wrong address, or packets arrive corrupted."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalForeignGossip"
   - name: ShoalForeignGossip is quiet
     interval: 15s
@@ -841,8 +841,8 @@ tests:
               instance: "a"
               cause: "malformed"
             exp_annotations:
-              summary: "a refuses connections at its peer port"
-              description: "The cause stands in the label. Nothing of such a connection takes effect."
+              summary: "a refuses connections on its peer port"
+              description: "The `cause` label gives the reason. A refused connection has no effect on the cluster."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalPeersRefused"
   - name: ShoalPeersRefused is quiet
     interval: 15s
@@ -867,8 +867,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a has more for a peer than that takes"
-              description: "What is dropped is sent again later. The peer is slow, or the way to it is."
+              summary: "the send queue from a to a peer is full"
+              description: "Dropped messages are sent again later. The peer or the network path to it is slow."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalPeerQueueFull"
   - name: ShoalPeerQueueFull is quiet
     interval: 15s
@@ -894,7 +894,7 @@ tests:
               instance: "a"
             exp_annotations:
               summary: "a cannot be scraped"
-              description: "The node is down, or Prometheus cannot reach it. The alerts about masters and agents say what that means for the cluster. Jobs that scrape nodes must have `shoal` in their names."
+              description: "The node is down, or Prometheus cannot reach it. The master and agent alerts show the impact on the cluster. The name of the scrape job must contain `shoal`."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNodeDown"
   - name: ShoalNodeDown is quiet
     interval: 15s
@@ -923,8 +923,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "a was started more than twice in 15 minutes"
-              description: "Something ends it. Tasks run on while an agent is away."
+              summary: "a restarted more than twice in 15 minutes"
+              description: "The node crashes or is killed repeatedly. Tasks keep running while an agent is down."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNodeRestarts"
   - name: ShoalNodeRestarts is quiet
     interval: 15s
@@ -955,8 +955,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "less than a tenth of the disk of a is free"
-              description: "Once it is full, a master takes part in nothing new, and an agent starts nothing."
+              summary: "less than 10 % of the data disk of a is free"
+              description: "When the disk is full, a master accepts no new log entries and an agent starts no tasks."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDataDiskFilling"
   - name: ShoalDataDiskFilling is quiet
     interval: 15s
@@ -985,8 +985,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "less than 3 % of the disk of a is free"
-              description: "Once it is full, a master takes part in nothing new, and an agent starts nothing."
+              summary: "less than 3 % of the data disk of a is free"
+              description: "When the disk is full, a master accepts no new log entries and an agent starts no tasks."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDataDiskAlmostFull"
   - name: ShoalDataDiskAlmostFull is quiet
     interval: 15s
@@ -1018,7 +1018,7 @@ tests:
               instance: "a"
             exp_annotations:
               summary: "a has used 80 % of its file descriptors"
-              description: "At the end of them it accepts no more connections."
+              description: "At the limit, the node accepts no more connections."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalFilesLow"
   - name: ShoalFilesLow is quiet
     interval: 15s
@@ -1049,8 +1049,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "more than 5 % of the answers of a are errors of the server"
-              description: "Most of them are 503: no leader, or this master is cut off."
+              summary: "more than 5 % of the HTTP responses of a are server errors"
+              description: "These are usually 503s: the cluster has no leader, or this master is partitioned."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHttpErrors"
   - name: ShoalHttpErrors is quiet
     interval: 15s
@@ -1081,8 +1081,8 @@ tests:
               job: "shoal"
               instance: "a"
             exp_annotations:
-              summary: "one in a hundred answers of a takes more than 2.5 s"
-              description: "Answers wait for the ledger: an election, a slow disk, or a master that catches up."
+              summary: "the p99 HTTP latency of a is above 2.5 s"
+              description: "Requests wait for the ledger because of an election, a slow disk, or a master that is catching up."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHttpSlow"
   - name: ShoalHttpSlow is quiet
     interval: 15s
@@ -1108,8 +1108,8 @@ tests:
               severity: warning
               job: "shoal"
             exp_annotations:
-              summary: "frameworks do not read their events fast enough"
-              description: "Such a stream is closed, and the framework has to subscribe again. Nothing is lost."
+              summary: "frameworks read their event streams too slowly"
+              description: "The master closes a slow stream, and the framework must subscribe again. No data is lost."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalStreamsGivenUp"
   - name: ShoalStreamsGivenUp is quiet
     interval: 15s
@@ -1136,7 +1136,7 @@ tests:
               job: "shoal"
             exp_annotations:
               summary: "nodes run different versions"
-              description: "That is meant to be so for the time of an upgrade, and not longer."
+              description: "Mixed versions are expected only during an upgrade."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalVersionsDiffer"
   - name: ShoalVersionsDiffer is quiet
     interval: 15s

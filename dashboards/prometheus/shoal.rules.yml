@@ -8,8 +8,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "no master leads"
-          description: "Nothing can be launched, killed or changed. Running tasks go on, and all resumes by itself once a majority of the masters sees each other."
+          summary: "the cluster has no leader"
+          description: "Nothing can be launched, killed or changed. Running tasks continue. The cluster recovers automatically when a majority of the masters can reach each other."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNoLeader"
       - alert: ShoalSeveralLeaders
         expr: "sum by (job) (shoal_raft_leading) > 1"
@@ -17,8 +17,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "more than one master says that it leads"
-          description: "Only one of them can commit anything, so nothing is decided twice. But a master that is cut off gives up within seconds, so that one which does not hangs, or two clusters are scraped under one job."
+          summary: "more than one master reports that it is the leader"
+          description: "Only one of them can commit, so the ledger stays consistent. A partitioned leader steps down within seconds, so either a master hangs or two clusters are scraped under one job."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalSeveralLeaders"
       - alert: ShoalLeaderUnstable
         expr: "max by (job) (changes(shoal_raft_term[15m])) > 4"
@@ -27,7 +27,7 @@ groups:
           severity: warning
         annotations:
           summary: "the leader changed more than four times in 15 minutes"
-          description: "Each change stops writes for a moment. Many of them mean that masters do not hear each other in time."
+          description: "Each change pauses writes briefly. Frequent changes mean that heartbeats between the masters arrive late."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLeaderUnstable"
       - alert: ShoalQuorumAtRisk
         expr: "(sum by (job) (shoal_raft_voters{status=\"alive\"} and on (job, instance) (shoal_raft_leading == 1)) <= floor(sum by (job) (shoal_raft_voters and on (job, instance) (shoal_raft_leading == 1)) / 2) + 1) and (sum by (job) (shoal_raft_voters{status=\"alive\"} and on (job, instance) (shoal_raft_leading == 1)) < sum by (job) (shoal_raft_voters and on (job, instance) (shoal_raft_leading == 1)))"
@@ -36,7 +36,7 @@ groups:
           severity: critical
         annotations:
           summary: "the loss of one more master stops all writes"
-          description: "As few masters are alive as the quorum needs. Everything works."
+          description: "The cluster works, but only the minimum number of voters for a quorum is alive."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalQuorumAtRisk"
       - alert: ShoalVoterAbsent
         expr: "sum by (job) (shoal_raft_voters{status=\"absent\"} and on (job, instance) (shoal_raft_leading == 1)) > 0"
@@ -45,7 +45,7 @@ groups:
           severity: warning
         annotations:
           summary: "a voting master has been absent for 10 minutes"
-          description: "The cluster works, and bears fewer further losses than it is built for."
+          description: "The cluster works, but tolerates fewer failures than intended."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalVoterAbsent"
       - alert: ShoalMasterCutOff
         expr: "shoal_raft_leader_known == 0 and on (job, instance) shoal_node_info{roles=~\".*master.*\"}"
@@ -53,8 +53,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} knows no leader"
-          description: "This master answers neither reads nor writes. Frameworks at it are disconnected after 30 s and go to another one."
+          summary: "{{ $labels.instance }} has no known leader"
+          description: "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to another master."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterCutOff"
   - name: shoal-ledger
     rules:
@@ -65,7 +65,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is more than 10 000 entries behind"
-          description: "Reads at this master wait until it has caught up. It is no use as a leader until then."
+          description: "Reads on this master block until it has caught up, and it cannot lead until then."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalReplicaBehind"
       - alert: ShoalReplicaStale
         expr: "shoal_ledger_age_seconds > 10 and on (job, instance) shoal_node_info{roles=~\".*master.*\"}"
@@ -73,8 +73,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has heard of no leader for more than 10 s"
-          description: "What it answers with `?stale=ok` is as old as that; everything else it refuses."
+          summary: "{{ $labels.instance }} has had no contact with a leader for more than 10 s"
+          description: "The master serves outdated data for `?stale=ok`, and refuses all other requests."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalReplicaStale"
       - alert: ShoalDiskSlow
         expr: "histogram_quantile(0.99, sum by (job, instance, le) (rate(shoal_disk_persist_duration_seconds_bucket[5m]))) > 0.25"
@@ -82,8 +82,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the log of {{ $labels.instance }} takes more than 0.25 s to become durable"
-          description: "Every write waits for a majority of the disks. One slow disk is borne, and slows everything as soon as its master leads."
+          summary: "the p99 log sync latency of {{ $labels.instance }} is above 0.25 s"
+          description: "Every write waits for a majority of the disks. One slow disk is tolerated on a follower, but slows all writes on the leader."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDiskSlow"
       - alert: ShoalDiskFull
         expr: "shoal_disk_full == 1"
@@ -91,8 +91,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "the log of {{ $labels.instance }} waits for room on its disk"
-          description: "This master keeps its promises and takes part in nothing new. With a majority of such masters all writes stop."
+          summary: "the log disk of {{ $labels.instance }} is full"
+          description: "This master keeps its committed data but accepts no new entries. If a majority of the masters is affected, all writes stop."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDiskFull"
       - alert: ShoalRequestsUnavailable
         expr: "sum by (job) (rate(shoal_requests_unavailable_total[5m])) > 0.1"
@@ -100,8 +100,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "requests find no leader in time"
-          description: "Clients get 503 and ask again. A change of the leader costs none of them, so that this is more than that."
+          summary: "requests time out waiting for a leader"
+          description: "Clients get 503 and retry. A normal leader change fails no requests, so the problem lasts longer than an election."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalRequestsUnavailable"
       - alert: ShoalCommandsDropped
         expr: "sum by (job) (increase(shoal_ledger_dropped_commands_total[5m])) > 0"
@@ -109,8 +109,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the leader drops commands, since too many wait"
-          description: "Each is sent again under its id, so that nothing is lost and nothing happens twice; it happens later. The cluster is asked for more than it can commit."
+          summary: "the leader drops commands because its queue is full"
+          description: "The load exceeds what the cluster can commit. Dropped commands are retried with the same id, so they are delayed but neither lost nor duplicated."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCommandsDropped"
       - alert: ShoalMasterBusy
         expr: "sum by (job, instance) (rate(shoal_machine_busy_seconds_sum[5m])) > 0.8"
@@ -118,8 +118,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is at work for more than 80 % of the time"
-          description: "Its machine has one thread. Answers become slow, then elections begin."
+          summary: "{{ $labels.instance }} is busy more than 80 % of the time"
+          description: "The master's state machine is single-threaded. When it saturates, responses slow down and elections follow."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterBusy"
       - alert: ShoalBackupFailing
         expr: "sum by (job, instance) (increase(shoal_backups_total{result=\"failed\"}[5m])) > 0"
@@ -139,7 +139,7 @@ groups:
           severity: warning
         annotations:
           summary: "agents are unreachable"
-          description: "Their tasks are UNREACHABLE (LOST to frameworks that do not know that), and nothing new starts there. Tasks that still run on them come back with them."
+          description: "Their tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start on them. Tasks that still run are recovered when the agent returns."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentsUnreachable"
       - alert: ShoalAgentRemovalPaused
         expr: "max by (job) (shoal_agent_removal_paused) == 1"
@@ -147,8 +147,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "many agents vanished together, and their removal is paused"
-          description: "More likely a network is down than all of these machines. Their tasks are not given up for 10 minutes."
+          summary: "many agents disconnected at once, and agent removal is paused"
+          description: "A network failure is more likely than the failure of all these machines. Their tasks are not marked unreachable for 10 minutes."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentRemovalPaused"
       - alert: ShoalAgentDisconnected
         expr: "shoal_agent_connected == 0 and on (job, instance) shoal_node_info{roles=~\".*agent.*\"}"
@@ -156,8 +156,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "no master commands the agent {{ $labels.instance }}"
-          description: "Its tasks run on. It takes no new ones, and updates wait until it is back."
+          summary: "the agent {{ $labels.instance }} is not connected to a master"
+          description: "Its tasks keep running. It accepts no new tasks, and queues status updates until it reconnects."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentDisconnected"
       - alert: ShoalKeeperLost
         expr: "shoal_agent_keeper_reached == 0 and on (job, instance) shoal_node_info{roles=~\".*agent.*\"}"
@@ -165,8 +165,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "the agent {{ $labels.instance }} does not reach its keeper"
-          description: "The keeper is the parent of the tasks. Without it nothing can be started or ended there, and the exit codes of running tasks are lost."
+          summary: "the agent {{ $labels.instance }} cannot reach its keeper"
+          description: "The keeper is the parent process of the tasks. Without it, the agent cannot start or stop tasks, and the exit codes of running tasks are lost."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalKeeperLost"
       - alert: ShoalAgentDiskFull
         expr: "shoal_agent_disk_full == 1"
@@ -175,7 +175,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk of the agent {{ $labels.instance }} is full or read-only"
-          description: "It is offered to nobody and starts no task. Its tasks run on; what they report waits on it until there is room."
+          description: "The agent is not offered and starts no tasks. Its tasks keep running, and their status updates are held until the disk is writable."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentDiskFull"
       - alert: ShoalAgentClockUntrusted
         expr: "shoal_agent_clock_untrusted == 1"
@@ -184,7 +184,7 @@ groups:
           severity: warning
         annotations:
           summary: "the agent {{ $labels.instance }} does not trust its clock"
-          description: "It is before the last time that the agent knew, or far from those of other members. Jobs that the agent runs by itself go by the best time that it has, or are held, as each says."
+          description: "The clock is earlier than the agent's last recorded time, or far from the clocks of other members. Jobs that the agent schedules locally use its best time estimate or are held, as each job specifies."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentClockUntrusted"
       - alert: ShoalTasksWaiting
         expr: "max by (job) (shoal_ledger_tasks{state=\"waiting\"}) > 0"
@@ -193,7 +193,7 @@ groups:
           severity: warning
         annotations:
           summary: "tasks have been waiting for resources for 10 minutes"
-          description: "No agent has enough free for at least one task of `shoal run`."
+          description: "At least one task of `shoal run` does not fit on any agent."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTasksWaiting"
       - alert: ShoalTasksUnreachable
         expr: "max by (job) (shoal_ledger_tasks{state=\"unreachable\"}) > 0"
@@ -201,8 +201,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "nobody knows whether some tasks run"
-          description: "Their agents are unreachable. Frameworks decide whether to start others in their place."
+          summary: "tasks are unreachable"
+          description: "Their agents are unreachable, so the tasks may or may not be running. Each framework decides whether to replace them."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTasksUnreachable"
       - alert: ShoalLaunchesRefused
         expr: "rate(shoal_agent_refused_tasks_total[5m]) > 0.1"
@@ -211,7 +211,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses to run tasks"
-          description: "These tasks ask for something that the agent does not have or cannot do. Their status updates say what."
+          description: "The tasks request something that the agent lacks or does not support. Their status updates give the reason."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLaunchesRefused"
       - alert: ShoalUpdatesRepeated
         expr: "rate(shoal_agent_updates_sent_total{kind=\"again\"}[5m]) > 0.5"
@@ -219,8 +219,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} sends status updates again and again"
-          description: "An update is repeated until it is committed. Commits are slow, or this agent's session is."
+          summary: "{{ $labels.instance }} keeps retrying status updates"
+          description: "An update is retried until it is committed. Commits are slow, or this agent's connection is."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalUpdatesRepeated"
   - name: shoal-gossip
     rules:
@@ -230,8 +230,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "nodes do not agree on who is alive"
-          description: "Within seconds they should. Some nodes cannot exchange datagrams with some others."
+          summary: "nodes disagree about which members are alive"
+          description: "Membership normally converges within seconds. Some nodes cannot exchange UDP packets with others."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalGossipSplit"
       - alert: ShoalFalseSuspicions
         expr: "sum by (job) (rate(shoal_gossip_suspicions_refuted_total[5m])) > 0.2"
@@ -239,8 +239,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "living nodes are suspected often"
-          description: "Datagrams are lost, or nodes answer too late. Nothing is given up because of a suspicion that is refuted."
+          summary: "live nodes are often suspected of having failed"
+          description: "Packets are lost, or nodes respond too late. A refuted suspicion has no effect on tasks."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalFalseSuspicions"
       - alert: ShoalHeldForFailed
         expr: "increase(shoal_gossip_renewals_total[15m]) > 1.5"
@@ -248,8 +248,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the others held {{ $labels.instance }} for failed although it lived"
-          description: "It was paused, or cut off, for longer than a suspicion lasts, more than once."
+          summary: "{{ $labels.instance }} was declared failed while it was running"
+          description: "More than once, the node was paused or partitioned for longer than the suspicion timeout."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHeldForFailed"
       - alert: ShoalNodeStalls
         expr: "increase(shoal_gossip_stalls_total[15m]) > 5"
@@ -257,8 +257,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is woken much too late again and again"
-          description: "The node gets no processor when it needs one, so that it may be held for failed."
+          summary: "{{ $labels.instance }} stalls repeatedly"
+          description: "The node is starved of CPU, so other members may declare it failed."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNodeStalls"
       - alert: ShoalNameConflict
         expr: "increase(shoal_gossip_name_conflicts_total[5m]) > 0"
@@ -266,8 +266,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "another living node has the name of {{ $labels.instance }}"
-          description: "The one that came later gives up after 30 s. A master or an agent that is a member goes on."
+          summary: "another live node has the same name as {{ $labels.instance }}"
+          description: "The newer node exits after 30 s. A master or agent that is already a member keeps running."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNameConflict"
       - alert: ShoalForeignGossip
         expr: "sum by (job, instance) (rate(shoal_gossip_datagrams_dropped_total{cause=~\"label|key|checksum|version|plain|forged|replayed|strangers\"}[5m])) > 1"
@@ -275,8 +275,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} gets gossip that is not of this cluster"
-          description: "It is dropped. Somebody sends to the wrong address, or what is sent arrives damaged."
+          summary: "{{ $labels.instance }} receives gossip from outside this cluster"
+          description: "The packets are dropped. A sender uses the wrong address, or packets arrive corrupted."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalForeignGossip"
       - alert: ShoalPeersRefused
         expr: "sum by (job, instance, cause) (rate(shoal_peer_handshakes_refused_total[5m])) > 0.1"
@@ -284,8 +284,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses connections at its peer port"
-          description: "The cause stands in the label. Nothing of such a connection takes effect."
+          summary: "{{ $labels.instance }} refuses connections on its peer port"
+          description: "The `cause` label gives the reason. A refused connection has no effect on the cluster."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalPeersRefused"
       - alert: ShoalPeerQueueFull
         expr: "sum by (job, instance) (rate(shoal_peer_frames_dropped_total{cause=\"queue_full\"}[5m])) > 1"
@@ -293,8 +293,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has more for a peer than that takes"
-          description: "What is dropped is sent again later. The peer is slow, or the way to it is."
+          summary: "the send queue from {{ $labels.instance }} to a peer is full"
+          description: "Dropped messages are sent again later. The peer or the network path to it is slow."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalPeerQueueFull"
   - name: shoal-nodes
     rules:
@@ -305,7 +305,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: "The node is down, or Prometheus cannot reach it. The alerts about masters and agents say what that means for the cluster. Jobs that scrape nodes must have `shoal` in their names."
+          description: "The node is down, or Prometheus cannot reach it. The master and agent alerts show the impact on the cluster. The name of the scrape job must contain `shoal`."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNodeDown"
       - alert: ShoalNodeRestarts
         expr: "changes(process_start_time_seconds[15m]) > 2 and on (job, instance) shoal_build_info"
@@ -313,8 +313,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} was started more than twice in 15 minutes"
-          description: "Something ends it. Tasks run on while an agent is away."
+          summary: "{{ $labels.instance }} restarted more than twice in 15 minutes"
+          description: "The node crashes or is killed repeatedly. Tasks keep running while an agent is down."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalNodeRestarts"
       - alert: ShoalDataDiskFilling
         expr: "shoal_data_available_bytes / shoal_data_size_bytes < 0.1"
@@ -322,8 +322,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "less than a tenth of the disk of {{ $labels.instance }} is free"
-          description: "Once it is full, a master takes part in nothing new, and an agent starts nothing."
+          summary: "less than 10 % of the data disk of {{ $labels.instance }} is free"
+          description: "When the disk is full, a master accepts no new log entries and an agent starts no tasks."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDataDiskFilling"
       - alert: ShoalDataDiskAlmostFull
         expr: "shoal_data_available_bytes / shoal_data_size_bytes < 0.03"
@@ -331,8 +331,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "less than 3 % of the disk of {{ $labels.instance }} is free"
-          description: "Once it is full, a master takes part in nothing new, and an agent starts nothing."
+          summary: "less than 3 % of the data disk of {{ $labels.instance }} is free"
+          description: "When the disk is full, a master accepts no new log entries and an agent starts no tasks."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDataDiskAlmostFull"
       - alert: ShoalFilesLow
         expr: "process_open_fds / process_max_fds > 0.8 and on (job, instance) shoal_build_info"
@@ -341,7 +341,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has used 80 % of its file descriptors"
-          description: "At the end of them it accepts no more connections."
+          description: "At the limit, the node accepts no more connections."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalFilesLow"
       - alert: ShoalHttpErrors
         expr: "sum by (job, instance) (rate(shoal_http_requests_total{code=\"5xx\"}[5m])) / sum by (job, instance) (rate(shoal_http_requests_total[5m])) > 0.05"
@@ -349,8 +349,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "more than 5 % of the answers of {{ $labels.instance }} are errors of the server"
-          description: "Most of them are 503: no leader, or this master is cut off."
+          summary: "more than 5 % of the HTTP responses of {{ $labels.instance }} are server errors"
+          description: "These are usually 503s: the cluster has no leader, or this master is partitioned."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHttpErrors"
       - alert: ShoalHttpSlow
         expr: "histogram_quantile(0.99, sum by (job, instance, le) (rate(shoal_http_request_duration_seconds_bucket[5m]))) > 2.5"
@@ -358,8 +358,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "one in a hundred answers of {{ $labels.instance }} takes more than 2.5 s"
-          description: "Answers wait for the ledger: an election, a slow disk, or a master that catches up."
+          summary: "the p99 HTTP latency of {{ $labels.instance }} is above 2.5 s"
+          description: "Requests wait for the ledger because of an election, a slow disk, or a master that is catching up."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHttpSlow"
       - alert: ShoalStreamsGivenUp
         expr: "sum by (job) (increase(shoal_streams_given_up_total[15m])) > 2"
@@ -367,8 +367,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "frameworks do not read their events fast enough"
-          description: "Such a stream is closed, and the framework has to subscribe again. Nothing is lost."
+          summary: "frameworks read their event streams too slowly"
+          description: "The master closes a slow stream, and the framework must subscribe again. No data is lost."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalStreamsGivenUp"
       - alert: ShoalVersionsDiffer
         expr: "count by (job) (count by (job, version) (shoal_build_info)) > 1"
@@ -377,7 +377,7 @@ groups:
           severity: warning
         annotations:
           summary: "nodes run different versions"
-          description: "That is meant to be so for the time of an upgrade, and not longer."
+          description: "Mixed versions are expected only during an upgrade."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalVersionsDiffer"
   - name: shoal-certificates
     rules:
