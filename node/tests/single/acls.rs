@@ -67,21 +67,21 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
     let (http, agent) = (place.http(), format!("{}:5051", place.ip));
     reserve(&http);
     let new =
-        json!({ "name": "marked", "command": ["sleep", "1000"], "resources": "cpus:1;mem:32" });
+        json!({ "name": "hushed", "command": ["sleep", "1000"], "resources": "cpus:1;mem:32" });
     let (status, text) = answer(&http, "POST /shoal/v1/runs", OPS, &new.to_string());
     assert_eq!(status, 201, "{text}");
-    let app = json!({ "id": "/marked", "cmd": "sleep 1000", "cpus": 0.1, "mem": 16 });
+    let app = json!({ "id": "/hushed", "cmd": "sleep 1000", "cpus": 0.1, "mem": 16 });
     let (status, told) = answer(&http, "POST /v2/apps", OPS, &app.to_string());
     assert_eq!(status, 201, "{told}");
     let line = json!({ "command": { "shell": "sleep 1000" } });
     let part = json!({ "name": "a", "exec": line, "resources": { "cpus": 0.1, "mem": 16 } });
-    let pod = json!({ "id": "/marked-pod", "containers": [part] });
+    let pod = json!({ "id": "/hushed-pod", "containers": [part] });
     let (status, told) = answer(&http, "POST /v2/pods", OPS, &pod.to_string());
     assert_eq!(status, 201, "{told}");
-    let job = json!({ "name": "marked", "command": "true" });
+    let job = json!({ "name": "hushed", "command": "true" });
     let (status, told) = answer(&http, "POST /v1/scheduler/iso8601", OPS, &job.to_string());
     assert_eq!(status, 204, "{told}");
-    let id = text.split('"').find(|word| word.starts_with("marked."));
+    let id = text.split('"').find(|word| word.starts_with("hushed."));
     let id = id.unwrap_or_else(|| panic!("{text}"));
     let events = "GET /shoal/v1/events?from=oldest&type=task_status";
     Stream::open(&http, events, OPS, "").until(|read| read.find("TASK_RUNNING"));
@@ -119,10 +119,10 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
             } else {
                 text
             };
-            assert!(!told.contains("marked"), "{request}: {told}");
+            assert!(!told.contains("hushed"), "{request}: {told}");
             if *method == "GET" && query != "?log=info" {
                 let (_, text) = answer(address, &request, OPS, "");
-                shown += usize::from(text.contains("marked"));
+                shown += usize::from(text.contains("hushed"));
             }
         }
     }
@@ -138,7 +138,7 @@ fn reserve(http: &str) {
     let call = json!({ "type": "RESERVE_RESOURCES", "reserve_resources": {
         "agent_id": { "value": agent },
         "resources": [{ "name": "cpus", "type": "SCALAR", "scalar": { "value": 1 },
-            "reservations": [{ "type": "DYNAMIC", "role": "marked", "principal": "ops" }] }],
+            "reservations": [{ "type": "DYNAMIC", "role": "hushed", "principal": "ops" }] }],
     }});
     let (status, text) = answer(http, "POST /api/v1", OPS, &call.to_string());
     assert_eq!(status, 202, "{text}");
@@ -154,7 +154,7 @@ fn calls_show_nothing(master: &str, agent: &str) {
     let state = json!({ "type": "GET_STATE" }).to_string();
     for address in [master, agent] {
         let (status, text) = answer(address, "POST /api/v1", OPS, &state);
-        assert!(status == 200 && text.contains("marked"), "{text}");
+        assert!(status == 200 && text.contains("hushed"), "{text}");
         for kind in [
             "GET_STATE",
             "GET_TASKS",
@@ -168,7 +168,7 @@ fn calls_show_nothing(master: &str, agent: &str) {
         ] {
             let call = json!({ "type": kind }).to_string();
             let (_, text) = answer(address, "POST /api/v1", NOBODY, &call);
-            assert!(!text.contains("marked"), "{kind}: {text}");
+            assert!(!text.contains("hushed"), "{kind}: {text}");
         }
     }
     for (kind, field) in [
