@@ -117,6 +117,7 @@ fn a_backup_and_the_recovery_key_replace_all_masters() {
     let output = cluster.setup_command("a2", &["join", &voided]).output();
     assert!(!output.unwrap().status.success());
     let token = cluster.run(&["cluster", "token", "create", "--roles=master,agent"]);
-    cluster.set_up("m2", &["join", token.trim()]);
+    // A lost master keeps its name until gossip reports it as failed.
+    cluster.set_up("m4", &["join", token.trim()]);
     cluster.end();
 }
