@@ -113,9 +113,9 @@ fn what_cannot_be_given_is_said() {
     for (query, status, word) in [
         ("from=0", "410", "\"oldest\":\"1.0\""),
         ("from=4000000000", "400", "beyond the ledger"),
-        ("from=x", "400", "no position"),
-        ("from=1.2.3", "400", "no position"),
-        ("from=99999999999999999999", "400", "no position"),
+        ("from=x", "400", "not a valid position"),
+        ("from=1.2.3", "400", "not a valid position"),
+        ("from=99999999999999999999", "400", "not a valid position"),
         ("type=nonsense", "400", "task_status"),
         ("follow=maybe", "400", "follow"),
         ("agent=nobody", "404", "shoal agents"),

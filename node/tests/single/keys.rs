@@ -276,7 +276,7 @@ fn a_plain_cluster_is_encrypted_and_its_key_rotated_without_a_loss() {
 
     let (code, _, err) = keyring(&places[0], &["remove", &old]);
     assert_eq!(code, Some(1), "it is in use");
-    assert!(err.contains("is the primary key of members"), "{err}");
+    assert!(err.contains("is the primary key of some members"), "{err}");
     for arguments in [["use", &new], ["remove", &old]] {
         let (code, out, err) = keyring(&places[1], &arguments);
         assert_eq!(code, Some(0), "{out}{err}");

@@ -142,8 +142,8 @@ fn members_are_found_told_asked_and_come_back() {
     );
     one.refused(&["event", "big", &"x".repeat(100_000)], "at most 1024");
     one.refused(&["event", "a\u{1b}[31m"], "control character");
-    one.refused(&["query", "_shoal_keys"], "among themselves");
-    one.refused(&["force-leave", "two"], "only one that failed");
+    one.refused(&["query", "_shoal_keys"], "for internal use");
+    one.refused(&["force-leave", "two"], "only a failed member");
 
     come_back(&one, &two, &mut process);
 }

@@ -82,7 +82,7 @@ pub fn driver(door: Door, from: SocketAddr) -> Reply {
     };
     let why =
         format!("Drivers of libmesos (version 0) are not supported: use the HTTP API, {path}");
-    tracing::warn!(%from, why, "a client cannot be served");
+    tracing::warn!(%from, why, "rejected an unsupported client");
     reply::text(StatusCode::NOT_IMPLEMENTED, why)
 }
 
@@ -105,7 +105,7 @@ pub async fn metrics(api: &Arc<Api>, headers: &HeaderMap) -> Reply {
         render(registry(), form)
     });
     let Ok(text) = written.await else {
-        let why = "The metrics could not be written; ask again";
+        let why = "Cannot render the metrics; try again";
         return reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
     };
     match form {

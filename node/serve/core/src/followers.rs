@@ -34,19 +34,19 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
     /// Everything that was asked for is sent.
-    #[error("all that its client asked for is sent")]
+    #[error("all requested events were sent")]
     Finished,
     /// The client closed it.
-    #[error("its client is gone")]
+    #[error("its client disconnected")]
     Left,
     /// The client takes nothing in.
-    #[error("its client does not read")]
+    #[error("its client stopped reading")]
     Unread,
     /// What comes next is not kept any more.
-    #[error("its client has fallen behind what is kept")]
+    #[error("its client fell behind the retained events")]
     Behind,
     /// There are as many streams as there may be, and this one was the oldest.
-    #[error("newer streams took its place")]
+    #[error("newer streams replaced it")]
     Replaced,
     /// Nobody leads, so that nothing would be told.
     #[error("this master has no leader")]
@@ -136,7 +136,7 @@ impl Follower {
         if ended == Ended::Behind {
             self.gap();
         }
-        tracing::debug!(kind = ?self.kind, %ended, "a stream of events ended");
+        tracing::debug!(kind = ?self.kind, %ended, "an event stream ended");
         let at = Ended::ALL.iter().position(|(one, _)| *one == ended);
         let at = at.expect("every cause is listed");
         self.all.of(self.kind).closed[at].increment(1);

@@ -53,8 +53,8 @@ pub fn token(headers: &HeaderMap) -> Option<Token> {
 
 /// The answer to somebody who does not prove to be the executor that he names.
 pub fn stranger() -> Reply {
-    let why = "this needs the token that the executor has from its agent, in \
-               MESOS_EXECUTOR_AUTHENTICATION_TOKEN: 'Authorization: Bearer TOKEN'";
+    let why = "this request needs the executor's token from \
+               MESOS_EXECUTOR_AUTHENTICATION_TOKEN: send 'Authorization: Bearer TOKEN'";
     let mut reply = reply::text(StatusCode::UNAUTHORIZED, why);
     let challenge = HeaderValue::from_static(challenge(Realm::Executors, Door::Agent));
     reply.headers_mut().insert(WWW_AUTHENTICATE, challenge);
@@ -86,7 +86,8 @@ fn refusal(why: Unproven, realm: Realm, door: Door, path: &str) -> Reply {
         Unproven::Nobody | Unproven::Wrong => StatusCode::UNAUTHORIZED,
         Unproven::TooMany => StatusCode::TOO_MANY_REQUESTS,
     };
-    let hint = "name a file with principal and secret by --credential FILE or SHOAL_CREDENTIAL";
+    let hint =
+        "pass a file with a principal and a secret with --credential FILE or SHOAL_CREDENTIAL";
     let mut reply = match path.starts_with("/shoal/") {
         true => reply::problem(status, why.to_string(), "", hint),
         false => reply::text(status, why.to_string()),

@@ -168,7 +168,7 @@ impl Writing {
             Stage::Whole => Ok(Shared::Whole(Written { pieces, held: self })),
             Stage::Broken => {
                 let status = StatusCode::INTERNAL_SERVER_ERROR;
-                let why = "The listing could not be written; the log of this master says why";
+                let why = "Cannot generate the response; see this master's log for the reason";
                 Err(Box::new(reply::text(status, why)))
             }
             Stage::Growing => {

@@ -134,7 +134,7 @@ pub async fn room(api: &Api) -> Result<Held, Box<Reply>> {
 }
 
 fn busy() -> Box<Reply> {
-    let why = "Too many listings are being written or sent; ask again in a moment";
+    let why = "Too many list requests are in progress; retry in a moment";
     Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
 }
 

@@ -17,8 +17,8 @@ pub fn refuse_form(headers: &HeaderMap) -> Result<(), Box<Reply>> {
     }
     Err(Box::new(reply::problem(
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        "the body is not called JSON",
-        format!("the header Content-Type is '{called}'"),
+        "the body is not declared as JSON",
+        format!("the Content-Type header is '{called}'"),
         "send it as Content-Type: application/json",
     )))
 }

@@ -119,7 +119,7 @@ impl Call<'_> {
     /// Every master answers for the leader.
     fn leader(&self) -> Outcome {
         let leader = listing::leader(self.api).ok_or_else(|| {
-            let usual = "there is no leader at the moment: ask again";
+            let usual = "there is no leader at the moment; try again";
             let why = listing::why_no_leader(self.api, usual);
             Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
         })?;
@@ -314,10 +314,10 @@ impl Call<'_> {
 
     async fn write(&self) -> Outcome {
         let mut given: Value = serde_json::from_slice(self.body)
-            .map_err(|error| self.bad(&format!("the body is no JSON: {error}")))?;
+            .map_err(|error| self.bad(&format!("the body is not valid JSON: {error}")))?;
         let given = given
             .as_object_mut()
-            .ok_or_else(|| self.bad("a job is expected"))?;
+            .ok_or_else(|| self.bad("expected a job"))?;
         shoal_chronos::keep_extension(given, None);
         let now = clock::calendar();
         let job = shoal_chronos::read(given, self.dialect, now);
@@ -407,7 +407,7 @@ impl Call<'_> {
     fn number(&self, key: &str) -> Result<i64, Box<Reply>> {
         let given: Value = serde_json::from_slice(self.body).unwrap_or_default();
         let number = given[key].as_i64();
-        number.ok_or_else(|| self.bad(&format!("{{\"{key}\": NUMBER}} is expected")))
+        number.ok_or_else(|| self.bad(&format!("expected {{\"{key}\": NUMBER}}")))
     }
 
     async fn finish(&self, task: &str) -> Outcome {
@@ -422,7 +422,7 @@ impl Call<'_> {
     async fn progress(&self, job: &str, task: &str) -> Outcome {
         let more = self.number("numAdditionalElementsProcessed")?;
         let elements = u64::try_from(more)
-            .map_err(|_| self.bad("numAdditionalElementsProcessed is at least 0"))?;
+            .map_err(|_| self.bad("numAdditionalElementsProcessed must be at least 0"))?;
         let view = self.view().await?;
         let (name, row) = self.find(&view, job)?;
         if !show::counts_elements(row) {
@@ -455,7 +455,7 @@ impl Call<'_> {
         {
             Answer::Done => Ok(reply::empty(StatusCode::NO_CONTENT)),
             Answer::Refused(Refused::Job(JobRefusal::TooMany(most))) => {
-                let why = format!("there are {most} jobs already, which is the limit");
+                let why = format!("the cluster has {most} jobs, which is the limit");
                 Err(Box::new(reply::text(StatusCode::FORBIDDEN, why)))
             }
             Answer::Refused(Refused::Job(refusal)) => Err(self.bad(&refusal.to_string())),

@@ -99,7 +99,7 @@ pub async fn send_file(
     open: impl FnOnce() -> Result<File, FileFault> + Send + 'static,
 ) -> Reply {
     let Ok(held) = Arc::clone(&api.downloads).try_acquire_owned() else {
-        let why = "Too many downloads are going on; ask again in a moment";
+        let why = "Too many downloads are in progress; retry in a moment";
         return reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
     };
     let opened = on_disk(move || {

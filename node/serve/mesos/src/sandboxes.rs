@@ -295,7 +295,7 @@ impl<'a> Reader<'a> {
     /// A whole file, as long as it is now.
     async fn download(self, place: &Place) -> Reply {
         let Ok(held) = Arc::clone(&self.api.downloads).try_acquire_owned() else {
-            let why = "Too many downloads are going on; ask again in a moment";
+            let why = "Too many downloads are in progress; retry in a moment";
             return reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
         };
         let first = match self.piece(place, 0, None).await {

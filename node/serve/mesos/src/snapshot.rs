@@ -56,7 +56,7 @@ pub async fn of_master(
         counted(&api, &view, &filters)
     });
     counted.await.map_err(|_| {
-        let why = "The metrics could not be counted; ask again";
+        let why = "Cannot collect the metrics; try again";
         Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
     })
 }

@@ -29,7 +29,12 @@ struct Named {
 /// Answers a request to the keyring.
 pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) -> Reply {
     let Some(keys) = api.keys.get() else {
-        return reply::problem(StatusCode::SERVICE_UNAVAILABLE, "this node starts", "", "");
+        return reply::problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "this node is starting",
+            "",
+            "",
+        );
     };
     match route {
         KeyringRoute::List if request.method() == Method::GET => {
@@ -76,7 +81,7 @@ async fn change(route: KeyringRoute, request: Request<Incoming>) -> Result<Chang
     }
     // What serde_json says may repeat what it read.
     let named: Named = serde_json::from_slice(&bytes)
-        .map_err(|_| bad("the body is no JSON object with \"key\" or \"id\"".to_owned()))?;
+        .map_err(|_| bad("the body must be a JSON object with \"key\" or \"id\"".to_owned()))?;
     let id = |named: &Named| -> Result<KeyId, Box<Reply>> {
         let id = named.id.as_deref().unwrap_or_default();
         key_text::parse_id(id).map_err(bad)
@@ -129,13 +134,17 @@ fn refusal(answers: &Answers, change: &Change) -> Option<Reply> {
             let id = id.to_string();
             let without = told(&|keys| !keys.contains(&id));
             let error = format!("key {id} is not installed on every member");
-            (error, without, "`shoal keyring install` it first")
+            (error, without, "run `shoal keyring install` with it first")
         }
         Change::Remove(id) => {
             let id = id.to_string();
             let sealing = told(&|keys| keys.first() == Some(&id));
-            let error = format!("key {id} is the primary key of members");
-            (error, sealing, "`shoal keyring use` another one first")
+            let error = format!("key {id} is the primary key of some members");
+            (
+                error,
+                sealing,
+                "run `shoal keyring use` with another key first",
+            )
         }
     };
     if !who.is_empty() {
@@ -145,9 +154,9 @@ fn refusal(answers: &Answers, change: &Change) -> Option<Reply> {
     (!silent.is_empty()).then(|| {
         reply::problem(
             StatusCode::CONFLICT,
-            "not every living member says which keys it has, and none shall be lost",
-            format!("silent: {}", silent.join(", ")),
-            "nothing was changed: ask again once they answer or have failed",
+            "some live members did not report their keys, so the change could cut them off",
+            format!("no response from: {}", silent.join(", ")),
+            "nothing was changed; retry when they respond or are marked as failed",
         )
     })
 }
@@ -186,11 +195,11 @@ fn listed(answers: Result<Answers, AskError>) -> Reply {
 
 fn unasked(error: AskError) -> Reply {
     let (status, hint) = match error {
-        AskError::Ended => (StatusCode::SERVICE_UNAVAILABLE, "ask another node"),
+        AskError::Ended => (StatusCode::SERVICE_UNAVAILABLE, "try another node"),
         AskError::NotSealed(_) => (
             StatusCode::CONFLICT,
-            "give nodes keys by gossip_key_file; through the gossip once gossip_encryption is required \
-             everywhere",
+            "set gossip_key_file on each node; keys are sent by gossip only when \
+             gossip_encryption is required on every node",
         ),
     };
     reply::problem(status, error.to_string(), "", hint)
@@ -201,6 +210,6 @@ fn refused(error: &ChangeError) -> Reply {
         StatusCode::CONFLICT,
         error.to_string(),
         "",
-        "`shoal keyring list` shows which keys there are",
+        "`shoal keyring list` lists the keys",
     )
 }

@@ -184,7 +184,7 @@ impl Call<'_> {
     pub(super) async fn update_all(&self, only_known: bool) -> Outcome {
         let list = self.unparsed()?.array();
         let Some(list) = list.map_err(|problem| refused(&problem))? else {
-            let problem = Problem::Shape("a list of apps is expected".to_owned());
+            let problem = Problem::Shape("expected a list of apps".to_owned());
             return Err(refused(&problem));
         };
         let (mut apps, mut named) = (Vec::new(), BTreeSet::new());
@@ -201,7 +201,7 @@ impl Call<'_> {
             let id = id.ok_or_else(|| missing("error.path.missing"))?;
             let id = written_id(&id, &format!("({at})/id"), only_known)?;
             if !named.insert(id.clone()) {
-                return Err(missing("the same app stands there twice"));
+                return Err(missing("the list contains the same app twice"));
             }
             apps.push((id, value));
         }

@@ -20,7 +20,7 @@ use crate::limits;
 impl Call<'_> {
     pub(super) fn events(&self) -> Outcome {
         if !self.accepts_events {
-            let why = "the header Accept must name text/event-stream";
+            let why = "the Accept header must include text/event-stream";
             return Err(Box::new(told(StatusCode::METHOD_NOT_ALLOWED, why)));
         }
         let sight = self.sight();
@@ -31,7 +31,7 @@ impl Call<'_> {
         }
         let ring = self.api.board.events();
         let Some((reader, reply)) = Reader::sit(&self.api.event_clients, ring.listen()) else {
-            let why = "too many clients follow the events of this master; ask another one";
+            let why = "this master has too many event stream clients; connect to another master";
             return Err(Box::new(told(StatusCode::SERVICE_UNAVAILABLE, why)));
         };
         let pump = Pump {

@@ -253,8 +253,8 @@ fn scaled(
     let factor = factor.number().filter(|factor| (0.0..1e6).contains(factor));
     let alone = given.has_only(&["scaleBy", "id"]);
     let (Some(factor), true) = (factor, alone) else {
-        let why =
-            "'scaleBy' is a number from 0 on, not allowed in conjunction with other properties.";
+        let why = "'scaleBy' must be a number, 0 or more, and is not allowed in conjunction \
+                   with other properties.";
         return Err(refused(&Problem::Text(why.to_owned())));
     };
     let services = &view.state.services;

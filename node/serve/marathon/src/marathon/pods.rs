@@ -236,7 +236,7 @@ impl Call<'_> {
         let words = given.as_array().map(|all| all.iter().map(Value::as_str));
         let words: Option<Vec<&str>> = words.and_then(Iterator::collect);
         let words = words.ok_or_else(|| {
-            let why = "a list of the ids of instances is expected".to_owned();
+            let why = "expected a list of instance ids".to_owned();
             refused(&Problem::Shape(why))
         })?;
         let killed = self.kill_of_pod(path, &words).await?;

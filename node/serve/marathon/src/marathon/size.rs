@@ -28,7 +28,7 @@ pub(super) fn object(name: &str, text: &[u8]) -> Result<Map<String, Value>, Box<
 }
 
 pub(super) fn no_object() -> Box<Reply> {
-    refused(&Problem::Shape("an object is expected".to_owned()))
+    refused(&Problem::Shape("expected an object".to_owned()))
 }
 
 /// The running size of the definitions in one change.

@@ -100,8 +100,8 @@ impl Call<'_> {
     pub(super) async fn kill_named(&self) -> Outcome {
         let given = self.object()?;
         let ids = given.get("ids").and_then(Value::as_array);
-        let ids = ids
-            .ok_or_else(|| refused(&Problem::Shape("{\"ids\": [\"…\"]} is expected".to_owned())))?;
+        let ids =
+            ids.ok_or_else(|| refused(&Problem::Shape("expected {\"ids\": [\"…\"]}".to_owned())))?;
         let view = self.view().await?;
         let services = &view.state.services;
         let (mut instances, mut shown) = (Vec::new(), Vec::new());
@@ -285,7 +285,9 @@ impl Call<'_> {
         }
         let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
         let why = problem["error"].as_str();
-        Err(unavailable(why.unwrap_or("the leader does not hand over")))
+        Err(unavailable(
+            why.unwrap_or("the leader did not transfer leadership"),
+        ))
     }
 
     /// Source: 11. More keys end marathon-python.

@@ -161,7 +161,7 @@ impl Records {
             }
             if self.decoder.held() > limits::CONTAINER_RECORD_BYTES {
                 let most = limits::CONTAINER_RECORD_BYTES;
-                let why = format!("a record has more than {most} bytes: send less at once");
+                let why = format!("a record exceeds {most} bytes: send smaller records");
                 return Err(text(StatusCode::PAYLOAD_TOO_LARGE, why));
             }
             match self.body.frame().await {

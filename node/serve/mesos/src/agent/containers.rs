@@ -31,7 +31,8 @@ use crate::v1::{message, refused};
 /// What an agent says of a container that cannot be heard. Clients know it by this text. Source: Mesos.
 const NOT_HEARD: &str = "I/O switchboard server was disabled for this container";
 /// What an executor is told that would get more by a container than it has.
-const MORE: &str = "an executor has containers under its own user only, without capabilities or limits of their own";
+const MORE: &str = "an executor can launch containers only as its own user, and without \
+                    capabilities or limits of their own";
 /// The status of a container that ended nobody knows how.
 const KILLED: u8 = 9;
 
@@ -224,7 +225,7 @@ impl By<'_> {
         let Some(signal) = Signal::from_named_raw(number) else {
             return text(
                 StatusCode::BAD_REQUEST,
-                format!("there is no signal {number}"),
+                format!("signal {number} does not exist"),
             );
         };
         match container.signal(signal) {
@@ -248,7 +249,7 @@ impl By<'_> {
         let who = self.caller.principal.as_ref().map(ToString::to_string);
         match containers.launch(self.window, meant, wanted).await {
             Ok(started) => {
-                tracing::info!(task = %task.task, framework = %task.framework, path, who, "a container runs in a task");
+                tracing::info!(task = %task.task, framework = %task.framework, path, who, "launched a nested container");
                 Ok(match started.output {
                     Some(output) => attached::streamed(form, output),
                     None => reply::empty(StatusCode::OK),

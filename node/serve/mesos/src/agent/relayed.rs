@@ -54,7 +54,7 @@ pub async fn serve(
             });
             let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
             if let Err(error) = served.with_upgrades().await {
-                tracing::debug!(%error, "a tunnel to a master ended badly");
+                tracing::debug!(%error, "a tunnel to a master failed");
             }
         });
     }
@@ -114,7 +114,7 @@ impl Relayed {
             "/trash/restore" => trash::restore(&self.window, request).await,
             _ => refused(
                 StatusCode::NOT_FOUND,
-                "this agent is too old to answer that",
+                "this agent is too old for this request",
             ),
         }
     }
@@ -196,7 +196,7 @@ impl Relayed {
         let (Some(task), Some(then), Some(file)) = (task_of(asked), then, file) else {
             return refused(
                 StatusCode::BAD_REQUEST,
-                "framework, task, launch, then and file are needed",
+                "framework, task, launch, then and file are required",
             );
         };
         let agent = self.window.status.borrow().agent;
@@ -228,13 +228,13 @@ impl Relayed {
         };
         let wanted = match serde_json::from_slice::<Wanted>(&bytes) {
             Ok(wanted) if !wanted.command.is_empty() => wanted,
-            Ok(_) => return refused(StatusCode::BAD_REQUEST, "there is no command"),
+            Ok(_) => return refused(StatusCode::BAD_REQUEST, "a command is required"),
             Err(error) => return refused(StatusCode::BAD_REQUEST, error.to_string()),
         };
         let Some(key) = task_of(asked) else {
             return refused(
                 StatusCode::BAD_REQUEST,
-                "framework, task and launch are needed",
+                "framework, task and launch are required",
             );
         };
         let Some(seen) = self.window.look().await else {
@@ -245,11 +245,11 @@ impl Relayed {
         let (Some(task), Some(pid)) = (task, seen.pids.get(&key)) else {
             return refused(
                 StatusCode::CONFLICT,
-                format!("task {} does not run", key.task.executor()),
+                format!("task {} is not running", key.task.executor()),
             );
         };
         let Ok(room) = Arc::clone(&self.commands).try_acquire_owned() else {
-            let why = "too many commands run in tasks of this agent";
+            let why = "too many exec sessions are open on this agent";
             return refused(StatusCode::SERVICE_UNAVAILABLE, why);
         };
         let size = wanted.terminal.as_ref().map(|terminal| terminal.size);
@@ -259,14 +259,16 @@ impl Relayed {
             Ok(entry) => entry,
             Err(why) => return refused(StatusCode::CONFLICT, why),
         };
-        tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], "a command runs in a task");
+        tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], "started an exec session");
         let program = self.program.clone();
         tokio::spawn(async move {
             match upgrade.await {
                 Ok(stream) => {
                     attend::attend(&program, entry, size, TokioIo::new(stream)).await;
                 }
-                Err(error) => tracing::debug!(%error, "nobody came for a command in a task"),
+                Err(error) => {
+                    tracing::debug!(%error, "the client did not connect to its exec session")
+                }
             }
             drop(room);
         });

@@ -231,7 +231,9 @@ const NO_AGENT: &str = "No agent found with specified ID";
 
 fn not_served(kind: Type) -> Reply {
     refused(&Refusal::NotImplemented(format!(
-        "Call '{}' is not supported: this master serves the calls that read, reservations, volumes, weights, quotas, maintenance, SET_LOGGING_LEVEL, TEARDOWN and orders about agents",
+        "Call '{}' is not supported: this master supports the read-only calls, SET_LOGGING_LEVEL, \
+         TEARDOWN, and the calls for reservations, volumes, weights, quotas, maintenance and \
+         agents",
         kind.as_str_name()
     )))
 }

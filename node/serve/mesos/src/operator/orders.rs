@@ -75,7 +75,8 @@ fn drain(agent: AgentId, asked: &DrainAgent) -> Result<AgentOrder, String> {
         match (u64::try_from(seconds), u32::try_from(nanos)) {
             (Ok(seconds), Ok(nanos)) if nanos < 1_000_000_000 => Ok(Duration::new(seconds, nanos)),
             _ => Err(format!(
-                "Invalid 'max_grace_period': {seconds} seconds and {nanos} nanoseconds are negative or no time"
+                "Invalid 'max_grace_period': {seconds} seconds and {nanos} nanoseconds are \
+                 negative or out of range"
             )),
         }
     });

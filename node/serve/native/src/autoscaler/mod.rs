@@ -190,7 +190,7 @@ impl Scaler {
                 && changed(before) != Some(resized)
             {
                 let (from, to) = (resized.from, resized.to);
-                tracing::info!(service = %id, from, to, "a service scales itself");
+                tracing::info!(service = %id, from, to, "autoscaling changed the instance count of a service");
             }
         }
     }
@@ -213,7 +213,7 @@ async fn answers(
 ) -> BTreeMap<Arc<str>, Result<f64, String>> {
     let Some(server) = server else {
         let why =
-            "this master knows no Prometheus: say where it is by `prometheus` of its configuration";
+            "no Prometheus is configured on this master: set `prometheus` in its configuration";
         let none = texts.into_iter().map(|text| (text, Err(why.to_owned())));
         return none.collect();
     };
@@ -230,7 +230,7 @@ async fn answers(
                 prometheus::ask(&server, &text).await
             };
             let answer = timeout_at(deadline, answer).await;
-            let late = "Prometheus does not answer in time";
+            let late = "the Prometheus query timed out";
             (text, answer.unwrap_or_else(|_| Err(late.to_owned())))
         });
     }
@@ -263,7 +263,7 @@ fn measured(
                 }
             }
             Some(Err(why)) => Measured::Unknown(Arc::from(why.as_str())),
-            None => Measured::Unknown(Arc::from("it was not asked")),
+            None => Measured::Unknown(Arc::from("it has not been queried yet")),
         },
     }
 }
@@ -282,12 +282,12 @@ fn need(asked: f64, share: u32, used: impl Iterator<Item = Option<f64>>) -> Meas
     }
     let unknown = |why: &str| Measured::Unknown(Arc::from(why));
     if asked <= 0.0 {
-        return unknown("its instances ask for none of it");
+        return unknown("its instances do not request this resource");
     }
     if heard == 0 {
         return unknown(match unheard {
-            0 => "none of its instances runs",
-            _ => "no agent says what its instances use",
+            0 => "none of its instances is running",
+            _ => "no agent reports the usage of its instances",
         });
     }
     let each = asked * f64::from(share) / 1000.0;

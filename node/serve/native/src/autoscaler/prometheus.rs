@@ -18,7 +18,9 @@ pub async fn ask(server: &Uri, text: &str) -> Result<f64, String> {
         .map_err(|error| error.to_string())?;
     match serde_json::from_slice(&body) {
         Ok(document) => number(&document),
-        Err(_) => Err(format!("Prometheus answers {status}, and no JSON")),
+        Err(_) => Err(format!(
+            "Prometheus responded with {status}, and the body is not JSON"
+        )),
     }
 }
 
@@ -43,28 +45,29 @@ async fn query(server: &Uri, text: &str) -> Result<(StatusCode, Vec<u8>), client
 
 fn number(document: &Value) -> Result<f64, String> {
     if document["status"] != "success" {
-        let why = document["error"].as_str().unwrap_or("it does not say why");
+        let why = document["error"].as_str().unwrap_or("no reason given");
         let why: String = why.chars().take(300).collect();
-        return Err(format!("Prometheus refuses the query: {why}"));
+        return Err(format!("Prometheus rejected the query: {why}"));
     }
     let data = &document["data"];
     let pair = match (data["resultType"].as_str(), data["result"].as_array()) {
         (Some("scalar"), Some(pair)) => pair.get(1),
         (Some("vector"), Some(series)) => match &series[..] {
-            [] => return Err("the query gives nothing".to_owned()),
+            [] => return Err("the query returned no data".to_owned()),
             [one] => one["value"].get(1),
             [_, _, ..] => {
                 let count = series.len();
                 return Err(format!(
-                    "the query gives {count} series, and one is needed: sum() them"
+                    "the query returned {count} series, but one is required: aggregate them with \
+                     sum()"
                 ));
             }
         },
-        (_, _) => return Err("the query gives no number of one moment".to_owned()),
+        (_, _) => return Err("the query must return a scalar or an instant vector".to_owned()),
     };
     let number = pair.and_then(|text| text.as_str()?.parse::<f64>().ok());
     let number = number.filter(|number| number.is_finite());
-    number.ok_or_else(|| "the query gives no number".to_owned())
+    number.ok_or_else(|| "the query did not return a finite number".to_owned())
 }
 
 #[cfg(test)]
@@ -84,7 +87,7 @@ mod tests {
         let series = json!({ "metric": {}, "value": [1.5, "12.5"] });
         assert_eq!(read("vector", json!([series])), Ok(12.5));
         assert_eq!(read("scalar", json!([1.5, "3"])), Ok(3.0));
-        assert!(read("vector", json!([])).unwrap_err().contains("nothing"));
+        assert!(read("vector", json!([])).unwrap_err().contains("no data"));
         let many = read("vector", json!([series, series])).unwrap_err();
         assert!(many.contains("2 series"), "{many}");
         assert!(read("scalar", json!([1.5, "NaN"])).is_err());

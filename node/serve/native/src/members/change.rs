@@ -65,11 +65,11 @@ impl Call<'_> {
             return Err(Box::new(reply::problem(
                 StatusCode::CONFLICT,
                 format!(
-                    "member {member} is {}, and only one that failed is removed",
+                    "member {member} is {}; only a failed member can be removed",
                     found.status
                 ),
                 "",
-                "a node that lives leaves by itself: `shoal leave --addr` with its API",
+                "to remove a live node, run `shoal leave --addr` with its API address",
             )));
         }
         let how = match prune {
@@ -103,7 +103,7 @@ impl Call<'_> {
         let name = event_name(&event.name)?;
         let payload = payload(event.payload, event.payload_base64)?;
         let body = EventBody::new(name, payload, event.coalesce)
-            .map_err(|error| bad(format!("the event is refused: {error}"), ""))?;
+            .map_err(|error| bad(format!("cannot send the event: {error}"), ""))?;
         let told = self.gossip.tell(body).await;
         told.map_err(|error| ended(&error))?;
         Ok(reply::json(StatusCode::ACCEPTED, &json!({})))
@@ -115,7 +115,7 @@ pub(super) fn event_name(text: &str) -> Result<EventName, Box<Reply>> {
     let name = EventName::new(text).map_err(|error| bad(error.to_string(), ""))?;
     if name.is_internal() {
         let prefix = shoal_membership::limits::INTERNAL_PREFIX;
-        let error = format!("names that begin with {prefix} are for nodes among themselves");
+        let error = format!("names that start with {prefix} are reserved for internal use");
         return Err(bad(error, ""));
     }
     Ok(name)

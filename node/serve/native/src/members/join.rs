@@ -29,11 +29,14 @@ impl Call<'_> {
     pub async fn join(&self) -> Outcome {
         let Join { addresses } = self.json()?;
         if addresses.is_empty() {
-            return Err(bad("there is no address to join through", ""));
+            return Err(bad("at least one join address is required", ""));
         }
         let limit = shoal_membership::limits::SEEDS;
         if addresses.len() > limit {
-            let error = format!("{} addresses, at most {limit} are used", addresses.len());
+            let error = format!(
+                "{} addresses were given, but the limit is {limit}",
+                addresses.len()
+            );
             return Err(bad(error, ""));
         }
         let seeds: Result<Vec<_>, _> = addresses.iter().map(|a| parse_host_port(a)).collect();

@@ -36,7 +36,7 @@ pub fn list(api: &Api, wanted: Option<&str>) -> Outcome {
         && !matches!(role, "master" | "agent" | "member")
     {
         let hint = "one of master, agent, member";
-        return Err(unknown(format!("'{role}' is no role of a node"), hint));
+        return Err(unknown(format!("'{role}' is not a node role"), hint));
     }
     let members = api.board.members();
     let holders = holders(&members);
@@ -82,7 +82,7 @@ fn status_of(text: &str) -> Result<MemberStatus, Box<Reply>> {
     known.copied().ok_or_else(|| {
         let known: Vec<&str> = STATUSES.iter().map(|known| known.as_str()).collect();
         let hint = format!("one of {}", known.join(", "));
-        unknown(format!("'{text}' is no status of a member"), &hint)
+        unknown(format!("'{text}' is not a member status"), &hint)
     })
 }
 
@@ -101,7 +101,7 @@ fn filter(wanted: Option<&str>) -> Result<Filter, Box<Reply>> {
     for tag in queries(wanted, "tag") {
         let Some((key, expression)) = tag.split_once('=') else {
             return Err(bad(
-                format!("'{tag}' is no condition, expected KEY=VALUE"),
+                format!("'{tag}' is not a tag filter; expected KEY=VALUE"),
                 "",
             ));
         };
@@ -160,9 +160,9 @@ impl Call<'_> {
         let Some(trip) = trip.map_err(|error| ended(&error))? else {
             return Err(Box::new(reply::problem(
                 StatusCode::CONFLICT,
-                "where one of the two is in the network is not known",
+                "the network coordinates of one of the two members are not known yet",
                 "",
-                "coordinates are learned by probes: ask again in some seconds",
+                "probes measure the coordinates; retry in a few seconds",
             )));
         };
         let name = |member: &Member| member.name.as_ref().map(|name| name.as_str().to_owned());

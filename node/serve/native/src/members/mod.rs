@@ -101,12 +101,8 @@ impl Call<'_> {
             [] => b"{}",
             body => body,
         };
-        serde_json::from_slice(text).map_err(|error| {
-            bad(
-                "the body is not what is expected here",
-                reply::excerpt(&error),
-            )
-        })
+        serde_json::from_slice(text)
+            .map_err(|error| bad("the request body is invalid", reply::excerpt(&error)))
     }
 }
 
@@ -122,11 +118,11 @@ fn ended(error: &Ended) -> Box<Reply> {
 /// A payload as it was sent: a text, or any bytes in base64.
 fn payload(text: Option<String>, encoded: Option<String>) -> Result<Bytes, Box<Reply>> {
     match (text, encoded) {
-        (Some(_), Some(_)) => Err(bad("payload and payload_base64 are both there", "")),
+        (Some(_), Some(_)) => Err(bad("set either payload or payload_base64, not both", "")),
         (Some(text), None) => Ok(text.into()),
         (None, Some(encoded)) => match STANDARD.decode(encoded) {
             Ok(bytes) => Ok(bytes.into()),
-            Err(error) => Err(bad("payload_base64 is no base64", error.to_string())),
+            Err(error) => Err(bad("payload_base64 is not valid base64", error.to_string())),
         },
         (None, None) => Ok(Bytes::new()),
     }

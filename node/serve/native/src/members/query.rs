@@ -141,9 +141,9 @@ impl Call<'_> {
         match gathered.end {
             Some(QueryEnd::TooMany) => Err(Box::new(reply::problem(
                 StatusCode::TOO_MANY_REQUESTS,
-                "too many queries of this node wait for answers",
+                "too many queries are in progress on this node",
                 "",
-                "ask again in a moment",
+                "retry in a moment",
             ))),
             Some(QueryEnd::Leaving) => Err(ended(&gossip::Ended)),
             Some(QueryEnd::Deadline) | None => Ok(gathered),
@@ -190,7 +190,7 @@ fn timeout(seconds: Option<f64>) -> Result<Option<Duration>, Box<Reply>> {
         Ok(timeout) if !timeout.is_zero() && timeout <= limits::QUERY_TIMEOUT => Ok(Some(timeout)),
         Ok(_) | Err(_) => Err(bad(
             format!(
-                "timeout_seconds is {seconds}, above 0 to {} are allowed",
+                "timeout_seconds must be above 0 and at most {}, not {seconds}",
                 limits::QUERY_TIMEOUT.as_secs()
             ),
             "",
@@ -199,5 +199,5 @@ fn timeout(seconds: Option<f64>) -> Result<Option<Duration>, Box<Reply>> {
 }
 
 fn refused(error: &QueryError) -> Box<Reply> {
-    bad(format!("the query is refused: {error}"), "")
+    bad(format!("cannot send the query: {error}"), "")
 }

@@ -35,17 +35,20 @@ impl Call<'_> {
         }
         let filter = LogFilter::parse(&filter).map_err(|why| {
             bad(
-                format!("log cannot be '{}': {why}", filter.escape_default()),
-                "a level, then TARGET=LEVEL by comma",
+                format!("invalid log filter '{}': {why}", filter.escape_default()),
+                "expected a level, then comma-separated TARGET=LEVEL pairs",
             )
         })?;
         let seats = std::sync::Arc::clone(&self.api.event_clients);
         let Ok(seat) = seats.try_acquire_owned() else {
             return Err(Box::new(reply::problem(
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("{} clients follow this node", limits::EVENT_CLIENTS),
+                format!(
+                    "this node is at its limit of {} streaming clients",
+                    limits::EVENT_CLIENTS
+                ),
                 "",
-                "follow another one: every node hears everything",
+                "connect to another node: every node receives all events",
             )));
         };
         let wanted = query(self.query, "type").unwrap_or_default();

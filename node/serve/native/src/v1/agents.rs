@@ -50,9 +50,11 @@ impl Call<'_> {
             Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
                 let hint = match why.contains("maintenance schedule") {
                     true => {
-                        "`shoal maintenance cancel AGENT` takes its machine out of the schedule"
+                        "`shoal maintenance cancel AGENT` removes its machine from the schedule"
                     }
-                    false => "`shoal agents` shows which agents drain, are drained or deactivated",
+                    false => {
+                        "`shoal agents` shows which agents are draining, drained or deactivated"
+                    }
                 };
                 Err(Box::new(reply::problem(
                     StatusCode::CONFLICT,
@@ -77,7 +79,7 @@ impl Call<'_> {
                 let Drain { grace, mark_gone } = self.json()?;
                 let grace = grace.map(Duration::try_from_secs_f64).transpose();
                 let grace = grace.map_err(|_| {
-                    let error = "grace is no number of seconds";
+                    let error = "grace must be a number of seconds";
                     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
                 })?;
                 AgentOrder::Drain {

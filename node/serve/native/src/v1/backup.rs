@@ -18,9 +18,12 @@ impl Call<'_> {
         let Ok(place) = PLACES.try_acquire() else {
             return Err(Box::new(reply::problem(
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("{} backups are being taken of this master", limits::BACKUPS),
+                format!(
+                    "{} backups of this master are already in progress",
+                    limits::BACKUPS
+                ),
                 "",
-                "wait for them, or ask another master",
+                "wait for them to finish, or use another master",
             )));
         };
         let view = self.ask_for_view(Request::Read).await?;
@@ -29,7 +32,7 @@ impl Call<'_> {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "the ledger is empty",
                 "",
-                "ask again in a moment",
+                "retry in a moment",
             )));
         };
         let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);

@@ -257,8 +257,8 @@ pub(super) fn unknown(id: &str) -> Box<Reply> {
     let id: String = id.chars().take(100).collect();
     Box::new(reply::problem(
         StatusCode::NOT_FOUND,
-        format!("there is no deployment '{id}'"),
+        format!("deployment '{id}' does not exist"),
         "",
-        "`shoal deployments --ended` lists those that are remembered",
+        "`shoal deployments --ended` lists recent deployments",
     ))
 }

@@ -43,7 +43,7 @@ impl Call<'_> {
         }
         match self.master.ask(Request::Drain(command)).await {
             Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
-                let hint = "`shoal maintenance cancel AGENT` takes its machine out of the schedule";
+                let hint = "`shoal maintenance cancel AGENT` removes its machine from the schedule";
                 return Err(conflict(why.to_string(), "", hint));
             }
             answer => done(&answer)?,

@@ -43,7 +43,7 @@ pub(super) fn away(error: &Unreached) -> Box<Reply> {
     let (status, hint) = match error {
         Unreached::Silent(_) | Unreached::Broken(..) => (
             StatusCode::BAD_GATEWAY,
-            "ask again once the agent is back, `shoal agents` shows it",
+            "retry when the agent has reconnected; `shoal agents` shows its status",
         ),
         Unreached::Busy => (StatusCode::SERVICE_UNAVAILABLE, ""),
     };
@@ -77,7 +77,7 @@ fn path_in(task: &Assignment, path: &str) -> String {
 pub(super) async fn document(response: Response<Incoming>) -> Result<Value, Box<Reply>> {
     let status = response.status();
     let broken = || {
-        let why = "the agent's answer broke off";
+        let why = "the agent's response was interrupted";
         Box::new(reply::problem(StatusCode::BAD_GATEWAY, why, "", ""))
     };
     let bytes = Limited::new(response.into_body(), limits::HTTP_BODY_BYTES);
@@ -112,7 +112,8 @@ impl Call<'_> {
                 StatusCode::NOT_FOUND,
                 format!("task {task} does not exist, or has no sandbox"),
                 "",
-                "`shoal tasks --all` lists tasks; one that waits for resources has not begun",
+                "`shoal tasks --all` lists tasks; a task that is waiting for resources has no \
+                 sandbox yet",
             )));
         };
         let process = found.process();
@@ -217,8 +218,8 @@ impl Call<'_> {
         });
         let rows: Vec<Value> = rows.collect();
         if let (Some(task), [], true) = (task, &rows[..], missing.is_empty()) {
-            let why = format!("task {task} does not run");
-            let hint = "`shoal explain` tells how it ended";
+            let why = format!("task {task} is not running");
+            let hint = "`shoal explain` shows how it ended";
             return Err(Box::new(reply::problem(
                 StatusCode::CONFLICT,
                 why,

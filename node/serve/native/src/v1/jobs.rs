@@ -67,7 +67,7 @@ impl Call<'_> {
         let count = match count {
             None => UPCOMING,
             Some(Ok(count)) if count <= TIMES => count,
-            Some(_) => return Err(bad(format!("count is a number up to {TIMES}"))),
+            Some(_) => return Err(bad(format!("count must be a number up to {TIMES}"))),
         };
         let view = self.view().await?;
         let (name, row) = self.job_named(&view, name)?;
@@ -192,13 +192,13 @@ impl Call<'_> {
         let Backfill { from, to, all } = self.json()?;
         let Trigger::Schedule(schedule) = &row.spec.trigger else {
             return Err(bad(
-                "it runs after others, and has no times of its own".to_owned()
+                "the job runs after other jobs and has no schedule".to_owned()
             ));
         };
         let mut times = calendar::between(schedule, time(from), time(to), TIMES + 1);
         if times.len() > TIMES {
             return Err(bad(format!(
-                "these are more than {TIMES} times: name fewer days"
+                "the range contains more than {TIMES} scheduled times: choose a shorter range"
             )));
         }
         let done = jobs.ended_of(row.number);
@@ -209,7 +209,7 @@ impl Call<'_> {
         times.retain(|at| all || !there.contains(at));
         match times.is_empty() {
             true => Err(bad(
-                "no time of the job between these is left to run".to_owned()
+                "the range contains no scheduled time that is left to run".to_owned(),
             )),
             false => Ok(times),
         }
@@ -226,7 +226,7 @@ impl Call<'_> {
             .filter(|(job, row)| sees(&self.sight(), job, row))
             .ok_or_else(|| {
                 let name: String = name.chars().take(200).collect();
-                let error = format!("there is no job '{name}'");
+                let error = format!("job '{name}' does not exist");
                 Box::new(reply::problem(
                     StatusCode::NOT_FOUND,
                     error,
@@ -276,8 +276,9 @@ fn last_bad(jobs: &Jobs, name: &JobName, row: &JobRow) -> Result<Timestamp, Box<
         Fate::Succeeded | Fate::Skipped | Fate::Moved => false,
     });
     bad_ones.map(|run| run.due).next().ok_or_else(|| {
-        let error = format!("no run of '{name}' that is remembered went wrong");
-        let hint = "name the time of the run to repeat, or begin a new one by `shoal job run`";
+        let error = format!("job '{name}' has no failed run in its history");
+        let hint =
+            "give the scheduled time of the run to repeat, or start a new run with `shoal job run`";
         Box::new(reply::problem(StatusCode::CONFLICT, error, "", hint))
     })
 }

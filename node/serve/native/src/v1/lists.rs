@@ -142,7 +142,7 @@ impl Call<'_> {
                 let names = TaskState::ALL.map(TaskState::as_str).join(", ");
                 return Err(Box::new(reply::problem(
                     StatusCode::BAD_REQUEST,
-                    format!("'{text}' is no state of a task"),
+                    format!("'{text}' is not a task state"),
                     "",
                     format!("WAITING, {names}"),
                 )));

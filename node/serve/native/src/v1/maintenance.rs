@@ -95,7 +95,7 @@ impl Call<'_> {
                 let Plan { start, duration } = self.json()?;
                 let duration = duration.map(Duration::try_from_secs_f64).transpose();
                 let duration = duration.map_err(|_| {
-                    let error = "duration is no number of seconds";
+                    let error = "duration must be a number of seconds";
                     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
                 })?;
                 // Beyond its range a time is the end of it.
@@ -171,15 +171,16 @@ fn machine_named(state: &State, text: &str) -> Result<Machine, Box<Reply>> {
         (Some((_, machine)), 0) => Ok(machine),
         (None, _) => Err(Box::new(reply::problem(
             StatusCode::NOT_FOUND,
-            format!("no machine and no agent is named '{text}'"),
+            format!("no machine or agent is named '{text}'"),
             "",
-            "`shoal agents` lists agents, `shoal maintenance list` the machines that are planned for",
+            "`shoal agents` lists agents, and `shoal maintenance list` lists the scheduled \
+             machines",
         ))),
         (Some(_), more) => Err(Box::new(reply::problem(
             StatusCode::CONFLICT,
             format!("{} machines are named '{text}'", more + 1),
             "",
-            "name the one you mean by an agent's id",
+            "select one by the id of its agent",
         ))),
     }
 }

@@ -204,7 +204,7 @@ impl Call<'_> {
         serde_json::from_slice(text).map_err(|error| {
             Box::new(reply::problem(
                 StatusCode::BAD_REQUEST,
-                "the body is not what is expected here",
+                "the request body is invalid",
                 reply::excerpt(&error),
                 "",
             ))
@@ -274,16 +274,16 @@ fn put_age(reply: &mut Reply, (index, age): (Index, Duration)) {
 fn busy() -> Box<Reply> {
     Box::new(reply::problem(
         StatusCode::SERVICE_UNAVAILABLE,
-        "too many listings are being written or sent",
+        "too many list requests are in progress",
         "",
-        "ask again in a moment, or another master",
+        "retry in a moment, or use another master",
     ))
 }
 
 fn unexpected() -> Reply {
     reply::problem(
         StatusCode::INTERNAL_SERVER_ERROR,
-        "the machine answered something else than what was asked",
+        "the state machine returned an unexpected response",
         "",
         "this is a bug",
     )
@@ -294,20 +294,19 @@ pub fn refusal(refused: &Refused) -> Reply {
     let hint = match refused {
         Refused::Unavailable => {
             "tasks keep running; `shoal quorum list` and /shoal/v1/members show which masters are \
-             there, `shoal doctor` on a master what ails it, and ?stale=ok \
-             lists without a leader"
+             alive, `shoal doctor` on a master diagnoses it, and ?stale=ok reads without a leader"
         }
         Refused::Unanswered => {
-            "look before you ask again: `shoal tasks --all` lists what was launched, `shoal events` what was done, \
-             and `shoal doctor` on a master says what ails it"
+            "check before you retry: `shoal tasks --all` lists what was launched, `shoal events` \
+             shows what was applied, and `shoal doctor` on a master diagnoses it"
         }
         Refused::NoRoom | Refused::QuorumDiskFull(_) | Refused::StalledByFullDisk(_) => {
             "tasks keep running; `shoal doctor` on that master shows its free space, and SHOAL_ADDR takes several masters"
         }
-        Refused::Busy | Refused::Conflict => "ask again in a moment",
-        Refused::Run(RunRefusal::TooMany(_)) => "wait until some of them have ended",
+        Refused::Busy | Refused::Conflict => "retry in a moment",
+        Refused::Run(RunRefusal::TooMany(_)) => "wait until some of them have finished",
         Refused::NoSuchTask(_) => "`shoal tasks --all` lists tasks",
-        Refused::TaskEnded(_) => "`shoal explain` tells how",
+        Refused::TaskEnded(_) => "`shoal explain` shows how it ended",
         Refused::NeedsLevel(_) => "`shoal upgrade status` shows which masters need an upgrade",
         Refused::Offers(_)
         | Refused::Run(_)

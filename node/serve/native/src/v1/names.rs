@@ -80,7 +80,7 @@ fn only<T: ToString>(kind: &str, text: &str, mut found: Vec<T>) -> Result<T, Box
                 StatusCode::CONFLICT,
                 format!("{several} {kind}s are named '{text}'"),
                 ids.join(", "),
-                "name the one you mean by its id",
+                "select one by its id",
             )))
         }
     }

@@ -37,7 +37,7 @@ pub fn leader(api: &Api) -> Reply {
             StatusCode::SERVICE_UNAVAILABLE,
             shoal_serve_core::listing::why_no_leader(api, "no leader is known"),
             "",
-            "an election takes about a second; without a majority of the masters there is none",
+            "an election takes about a second, and needs a majority of the masters",
         ),
     }
 }
@@ -129,9 +129,9 @@ impl Call<'_> {
             Some(name) => self.find_master(&name),
             None => Err(Box::new(reply::problem(
                 StatusCode::BAD_REQUEST,
-                "the body names no master",
+                "the body does not name a master",
                 "",
-                r#"{"master": NAME} with a name or a Raft id"#,
+                r#"send {"master": NAME} with a name or a Raft id"#,
             ))),
         }
     }
@@ -150,7 +150,7 @@ impl Call<'_> {
         if voters == Some(1) {
             return Err(Box::new(reply::problem(
                 StatusCode::CONFLICT,
-                "the only master cannot hand leadership over",
+                "cannot transfer leadership: this is the only master",
                 "",
                 "start more masters first",
             )));
@@ -181,7 +181,7 @@ impl Call<'_> {
             Ok(number) if known => Ok(RaftId(number)),
             Ok(_) | Err(_) => Err(Box::new(reply::problem(
                 StatusCode::NOT_FOUND,
-                format!("no master '{name}' is in the quorum"),
+                format!("master '{name}' is not in the quorum"),
                 "",
                 "`shoal quorum list` shows names and Raft ids",
             ))),

@@ -66,7 +66,7 @@ impl Call<'_> {
         let body: WeightBody = self.json()?;
         let weight = Weight::from_f64(body.weight).ok_or_else(|| {
             bad(format!(
-                "a weight is from 0.000001 to {}, not {}",
+                "the weight must be from 0.000001 to {}, not {}",
                 Weight::MOST,
                 body.weight
             ))
@@ -81,7 +81,7 @@ impl Call<'_> {
         if role.top() != role {
             let top = role.top();
             return Err(bad(format!(
-                "role {role} is below {top}, and quotas are of roles at the top only"
+                "role {role} is nested under {top}, and only top-level roles can have a quota"
             )));
         }
         let body: QuotaBody = self.json()?;
@@ -96,7 +96,7 @@ impl Call<'_> {
             .find(|(name, least)| over((*name, *least)))
         {
             return Err(bad(format!(
-                "{least} {name} are guaranteed, more than the limit"
+                "the guarantee of {least} {name} exceeds the limit"
             )));
         }
         let request = Request::ChangeQuotas(QuotaChange::Update {
@@ -118,14 +118,14 @@ fn role_named(text: &str) -> Result<Role, Box<Reply>> {
 fn amounts(given: &BTreeMap<String, f64>) -> Result<Amounts, Box<Reply>> {
     let most = shoal_mesos::limits::QUOTA_NAMES;
     if given.len() > most {
-        return Err(bad(format!("a quota names at most {most} resources")));
+        return Err(bad(format!("a quota can have at most {most} resources")));
     }
     let mut amounts = Amounts::new();
     for (name, value) in given {
         let amount = Amount::from_f64(*value).filter(|amount| *value >= 0.0 && amount.0 <= MOST);
         let amount = amount.ok_or_else(|| {
             bad(format!(
-                "{value} {name} is no amount: it is from 0 to a trillion"
+                "{value} {name} is not a valid amount: it must be from 0 to a trillion"
             ))
         })?;
         amounts.set(&name.as_str().into(), amount);

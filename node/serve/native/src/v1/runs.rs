@@ -66,7 +66,7 @@ fn spec(run: NewRun) -> Result<RunSpec, String> {
         .sum::<usize>();
     if words + variables > COMMAND_BYTES {
         return Err(format!(
-            "command and environment have more than {COMMAND_BYTES} bytes"
+            "the command and environment exceed {COMMAND_BYTES} bytes"
         ));
     }
     let nul = |text: &String| text.contains('\0');
@@ -76,18 +76,21 @@ fn spec(run: NewRun) -> Result<RunSpec, String> {
             .iter()
             .any(|v| nul(&v.name) || nul(&v.value))
     {
-        return Err("a word has a zero byte".to_owned());
+        return Err("the command or environment contains a NUL byte".to_owned());
     }
     let is_level = |level: i16| (-Priority::MOST..=Priority::MOST).contains(&level);
     if !run.priority.is_none_or(is_level) {
-        return Err(format!("the priority is from -{0} to {0}", Priority::MOST));
+        return Err(format!(
+            "the priority must be from -{0} to {0}",
+            Priority::MOST
+        ));
     }
     let command = command(&run)?;
     let kill_grace = match run.kill_grace {
         None => None,
         Some(seconds) => Some(
             std::time::Duration::try_from_secs_f64(seconds)
-                .map_err(|_| "kill_grace is no number of seconds")?,
+                .map_err(|_| "kill_grace must be a number of seconds")?,
         ),
     };
     Ok(RunSpec {
@@ -109,7 +112,7 @@ fn spec(run: NewRun) -> Result<RunSpec, String> {
 
 fn secrets(given: &[RunSecret]) -> Result<Vec<Secret>, String> {
     if given.len() > RUN_SECRETS {
-        return Err(format!("a run has at most {RUN_SECRETS} secrets"));
+        return Err(format!("a run can have at most {RUN_SECRETS} secrets"));
     }
     let mut secrets: Vec<Secret> = Vec::new();
     for one in given {
@@ -160,7 +163,8 @@ fn resources(text: &str) -> Result<Resources, String> {
     match resources.iter().find(|resource| resource.terms.is_some()) {
         None => Ok(resources),
         Some(reserved) => Err(format!(
-            "resource '{reserved}' is reserved, and a run takes what is not: leave the (ROLE) out"
+            "resource '{reserved}' is reserved, but a run uses only unreserved resources: omit \
+             the (ROLE)"
         )),
     }
 }
@@ -168,7 +172,7 @@ fn resources(text: &str) -> Result<Resources, String> {
 impl Call<'_> {
     pub(super) async fn create_run(&self) -> Outcome {
         let bad = |why: String| {
-            let error = "the run cannot be created as asked";
+            let error = "cannot create the run";
             Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
         };
         let run: NewRun = self.json()?;
@@ -270,12 +274,12 @@ pub(super) fn user_of(state: &State, run: RunId) -> Option<&str> {
 
 fn number(text: &str) -> Result<RunId, Box<reply::Reply>> {
     text.parse().map(RunId).map_err(|_| {
-        let error = format!("'{text}' is no run");
+        let error = format!("'{text}' is not a run id");
         Box::new(reply::problem(
             StatusCode::BAD_REQUEST,
             error,
             "",
-            "a run has a number",
+            "a run id is a number",
         ))
     })
 }

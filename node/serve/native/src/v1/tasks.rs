@@ -118,7 +118,7 @@ impl Call<'_> {
                     StatusCode::CONFLICT,
                     format!("{} frameworks have a task {task}", several.len()),
                     frameworks.join(", "),
-                    "name the one you mean as FRAMEWORK/TASK",
+                    "select one as FRAMEWORK/TASK",
                 )))
             }
         }
@@ -166,7 +166,7 @@ impl Call<'_> {
         let grace = match kill.grace {
             Some(seconds) => Some(
                 Duration::try_from_secs_f64(seconds)
-                    .map_err(|_| bad("grace is no number of seconds", ""))?,
+                    .map_err(|_| bad("grace must be a number of seconds", ""))?,
             ),
             None => None,
         };
@@ -182,9 +182,11 @@ impl Call<'_> {
             Meant::NoTask(WaitingSlot { run, count, .. }) => {
                 return Err(Box::new(reply::problem(
                     StatusCode::CONFLICT,
-                    format!("task {task} waits for resources with {count} others of run {run}"),
+                    format!(
+                        "task {task} is waiting for resources with {count} other tasks of run {run}"
+                    ),
                     "",
-                    format!("end the whole run: POST /shoal/v1/runs/{run}/kill"),
+                    format!("kill the whole run: POST /shoal/v1/runs/{run}/kill"),
                 )));
             }
         };
@@ -219,13 +221,16 @@ impl Call<'_> {
             .parameter("file")
             .unwrap_or_else(|| "stdout".to_owned());
         if file != "stdout" && file != "stderr" {
-            return Err(bad(format!("'{file}' is not relayed"), "stdout or stderr"));
+            return Err(bad(
+                format!("'{file}' is not a log file"),
+                "use stdout or stderr",
+            ));
         }
         let number = |name: &str, default: u64| match self.parameter(name) {
             None => Ok(default),
             Some(text) => text
                 .parse::<u64>()
-                .map_err(|_| bad(format!("{name} '{text}' is no number"), "")),
+                .map_err(|_| bad(format!("{name} '{text}' is not a number"), "")),
         };
         let mut offset = number("offset", 0)?;
         let most = FILE_PIECE_BYTES as u64;
@@ -239,7 +244,8 @@ impl Call<'_> {
         if let Some(since) = self.parameter("since") {
             let seconds: Option<f64> = since.parse().ok();
             let seconds = seconds.filter(|seconds| *seconds >= 0.0);
-            let seconds = seconds.ok_or_else(|| bad(format!("'{since}' is no time"), "seconds"))?;
+            let seconds =
+                seconds.ok_or_else(|| bad(format!("'{since}' is not a valid time"), "seconds"))?;
             let (_, task) = self
                 .launched(task, Which::Any, List::AccessSandboxes)
                 .await?;
@@ -340,13 +346,14 @@ fn file_error(error: &FileError) -> Reply {
     let (status, hint) = match error {
         FileError::NoSuchTask(_) => (
             StatusCode::NOT_FOUND,
-            "agents remove the files of tasks that ended long ago, and make none for one whose image cannot be had",
+            "agents delete the sandboxes of old tasks, and create none for a task whose image \
+             cannot be pulled",
         ),
         FileError::NoSuchFile(_) => (StatusCode::NOT_FOUND, ""),
         FileError::Unreadable(_) => (StatusCode::INTERNAL_SERVER_ERROR, ""),
         FileError::NotConnected => (
             StatusCode::BAD_GATEWAY,
-            "ask again once the agent is back, `shoal agents` shows it",
+            "retry when the agent has reconnected; `shoal agents` shows its status",
         ),
     };
     reply::problem(status, error.to_string(), "", hint)

@@ -132,7 +132,7 @@ fn whose(
                 StatusCode::CONFLICT,
                 format!("{several} frameworks have a task {task}"),
                 ids.join(", "),
-                "name the one you mean as FRAMEWORK/TASK",
+                "select one as FRAMEWORK/TASK",
             )))
         }
     }
@@ -342,16 +342,18 @@ impl Story<'_> {
         let placed = !matches!(self.found, Found::Slot(_));
         if placed && !launched {
             unknown.push(format!(
-                "offers, acknowledgements and ledger positions from before {}: this master keeps no \
-                 events from before that",
+                "offers, acknowledgements and ledger positions before {}: this master retains no \
+                 earlier events",
                 self.oldest
             ));
         }
         if !launched && matches!(self.found, Found::Ended(_)) {
-            unknown.push("when it was launched, and who ordered its end".to_owned());
+            unknown.push("when it was launched, and who requested its termination".to_owned());
         }
         if matches!(self.found, Found::Nothing) {
-            unknown.push("its row: it never came into being, or was forgotten".to_owned());
+            unknown.push(
+                "its task record: the task was never created, or is no longer retained".to_owned(),
+            );
         }
         unknown
     }
@@ -496,7 +498,7 @@ mod tests {
         assert_eq!(kinds(&document), wanted);
         assert_eq!(document["unacknowledged"], json!(["TASK_RUNNING"]));
         let unknown = document["unknown"][0].as_str().unwrap();
-        assert!(unknown.contains("from before 50.0"), "{unknown}");
+        assert!(unknown.contains("positions before 50.0"), "{unknown}");
     }
 
     #[test]

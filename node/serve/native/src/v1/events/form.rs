@@ -285,7 +285,7 @@ pub fn gap(asked: Position, oldest: Position) -> String {
         "type": "gap",
         "asked": asked.to_string(),
         "oldest": oldest.to_string(),
-        "hint": "events were missed: read the lists again, then go on from the oldest",
+        "hint": "events were missed: fetch the lists again, then resume from `oldest`",
     });
     format!("event: gap\ndata: {data}\n\n")
 }

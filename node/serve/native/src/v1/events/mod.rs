@@ -70,10 +70,10 @@ impl Call<'_> {
             None | Some("true" | "") => true,
             Some("false") => false,
             Some(other) => {
-                let error = format!("follow is '{other}'");
+                let error = format!("follow must be true or false, not '{other}'");
                 return Err(bad(
                     error,
-                    "true goes on for ever, false ends with what is there",
+                    "true keeps the stream open; false ends it after the retained events",
                 ));
             }
         };
@@ -119,7 +119,7 @@ impl Call<'_> {
         if let Some(seen) = seen.filter(|seen| !seen.is_empty()) {
             let text = seen.to_str().unwrap_or("?");
             return after(text).map(From::At).ok_or_else(|| {
-                let error = format!("Last-Event-ID '{text}' is no position");
+                let error = format!("Last-Event-ID '{text}' is not a valid position");
                 bad(error, "send the id of the last event that was received")
             });
         }
@@ -127,8 +127,8 @@ impl Call<'_> {
             None | Some("now") => Ok(From::Now),
             Some("oldest") => Ok(From::Oldest),
             Some(text) => number(text).map(From::At).ok_or_else(|| {
-                let error = format!("from '{text}' is no position");
-                bad(error, "INDEX, INDEX.NUMBER, oldest or now")
+                let error = format!("from '{text}' is not a valid position");
+                bad(error, "use INDEX, INDEX.NUMBER, oldest or now")
             }),
         }
     }
@@ -139,7 +139,7 @@ impl Call<'_> {
         let mut filter = Filter {
             kinds: Filter::kinds(&kinds).map_err(|word| {
                 let kinds = shoal_master::What::NAMES.join(", ");
-                bad(format!("'{word}' is no type of event"), &kinds)
+                bad(format!("'{word}' is not an event type"), &kinds)
             })?,
             task: self.parameter("task"),
             agent: None,
@@ -178,16 +178,16 @@ fn beyond(at: Position, index: Index) -> Box<Reply> {
             "position {at} is beyond the ledger, which ends at index {}",
             index.0
         ),
-        "the position is of another cluster, or of this one before it was restored",
-        "begin anew: read the lists, then follow with from=now, or take from=oldest",
+        "the position is from another cluster, or from this cluster before it was restored",
+        "fetch the lists again, then follow with from=now; or use from=oldest",
     ))
 }
 
 fn gone_reply(asked: Position, gone: Gone) -> Box<Reply> {
     let document = json!({
-        "error": format!("events before {} are not kept, {asked} was asked for", gone.oldest),
-        "detail": "a master keeps the newest events in memory, and none from before its last snapshot",
-        "hint": format!("read the lists again, then go on with from={}", gone.oldest),
+        "error": format!("position {asked} was requested, but events before {} are no longer retained", gone.oldest),
+        "detail": "a master retains only recent events, in memory, and none from before its last snapshot",
+        "hint": format!("fetch the lists again, then resume with from={}", gone.oldest),
         "oldest": gone.oldest.to_string(),
     });
     Box::new(reply::json(StatusCode::GONE, &document))
@@ -197,11 +197,11 @@ fn full() -> Box<Reply> {
     Box::new(reply::problem(
         StatusCode::SERVICE_UNAVAILABLE,
         format!(
-            "{} clients follow the events of this master",
+            "this master is at its limit of {} event stream clients",
             limits::EVENT_CLIENTS
         ),
         "",
-        "follow them at another master: every one has all events",
+        "connect to another master: every master has all events",
     ))
 }
 

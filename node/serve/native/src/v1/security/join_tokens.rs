@@ -49,7 +49,7 @@ impl Call<'_> {
             let masters = enroll::masters(&self.api.board, records);
             let masters: Vec<_> = masters.into_iter().map(|master| master.peer).collect();
             if masters.is_empty() {
-                let hint = "ask again in a moment";
+                let hint = "retry in a moment";
                 return Err(Box::new(reply::unchanged("the master is starting", hint)));
             }
             let created = JoinToken::create(&authority(records)?, masters, &terms, now);
