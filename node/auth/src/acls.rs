@@ -81,43 +81,43 @@ macro_rules! lists {
 
 lists! {
     RegisterFrameworks: "register_frameworks", "roles", Kind::Roles, "register frameworks";
-    RunTasks: "run_tasks", "users", Kind::Names, "run or end tasks";
+    RunTasks: "run_tasks", "users", Kind::Names, "run or kill tasks";
     TeardownFrameworks: "teardown_frameworks", "framework_principals", Kind::Names, "remove frameworks";
     ReserveResources: "reserve_resources", "roles", Kind::Roles, "reserve resources";
-    UnreserveResources: "unreserve_resources", "reserver_principals", Kind::Names, "undo reservations";
+    UnreserveResources: "unreserve_resources", "reserver_principals", Kind::Names, "unreserve resources";
     CreateVolumes: "create_volumes", "roles", Kind::Roles, "create volumes";
     DestroyVolumes: "destroy_volumes", "creator_principals", Kind::Names, "destroy volumes";
     ResizeVolumes: "resize_volumes", "roles", Kind::Roles, "resize volumes";
-    GetQuotas: "get_quotas", "roles", Kind::Roles, "see quotas";
+    GetQuotas: "get_quotas", "roles", Kind::Roles, "view quotas";
     UpdateQuotas: "update_quotas", "roles", Kind::Roles, "change quotas";
     UpdateWeights: "update_weights", "roles", Kind::Roles, "change weights";
-    ViewRoles: "view_roles", "roles", Kind::Roles, "see roles";
+    ViewRoles: "view_roles", "roles", Kind::Roles, "view roles";
     GetEndpoints: "get_endpoints", "paths", Kind::Among(PATHS), "read endpoints";
-    ViewFrameworks: "view_frameworks", "users", Kind::Names, "see frameworks";
-    ViewTasks: "view_tasks", "users", Kind::Names, "see tasks";
-    ViewExecutors: "view_executors", "users", Kind::Names, "see executors";
-    ViewContainers: "view_containers", "users", Kind::Names, "see containers";
-    AccessSandboxes: "access_sandboxes", "users", Kind::Names, "read what tasks write";
+    ViewFrameworks: "view_frameworks", "users", Kind::Names, "view frameworks";
+    ViewTasks: "view_tasks", "users", Kind::Names, "view tasks";
+    ViewExecutors: "view_executors", "users", Kind::Names, "view executors";
+    ViewContainers: "view_containers", "users", Kind::Names, "view containers";
+    AccessSandboxes: "access_sandboxes", "users", Kind::Names, "read task logs and sandboxes";
     EnterTasks: "launch_nested_container_sessions_under_parent_with_user", "users", Kind::Names, "run commands in tasks";
     EnterTasksAs: "launch_nested_container_sessions_as_user", "users", Kind::Names, "run commands in tasks as users";
     ContainersIn: "launch_nested_containers_under_parent_with_user", "users", Kind::Names, "start containers in tasks";
     ContainersAs: "launch_nested_containers_as_user", "users", Kind::Names, "start containers in tasks as users";
-    SpeakToContainers: "attach_containers_input", "users", Kind::Names, "speak to containers in tasks";
-    HearContainers: "attach_containers_output", "users", Kind::Names, "hear containers in tasks";
-    KillContainers: "kill_nested_containers", "users", Kind::Names, "end containers in tasks";
+    SpeakToContainers: "attach_containers_input", "users", Kind::Names, "attach to the input of containers in tasks";
+    HearContainers: "attach_containers_output", "users", Kind::Names, "attach to the output of containers in tasks";
+    KillContainers: "kill_nested_containers", "users", Kind::Names, "kill containers in tasks";
     WaitForContainers: "wait_nested_containers", "users", Kind::Names, "wait for containers in tasks";
     RemoveContainers: "remove_nested_containers", "users", Kind::Names, "remove containers in tasks";
-    AccessMesosLogs: "access_mesos_logs", "logs", Kind::Whole, "read the logs of nodes";
-    ViewFlags: "view_flags", "flags", Kind::Whole, "see how nodes were started";
-    SetLogLevel: "set_log_level", "level", Kind::Whole, "change what is logged";
+    AccessMesosLogs: "access_mesos_logs", "logs", Kind::Whole, "read node logs";
+    ViewFlags: "view_flags", "flags", Kind::Whole, "view node flags";
+    SetLogLevel: "set_log_level", "level", Kind::Whole, "change the log level";
     RegisterAgents: "register_agents", "agents", Kind::Whole, "register agents";
     DrainAgents: "drain_agents", "agents", Kind::Whole, "drain agents";
     DeactivateAgents: "deactivate_agents", "agents", Kind::Whole, "deactivate agents";
     ReactivateAgents: "reactivate_agents", "agents", Kind::Whole, "reactivate agents";
-    MarkAgentsGone: "mark_agents_gone", "agents", Kind::Whole, "say that agents are gone";
-    UpdateMaintenanceSchedules: "update_maintenance_schedules", "machines", Kind::Whole, "plan maintenance";
-    GetMaintenanceSchedules: "get_maintenance_schedules", "machines", Kind::Whole, "see what maintenance is planned";
-    GetMaintenanceStatuses: "get_maintenance_statuses", "machines", Kind::Whole, "see how maintenance goes";
+    MarkAgentsGone: "mark_agents_gone", "agents", Kind::Whole, "mark agents as gone";
+    UpdateMaintenanceSchedules: "update_maintenance_schedules", "machines", Kind::Whole, "schedule maintenance";
+    GetMaintenanceSchedules: "get_maintenance_schedules", "machines", Kind::Whole, "view the maintenance schedule";
+    GetMaintenanceStatuses: "get_maintenance_statuses", "machines", Kind::Whole, "view the maintenance status";
     StartMaintenances: "start_maintenances", "machines", Kind::Whole, "start maintenance";
     StopMaintenances: "stop_maintenances", "machines", Kind::Whole, "end maintenance";
     PruneImages: "prune_images", "images", Kind::Whole, "remove images";
@@ -225,14 +225,14 @@ impl Acls {
     /// What is wrong with it and where, for people.
     pub fn parse(text: &str) -> Result<Acls, String> {
         if text.len() > ACLS_BYTES {
-            return Err(format!("more than {ACLS_BYTES} bytes"));
+            return Err(format!("the ACLs exceed {ACLS_BYTES} bytes"));
         }
         let document: Document = serde_json::from_str(text)
-            .map_err(|error| format!("no lists as Mesos has them: {error}"))?;
+            .map_err(|error| format!("not in the Mesos ACL format: {error}"))?;
         if document.rules == 0 && document.acls.permissive {
             return Err(
-                "there is no rule in it, so that everybody could do everything: write rules, \
-                 \"permissive\": false, or leave acls out"
+                "the ACLs have no rules, so they would allow everything: add rules, set \
+                 \"permissive\": false, or omit acls"
                     .to_owned(),
             );
         }
@@ -312,7 +312,7 @@ impl<'de> Visitor<'de> for Lists {
         let (mut rules, mut count) = (BTreeMap::new(), 0);
         while let Some(key) = map.next_key::<String>()? {
             if !seen.insert(key.clone()) {
-                return Err(A::Error::custom(format!("'{key}' stands twice")));
+                return Err(A::Error::custom(format!("'{key}' appears twice")));
             }
             if key == "permissive" {
                 permissive = Some(map.next_value()?);
@@ -329,7 +329,7 @@ impl<'de> Visitor<'de> for Lists {
                 },
                 (None, None) => {
                     let key: String = key.chars().take(100).collect();
-                    return Err(A::Error::custom(format!("there is no list '{key}'")));
+                    return Err(A::Error::custom(format!("unknown ACL '{key}'")));
                 }
             };
             let written: Vec<Sides> = map.next_value()?;
@@ -391,7 +391,7 @@ fn once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, W
             let mut read = BTreeMap::new();
             while let Some((key, value)) = map.next_entry::<String, Written>()? {
                 if read.contains_key(&key) {
-                    return Err(A::Error::custom(format!("'{key}' stands twice")));
+                    return Err(A::Error::custom(format!("'{key}' appears twice")));
                 }
                 read.insert(key, value);
             }
@@ -421,7 +421,7 @@ impl Sides {
             Some(more) => {
                 let objects = form.objects;
                 Err(format!(
-                    "has '{more}', expected are 'principals' and '{objects}'"
+                    "has the unknown key '{more}'; expected 'principals' and '{objects}'"
                 ))
             }
         }
@@ -434,10 +434,10 @@ impl Written {
             WrittenKind::Any => return Ok(Entity::Any),
             WrittenKind::None => return Ok(Entity::None),
             WrittenKind::Some if kind == Kind::Whole => {
-                return Err("with names, and only the types ANY and NONE make sense".to_owned());
+                return Err("with names, but only the types ANY and NONE are allowed".to_owned());
             }
             WrittenKind::Some if self.values.is_empty() => {
-                return Err("without a type or values: the rule would be about nobody".to_owned());
+                return Err("without a type or values, so the rule would match nothing".to_owned());
             }
             WrittenKind::Some => {}
         }
@@ -448,7 +448,7 @@ impl Written {
                 .find(|name| !known.contains(&name.as_str()))
         {
             return Err(format!(
-                "with '{other}', which is none of {}",
+                "with '{other}', which is not one of {}",
                 known.join(", ")
             ));
         }
@@ -479,13 +479,13 @@ mod tests {
     fn a_document_that_lets_everybody_in_by_mistake_is_refused() {
         let rule = r#"{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}"#;
         for (text, why) in [
-            (String::new(), "no lists as Mesos has them"),
+            (String::new(), "not in the Mesos ACL format"),
             ("[]".to_owned(), "an object such as"),
-            ("{}".to_owned(), "no rule in it"),
-            (r#"{"permissive": true, "run_tasks": []}"#.to_owned(), "no rule in it"),
+            ("{}".to_owned(), "have no rules"),
+            (r#"{"permissive": true, "run_tasks": []}"#.to_owned(), "have no rules"),
             (r#"{"permissive": "no"}"#.to_owned(), "expected a boolean"),
-            (format!(r#"{{"run_task": [{rule}]}}"#), "there is no list 'run_task'"),
-            (format!(r#"{{"run_tasks": [{rule}], "run_tasks": []}}"#), "'run_tasks' stands twice"),
+            (format!(r#"{{"run_task": [{rule}]}}"#), "unknown ACL 'run_task'"),
+            (format!(r#"{{"run_tasks": [{rule}], "run_tasks": []}}"#), "'run_tasks' appears twice"),
             (format!(r#"{{"view_roles": [{rule}]}}"#), "has no 'roles'"),
             (format!(r#"{{"run_tasks": {rule}}}"#), "expected a sequence"),
             (r#"{"run_tasks": [{"principals": {"type": "ANY"}}]}"#.to_owned(), "has no 'users'"),
@@ -508,7 +508,7 @@ mod tests {
             (
                 r#"{"get_endpoints": [{"principals": {"type": "ANY"}, "paths": {"values": ["/state"]}}]}"#
                     .to_owned(),
-                "'/state', which is none of /containers",
+                "'/state', which is not one of /containers",
             ),
         ] {
             let told = Acls::parse(&text).unwrap_err();

@@ -94,7 +94,7 @@ impl Policy {
     ) -> Result<(), Denied> {
         let from = caller.from.ip().to_canonical();
         if self.reach == Reach::Loopback && !from.is_loopback() {
-            tracing::warn!(%from, ?action, ?object, "a caller is refused");
+            tracing::warn!(%from, ?action, ?object, "denied a request from a remote address");
             return Err(Denied::Stranger(from));
         }
         match action {
@@ -147,7 +147,7 @@ impl Policy {
             None => "a caller without a principal".to_owned(),
         };
         let deed = list.describe(object);
-        tracing::info!(who, deed, list = list.name(), "refused by the acls");
+        tracing::info!(who, deed, list = list.name(), "denied by the ACLs");
         Err(Denied::Ruled {
             who,
             deed,
@@ -296,13 +296,13 @@ mod tests {
         };
         assert!(ask(Some("dev"), Object::Named("www")).is_ok());
         let denied = ask(Some("dev"), Object::Named("root")).unwrap_err();
-        let text = "principal 'dev' may not run or end tasks (users: 'root')";
+        let text = "principal 'dev' may not run or kill tasks (users: 'root')";
         assert_eq!(denied.to_string(), text);
         assert!(denied.hint().contains("'run_tasks'"));
         let denied = ask(None, Object::Something).unwrap_err().to_string();
         assert_eq!(
             denied,
-            "a caller without a principal may not run or end tasks"
+            "a caller without a principal may not run or kill tasks"
         );
     }
 

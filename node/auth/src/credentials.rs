@@ -98,13 +98,13 @@ impl Credential {
     fn check(&self) -> Result<Principal, String> {
         let principal = Principal::new(&self.principal).map_err(|error| error.to_string())?;
         if self.principal.contains(':') {
-            return Err(format!("principal '{principal}' has a colon in it"));
+            return Err(format!("principal '{principal}' contains a colon"));
         }
         match self.secret.len() {
             0 => Err(format!("principal '{principal}' has an empty secret")),
             1..=SECRET_BYTES => Ok(principal),
             _ => Err(format!(
-                "the secret of principal '{principal}' has more than {SECRET_BYTES} bytes"
+                "the secret of principal '{principal}' exceeds {SECRET_BYTES} bytes"
             )),
         }
     }
@@ -143,14 +143,15 @@ impl fmt::Debug for Credentials {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unproven {
     /// It did not say who it is, or not in this form.
-    #[error("this needs a principal and its secret")]
+    #[error("this request needs a principal and its secret")]
     Nobody,
     /// Principal and secret do not belong together.
-    #[error("principal and secret do not belong together")]
+    #[error("the principal or its secret is wrong")]
     Wrong,
     /// Too many wrong ones came for it from its address: none is looked at for a moment.
     #[error(
-        "too many wrong secrets of this principal came from this address; try again in a moment"
+        "too many failed authentications for this principal from this address; try again in a \
+         moment"
     )]
     TooMany,
 }
@@ -176,7 +177,7 @@ impl Credentials {
         if !(1..=CREDENTIALS).contains(&count) {
             let file = file.display();
             return Err(format!(
-                "{file} has {count} credentials, not 1 to {CREDENTIALS}"
+                "{file} has {count} credentials; expected 1 to {CREDENTIALS}"
             ));
         }
         let mut known = BTreeMap::new();
@@ -184,7 +185,10 @@ impl Credentials {
             let principal = credential.check()?;
             let secret = Secret::of(&credential.secret).expect("its length was checked");
             if known.insert(principal, secret).is_some() {
-                return Err(format!("principal '{}' stands twice", credential.principal));
+                return Err(format!(
+                    "principal '{}' appears twice",
+                    credential.principal
+                ));
             }
         }
         Ok(Credentials {
@@ -222,7 +226,7 @@ impl Credentials {
             Some(principal) => Ok(Some(principal)),
             None => {
                 self.guesses().wrong(whose, now);
-                tracing::warn!(%from, "a caller does not prove who it is");
+                tracing::warn!(%from, "authentication failed");
                 Err(Unproven::Wrong)
             }
         }
@@ -251,7 +255,7 @@ pub fn read(file: &Path) -> Result<String, String> {
     let found = std::fs::metadata(file);
     let found = found.map_err(|error| format!("cannot read {name}: {error}"))?;
     if found.permissions().mode() & 0o077 != 0 {
-        tracing::warn!(file = %name, "others on this machine may read these secrets: chmod 600 it");
+        tracing::warn!(file = %name, "other users can read this secrets file: run chmod 600 on it");
     }
     let text = shoal_host::text::read_file(file, CREDENTIALS_BYTES);
     text.map_err(|error| format!("cannot read {name}: {error}"))
@@ -356,7 +360,7 @@ mod tests {
             ),
             (
                 r#"{"credentials": [{"principal": "a", "secret": "hush"}, {"principal": "a", "secret": "x"}]}"#,
-                "stands twice",
+                "appears twice",
             ),
             (r#"{"credentials": "hush"}"#, "is not {"),
         ];

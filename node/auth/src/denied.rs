@@ -6,7 +6,7 @@ use std::net::IpAddr;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     /// It is too far away.
-    #[error("callers from {0} may do nothing here: only this machine may")]
+    #[error("requests from {0} are denied: this node accepts only local clients")]
     Stranger(IpAddr),
     /// A list refuses it.
     #[error("{who} may not {deed}")]
@@ -32,9 +32,11 @@ impl Denied {
     /// What to do about it.
     pub fn hint(&self) -> String {
         match self {
-            Denied::Stranger(_) => "`--insecure` lets other machines call".to_owned(),
+            Denied::Stranger(_) => {
+                "start the node with `--insecure` to allow remote clients".to_owned()
+            }
             Denied::Ruled { list, .. } => {
-                format!("the list '{list}' in the acls of this node rules that")
+                format!("the ACL '{list}' in this node's `acls` controls this action")
             }
             Denied::Token { hint, .. } => hint.clone(),
         }

@@ -11,14 +11,19 @@ use shoal_membership::{KEY_BYTES, Key, KeyId, Policy};
 /// What is wrong with it.
 pub fn parse(text: &str) -> Result<Key, String> {
     let bytes = STANDARD.decode(text.trim()).map_err(|_| {
-        format!("a key is {KEY_BYTES} bytes in base64, as `shoal keyring generate` prints, and this is no base64")
+        format!(
+            "the key is not valid base64; expected {KEY_BYTES} bytes in base64, as `shoal keyring \
+             generate` prints"
+        )
     })?;
     let count = bytes.len();
     let bytes = <[u8; KEY_BYTES]>::try_from(bytes).map_err(|_| {
-        format!("a key has {KEY_BYTES} bytes, as `shoal keyring generate` prints them, and this has {count}")
+        format!(
+            "the key has {count} bytes; expected {KEY_BYTES}, as `shoal keyring generate` prints"
+        )
     })?;
     if bytes.iter().all(|byte| *byte == bytes[0]) {
-        return Err("this is the same byte again and again, which anybody can guess".to_owned());
+        return Err("the key repeats a single byte, so it is easy to guess".to_owned());
     }
     Ok(Key::new(bytes))
 }
@@ -71,7 +76,7 @@ pub fn policy(policy: Policy) -> &'static str {
 pub fn parse_policy(text: &str) -> Result<Policy, String> {
     let found = POLICIES.iter().find(|(_, word)| *word == text);
     let found = found.map(|(policy, _)| *policy);
-    found.ok_or_else(|| format!("'{text}' is neither required, outgoing, incoming nor off"))
+    found.ok_or_else(|| format!("'{text}' is not one of required, outgoing, incoming or off"))
 }
 
 #[cfg(test)]

@@ -57,10 +57,10 @@ impl RateLimits {
     pub fn parse(text: &str) -> Result<RateLimits, String> {
         let json = &*document::read(text, RATE_LIMITS_BYTES)?;
         if json.len() > RATE_LIMITS_BYTES {
-            return Err(format!("more than {RATE_LIMITS_BYTES} bytes"));
+            return Err(format!("the rate limits exceed {RATE_LIMITS_BYTES} bytes"));
         }
         let document: Document = serde_json::from_str(json).map_err(|error| {
-            format!("no rate limits as Mesos has them: {error}; such as {{\"limits\": []}}")
+            format!("not in the Mesos format: {error}; for example, {{\"limits\": []}}")
         })?;
         if document.limits.len() > RATE_LIMITED_PRINCIPALS {
             return Err(format!("more than {RATE_LIMITED_PRINCIPALS} principals"));
@@ -70,7 +70,7 @@ impl RateLimits {
             let rate = Rate::of(limit.qps, limit.capacity)
                 .map_err(|why| format!("principal '{}': {why}", limit.principal))?;
             if by_principal.insert(limit.principal.clone(), rate).is_some() {
-                return Err(format!("principal '{}' stands twice", limit.principal));
+                return Err(format!("principal '{}' appears twice", limit.principal));
             }
         }
         let (qps, capacity) = (
@@ -98,7 +98,7 @@ impl Rate {
             (None, None) => Ok(None),
             (None, Some(_)) => Err("a capacity needs a qps".to_owned()),
             (Some(qps), _) if !(0.001..=1_000_000.0).contains(&qps) => {
-                Err(format!("qps is {qps}, from 0.001 to 1000000 is expected"))
+                Err(format!("qps is {qps}; expected 0.001 to 1000000"))
             }
             (Some(qps), capacity) => Ok(Some(Rate {
                 between: Duration::from_secs_f64(1.0 / qps),
@@ -219,7 +219,7 @@ mod tests {
     fn what_makes_no_sense_is_told() {
         for (text, why) in [
             ("{}", "missing field `limits`"),
-            ("{", "no rate limits"),
+            ("{", "not in the Mesos format"),
             ("/nonexistent/limits", "cannot read '/nonexistent/limits'"),
             (r#"{"limits": [], "more": 1}"#, "unknown field `more`"),
             (
@@ -236,7 +236,7 @@ mod tests {
             ),
             (
                 r#"{"limits": [{"principal": "a"}, {"principal": "a"}]}"#,
-                "'a' stands twice",
+                "'a' appears twice",
             ),
             (
                 r#"{"limits": [], "aggregate_default_qps": 1e9}"#,

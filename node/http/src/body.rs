@@ -25,7 +25,7 @@ static PROCESSING_LARGE: Semaphore = Semaphore::const_new(limits::HTTP_PROCESSIN
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
     /// It is compressed, or otherwise not what it stands for.
-    #[error("Expecting 'Content-Encoding' to be absent: send the body as it is")]
+    #[error("Expecting 'Content-Encoding' to be absent: send the body uncompressed")]
     Encoded,
     /// More than [`Bounds::bytes`].
     #[error("the body is larger than {0} bytes")]
@@ -37,7 +37,7 @@ pub enum BodyError {
     #[error("the body did not arrive within {} s", limits::HTTP_BODY.as_secs())]
     TooSlow,
     /// The connection broke, or the chunks make no sense.
-    #[error("the body is cut off or malformed")]
+    #[error("the body is truncated or malformed")]
     Broken,
     /// Other bodies take all of [`limits::HTTP_BODIES_BYTES`].
     #[error(

@@ -364,9 +364,9 @@ fn an_app_is_changed_only_by_who_may_run_it() {
 #[test]
 fn lists_that_rule_nothing_let_no_node_start() {
     for (text, why) in [
-        ("{}", "acls: there is no rule in it"),
-        ("{\"run_task\": []}", "there is no list 'run_task'"),
-        ("", "no lists as Mesos has them"),
+        ("{}", "acls: the ACLs have no rules"),
+        ("{\"run_task\": []}", "unknown ACL 'run_task'"),
+        ("", "not in the Mesos ACL format"),
     ] {
         let place = Place::new("ruled", "");
         let file = place.file().with_file_name("acls");
@@ -379,5 +379,5 @@ fn lists_that_rule_nothing_let_no_node_start() {
     }
     let place = Place::new("ruled", "acls = \"{}\"\n");
     let (code, _, err) = run(&mut place.shoal(&["config", "check"]));
-    assert!(code != Some(0) && err.contains("no rule in it"), "{err}");
+    assert!(code != Some(0) && err.contains("have no rules"), "{err}");
 }

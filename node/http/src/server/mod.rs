@@ -166,7 +166,10 @@ impl Crowded {
         };
         tokio::spawn(async move {
             let told = tokio::time::timeout(limits::HTTP_REFUSAL, tell(&mut stream)).await;
-            tracing::debug!(?told, "an http connection was refused: all are busy");
+            tracing::debug!(
+                ?told,
+                "refused an http connection: the connection limit is reached"
+            );
             drop((stream, permit));
         });
     }
@@ -175,7 +178,7 @@ impl Crowded {
 /// Tells a client that there is no room, and takes what it has sent meanwhile: a close with unread
 /// bytes would take the answer away from it.
 async fn tell(stream: &mut TcpStream) -> io::Result<()> {
-    let text = "All connections of this node are busy: try again soon, or ask another master\n";
+    let text = "All connections of this node are busy: try again soon, or use another master\n";
     let length = text.len();
     let answer = format!(
         "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\n\
@@ -215,7 +218,7 @@ async fn connection<H, F>(
     F: Future<Output = Reply> + Send + 'static,
 {
     if let Err(error) = prepare(&stream) {
-        tracing::debug!(%error, "an http connection cannot be set up");
+        tracing::debug!(%error, "cannot set up an http connection");
         return;
     }
     // On the heap, since a connection has room for one answer in itself, idle or not.
@@ -260,9 +263,9 @@ where
         .with_upgrades();
     tokio::select! {
         served = served => if let Err(error) = served {
-            tracing::debug!(%error, "an http connection ended badly");
+            tracing::debug!(%error, "an http connection failed");
         },
-        () = pace.evicted() => tracing::debug!("a waiting http connection made room"),
+        () = pace.evicted() => tracing::debug!("evicted a waiting http connection"),
     }
 }
 
