@@ -80,7 +80,7 @@ fn a_command_that_waits_says_so_on_a_terminal() {
     let mut shown = script.stdout.take().expect("it is piped");
     let (mut asked, _) = slow.accept().expect("the command asks");
     let (mut text, mut piece) = (String::new(), [0; 256]);
-    while !text.contains(&format!("waits for {address}: ")) {
+    while !text.contains(&format!("waiting for {address}: ")) {
         let count = shown.read(&mut piece).expect("a terminal can be read");
         assert_ne!(count, 0, "it ended: {text:?}");
         text.push_str(&String::from_utf8_lossy(&piece[..count]));

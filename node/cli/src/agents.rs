@@ -149,6 +149,6 @@ pub(crate) fn confirmed(
         ),
         None => (agent.to_owned(), printable(agent)),
     };
-    let question = format!("{before} {what} {after}? Then {follows}. Type its name: ");
+    let question = format!("{before} {what} {after}? If you confirm, {follows}. Type its name: ");
     ask::ask(&question, &name)
 }

@@ -138,7 +138,7 @@ fn fetch(client: &Client, partial: &Path) -> Result<(), Failure> {
 /// Reads the whole file again: what is kept for years is looked at once.
 fn check(partial: &Path) -> Result<Backup, Failure> {
     let mut backup = Backup::open(partial).map_err(|error| failed(&error))?;
-    let mut progress = Progress::new("backup: reads it again");
+    let mut progress = Progress::new("backup: verifying the file");
     let size = std::fs::metadata(partial).map(|file| file.len()).ok();
     while backup
         .next_chunk()

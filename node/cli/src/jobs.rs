@@ -465,6 +465,7 @@ pub fn tell(planned: &Value) -> String {
     let name = text_at(planned, "/job");
     let changes = match planned["changes"].as_str() {
         Some("none") => "unchanged",
+        Some("written anew") => "changed",
         changes => changes.unwrap_or_default(),
     };
     let times = planned["upcoming"].as_array().into_iter().flatten();
@@ -474,12 +475,12 @@ pub fn tell(planned: &Value) -> String {
     let parents = planned["parents"].as_array().into_iter().flatten();
     let parents: Vec<&str> = parents.filter_map(Value::as_str).collect();
     match (times.is_empty(), parents.is_empty()) {
-        (false, _) => format!("job {name} is {changes}, and due at\n{times}"),
+        (false, _) => format!("job {name} is {changes}; next runs:\n{times}"),
         (true, false) => format!(
-            "job {name} is {changes}, and runs after {}\n",
+            "job {name} is {changes}; it runs after {}\n",
             parents.join(" and ")
         ),
-        (true, true) => format!("job {name} is {changes}, and never due\n"),
+        (true, true) => format!("job {name} is {changes}; it has no upcoming runs\n"),
     }
 }
 

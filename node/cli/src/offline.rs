@@ -48,7 +48,7 @@ impl AtRest {
     /// The node runs, the directory is no master's, or it is damaged or newer.
     pub fn read(folder: &Path) -> Result<AtRest, Failure> {
         let directory = DataDirectory::hold(folder).map_err(|error| failed(&error))?;
-        let sign = Sign::of("reads the log");
+        let sign = Sign::of("reading the log");
         let recovered = recover(&directory.master()).map_err(|error| failed(&error))?;
         let nothing = || {
             let error = format!(

@@ -56,7 +56,7 @@ pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result
         QuorumCommand::Promote { master } => {
             let body = serde_json::json!({ "master": master });
             let document = client()?.post("/shoal/v1/quorum/promote", &body)?;
-            confirm(form, &document, &format!("{master} votes\n"))
+            confirm(form, &document, &format!("{master} is now a voter\n"))
         }
         QuorumCommand::Recover {
             data,
@@ -75,7 +75,7 @@ pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result
             let body = serde_json::json!({ "master": master });
             let document = client()?.post("/shoal/v1/quorum/transfer", &body)?;
             let leader = text_at(&document, "/leader");
-            confirm(form, &document, &format!("{leader} leads\n"))
+            confirm(form, &document, &format!("{leader} is now the leader\n"))
         }
     }
 }
@@ -135,12 +135,12 @@ fn confirmed(client: &Client, master: &str) -> Result<(), Failure> {
         None => master.to_owned(),
     };
     let what = printable(&what);
-    let question = format!("Remove master {what}? Then {follows}. Type yes: ");
+    let question = format!("Remove master {what}? If you confirm, {follows}. Type yes: ");
     ask::ask(&question, "yes")
 }
 
 fn reset(form: OutputForm, data: &Path) -> Result<(), Failure> {
-    let reset = during("reset: moves the ledger aside", || {
+    let reset = during("reset: moving the ledger aside", || {
         DataDirectory::reset_master(data, mint)
     });
     let aside = reset.map_err(|error| Failure::new(Exit::Failed, error.to_string(), ""))?;

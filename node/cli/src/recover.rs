@@ -46,7 +46,7 @@ pub fn run(form: OutputForm, data: &Path, sure: bool) -> Result<(), Failure> {
     let entry = life::entry(plan.life, Some(id), wall);
     let batch = plan.rest.recovered.force_alone(id, entry);
     let batch = batch.map_err(|error| failed(&error))?;
-    let forced = during("recover: writes the log", || {
+    let forced = during("recover: writing the log", || {
         append(&plan.rest.directory.master(), &batch)
     });
     forced.map_err(|error| failed(&error))?;

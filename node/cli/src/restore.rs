@@ -120,7 +120,7 @@ fn fill(
         }],
         snapshot: None,
     };
-    let sign = Sign::of("restore: reads back what it wrote");
+    let sign = Sign::of("restore: verifying the written data");
     append(&folder, &batch).map_err(|error| failed(&error))?;
     let recovered = recover(&folder).map_err(|error| failed(&error))?;
     let replayed = life::replay(&recovered.unwrap_or_default(), id);

@@ -112,7 +112,7 @@ fn set_quota(client: &Client, form: OutputForm, flags: &QuotaSetFlags) -> Result
     let path = format!("/shoal/v1/roles/{}/quota", encode(&flags.role));
     let body = json!({ "guarantees": guarantees, "limits": limits, "force": flags.force });
     let document = client.post(&path, &body)?;
-    let line = format!("role {} has that quota\n", printable(&flags.role));
+    let line = format!("set the quota of role {}\n", printable(&flags.role));
     confirm(form, &document, &line)
 }
 

@@ -52,7 +52,7 @@ fn confirmed(client: &Client, framework: &str) -> Result<(), Failure> {
         _ => printable(framework),
     };
     ask::ask(
-        &format!("Remove framework {what}? Then {follows}. Type yes: "),
+        &format!("Remove framework {what}? If you confirm, {follows}. Type yes: "),
         "yes",
     )
 }

@@ -281,7 +281,7 @@ impl Client {
         let broke = |error: io::Error| {
             Failure::new(
                 Exit::Failed,
-                format!("the stream broke off: {error}"),
+                format!("the stream was interrupted: {error}"),
                 "try again",
             )
         };
@@ -359,7 +359,7 @@ impl Client {
                 silent.push((address, failed));
                 continue;
             }
-            let _sign = Sign::of(format!("waits for {address}"));
+            let _sign = Sign::of(format!("waiting for {address}"));
             let mut advice = None;
             let sent = self.access.send(address, &request, self.patience);
             let response = sent.and_then(|(response, about_token)| {
@@ -444,7 +444,7 @@ fn past_gateway(response: Response) -> Result<Response, Unanswered> {
 fn unsure(address: &Endpoint, why: &str) -> Failure {
     Failure::new(
         Exit::Failed,
-        format!("{address} took the request and did not answer: {why}"),
+        format!("{address} received the request but did not answer: {why}"),
         "the request may have been applied: check before you retry",
     )
 }
@@ -534,7 +534,7 @@ fn parse_json(answer: &Answer) -> Result<Value, Failure> {
         Failure::new(
             Exit::Failed,
             format!("the API's answer is not JSON: {error}"),
-            "is that the right address?",
+            "check that the address is a Shoal API",
         )
     })
 }
@@ -582,7 +582,7 @@ mod tests {
             let failure = client.download("/", &mut Vec::new(), drop).unwrap_err();
             assert_eq!(
                 failure.error,
-                "the stream broke off: the node closed the connection"
+                "the stream was interrupted: the node closed the connection"
             );
         }
     }

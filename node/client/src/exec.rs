@@ -33,7 +33,7 @@ pub enum Frame {
 
 /// Why bytes are no frame; nothing that follows can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("what came is no message about a command")]
+#[error("received a malformed exec message")]
 pub struct Malformed;
 
 impl From<Malformed> for io::Error {

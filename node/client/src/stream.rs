@@ -76,7 +76,7 @@ impl<R: Read> Stream<R> {
             Some(b'\n') => String::from_utf8(line)
                 .map(Some)
                 .map_err(|_| malformed("an event is not text")),
-            Some(_) => Err(malformed("an event is cut off or too long")),
+            Some(_) => Err(malformed("an event is truncated or too long")),
         }
     }
 }

@@ -58,8 +58,8 @@ fn a_second_node_of_a_name_is_refused() {
     let mut process = twin.place.start();
     process.until(&["another living node has this name"]);
     let info = twin.shoal(&["info"]);
-    assert!(info.contains("name taken by"), "{info}");
-    assert!(!one.shoal(&["info"]).contains("name taken by"));
+    assert!(info.contains("name conflict"), "{info}");
+    assert!(!one.shoal(&["info"]).contains("name conflict"));
     until("the alert has what it watches", || {
         let counted = metric(&one.place.http(), "shoal_gossip_name_conflicts_total ");
         (counted != "0").then_some(())

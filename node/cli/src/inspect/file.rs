@@ -127,10 +127,10 @@ pub fn segment(path: &Path, wanted: &mut Wanted) -> Seen {
         }
     });
     let vote =
-        |vote: Option<shoal_api::RaftId>| vote.map_or("nobody".to_owned(), |id| id.to_string());
+        |vote: Option<shoal_api::RaftId>| vote.map_or("none".to_owned(), |id| id.to_string());
     let last = hard_state.map_or("none".to_owned(), |state| {
         format!(
-            "term {}, vote for {}, committed up to {}",
+            "term {}, voted for {}, committed up to {}",
             state.term,
             vote(state.vote),
             state.commit
@@ -266,7 +266,7 @@ fn members(membership: &Membership) -> (String, Value) {
     let text = |ids: &[shoal_api::RaftId]| list(ids).join(", ");
     let mut line = format!("voters {}", text(&membership.voters));
     for (name, ids) in [
-        ("before", &membership.outgoing),
+        ("outgoing", &membership.outgoing),
         ("learners", &membership.learners),
         ("removed", &membership.removed),
     ] {
@@ -322,7 +322,7 @@ pub fn backup(path: &Path) -> Seen {
         lines = vec![
             (
                 "cluster",
-                format!("{}, life {}", header.cluster, header.incarnation.0),
+                format!("{}, incarnation {}", header.cluster, header.incarnation.0),
             ),
             ("index", format!("{} of term {}", header.index, header.term)),
             ("taken", format!("{taken}, by version {}", header.version)),

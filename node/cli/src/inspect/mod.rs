@@ -58,7 +58,7 @@ pub fn run(form: OutputForm, flags: &InspectFlags) -> Result<(), Failure> {
 
 /// Reads a file, or a folder of them, however large.
 fn read<T>(path: &Path, work: impl FnOnce() -> T) -> T {
-    during(format!("reads {}", path.display()), work)
+    during(format!("reading {}", path.display()), work)
 }
 
 /// What was found, for people and for programs.

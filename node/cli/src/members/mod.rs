@@ -306,15 +306,15 @@ fn info(client: &Client, form: OutputForm) -> Result<(), Failure> {
         ("generation", "/generation"),
         ("version", "/version"),
         ("joined", "/joined"),
-        ("event time", "/event_time"),
-        ("query time", "/query_time"),
-        ("broadcasts queued", "/queued/broadcasts"),
+        ("event clock", "/event_time"),
+        ("query clock", "/query_time"),
+        ("queued broadcasts", "/queued/broadcasts"),
     ] {
         lines += &format!("{label:<18}{}\n", printable(&text_at(&document, pointer)));
     }
     if document["name_taken_by"].is_string() {
         let holder = printable(&text_at(&document, "/name_taken_by"));
-        lines += &format!("{:<18}{holder}\n", "name taken by");
+        lines += &format!("{:<18}{holder}\n", "name conflict");
     }
     for (status, count) in document["members"].as_object().into_iter().flatten() {
         lines += &format!("{:<18}{count}\n", format!("members {status}"));
