@@ -57,29 +57,29 @@ macro_rules! catalogue {
 
 catalogue! {
     HTTP_REQUESTS = Kind::Counter, "shoal_http_requests_total", ["endpoint", "code"],
-        "HTTP requests answered, by endpoint and class of status code.";
+        "HTTP requests answered, by endpoint and status code class.";
     AUDIT_EVENTS = Kind::Counter, "shoal_audit_events_total", ["result"],
-        "Events given to the audit log of this node, by result: ok, refused, failed or unknown.";
+        "Events submitted to this node's audit log, by result: ok, refused, failed or unknown.";
     AUDIT_AGGREGATED = Kind::Counter, "shoal_audit_aggregated_total", [],
         "Refusals that the audit log merged into one entry, because their caller exceeded its rate.";
     AUDIT_DROPPED = Kind::Counter, "shoal_audit_dropped_total", [],
         "Audit entries that were lost because the disk was slow or full.";
     HTTP_SECONDS = Kind::Histogram(SECONDS), "shoal_http_request_duration_seconds", ["endpoint"],
-        "Time from a request's head to its answer's head.";
+        "Time from receiving the request headers to sending the response headers.";
     HTTP_CONNECTIONS = Kind::Gauge, "shoal_http_connections", [],
         "Open HTTP connections.";
     HTTP_CROWDED = Kind::Counter, "shoal_http_crowded_total", ["outcome"],
-        "HTTP connections evicted while they waited for their client, or refused, since all places were taken.";
+        "Idle HTTP connections evicted, and new ones refused, because all connection slots were in use.";
     HTTP_AUTH_FAILURES = Kind::Counter, "shoal_http_auth_failures_total", ["reason"],
         "HTTP requests refused: the token or password was missing, invalid, expired or throttled, or the request was forbidden.";
     STREAMS_SLOW = Kind::Counter, "shoal_streams_given_up_total", [],
-        "Streams of frameworks closed because their client did not keep up.";
+        "Framework streams closed because the client read too slowly.";
     EVENT_STREAMS = Kind::Gauge, "shoal_event_streams", ["kind"],
-        "Clients that follow events, by what they follow: the ledger, the same by Mesos' operator API, services in Marathon's words, the members.";
+        "Open event streams, by kind: ledger, operator (Mesos operator API), marathon or members.";
     EVENT_STREAMS_CLOSED = Kind::Counter, "shoal_event_streams_closed_total", ["kind", "cause"],
-        "Streams of events that ended, by what was followed and why: finished, left, unread, behind, replaced, leaderless.";
+        "Event streams closed, by kind and cause: finished, left (client disconnected), unread (client stopped reading), behind (events no longer retained), replaced (evicted by a newer stream) or leaderless.";
     EVENT_GAPS = Kind::Counter, "shoal_event_gaps_total", ["kind"],
-        "Times a client was told that events which it wants are not kept any more, by what it follows.";
+        "Times a client was notified that the events it requested are no longer retained, by kind of stream.";
     PEER_CONNECTIONS = Kind::Gauge, "shoal_peer_connections", ["purpose"],
         "Open peer connections, by purpose.";
     PEER_FRAMES = Kind::Counter, "shoal_peer_frames_total", ["direction", "purpose"],
@@ -89,7 +89,7 @@ catalogue! {
     PEER_DROPPED = Kind::Counter, "shoal_peer_frames_dropped_total", ["cause"],
         "Frames to or from peers that were dropped, by cause.";
     PEER_REFUSED = Kind::Counter, "shoal_peer_handshakes_refused_total", ["cause"],
-        "Peer connections refused at their handshake, by cause.";
+        "Peer connections refused during the handshake, by cause.";
     PEER_REVOKED = Kind::Counter, "shoal_peer_connections_revoked_total", ["cause"],
         "Open peer connections that this node closed, by cause: evicted, plain (TLS became mandatory), hello (an agent's hello contradicts its certificate).";
     HTTP_TLS_REFUSED = Kind::Counter, "shoal_http_tls_refused_total", ["cause"],
@@ -97,23 +97,23 @@ catalogue! {
     ENROLLMENTS = Kind::Counter, "shoal_enrollments_total", ["outcome"],
         "Requests to join the cluster that this master answered, by outcome.";
     MACHINE_INPUTS = Kind::Counter, "shoal_machine_inputs_total", ["machine"],
-        "Inputs that a machine took, by machine.";
+        "Inputs processed, by state machine.";
     MACHINE_BATCH = Kind::Histogram(SIZES), "shoal_machine_batch_inputs", ["machine"],
-        "Inputs that a machine took at once, by machine.";
+        "Inputs per batch, by state machine.";
     MACHINE_BUSY = Kind::Histogram(SECONDS), "shoal_machine_busy_seconds", ["machine"],
-        "Time a machine worked on one batch of inputs.";
+        "Time that a state machine spent processing one batch of inputs.";
     MEMBERS = Kind::Gauge, "shoal_members", ["status"],
-        "Members of the gossip as this node sees them, by status.";
+        "Gossip members known to this node, by status.";
     GOSSIP_DATAGRAMS = Kind::Counter, "shoal_gossip_datagrams_total", ["direction", "kind"],
-        "Gossip datagrams, and frames of streams, by direction and by what they are for.";
+        "Gossip datagrams and stream frames, by direction and kind.";
     GOSSIP_DROPPED = Kind::Counter, "shoal_gossip_datagrams_dropped_total", ["cause"],
-        "Gossip datagrams and frames of streams dropped, by cause.";
+        "Gossip datagrams and stream frames dropped, by cause.";
     RAFT_TERM = Kind::Gauge, "shoal_raft_term", [],
         "The Raft term of this master.";
     RAFT_LEADING = Kind::Gauge, "shoal_raft_leading", [],
-        "Whether this master leads: 1 or 0.";
+        "Whether this master is the leader: 1 or 0.";
     RAFT_CAMPAIGNS = Kind::Counter, "shoal_raft_campaigns_total", [],
-        "Elections that this master stood in.";
+        "Elections in which this master was a candidate.";
     LEDGER_ENTRIES = Kind::Counter, "shoal_ledger_entries_total", [],
         "Ledger entries applied.";
     LEDGER_COMMANDS = Kind::Counter, "shoal_ledger_commands_total", [],
@@ -121,41 +121,41 @@ catalogue! {
     LEDGER_PROPOSED = Kind::Counter, "shoal_ledger_proposed_entries_total", [],
         "Ledger entries proposed by this master as leader.";
     LEDGER_DROPPED = Kind::Counter, "shoal_ledger_dropped_commands_total", [],
-        "Commands dropped by this master as leader because too many waited.";
+        "Commands dropped by this master as leader because its queue was full.";
     LEDGER_UNDECODABLE = Kind::Counter, "shoal_ledger_undecodable_commands_total", ["stage"],
-        "Commands that could not be decoded: refused by this master as leader, or found committed.";
+        "Commands that could not be decoded, by stage: refused (by this master as leader) or committed (already in the log).";
     LEDGER_LEVEL = Kind::Gauge, "shoal_ledger_format_level", [],
         "The format level of the ledger on this master.";
     SNAPSHOTS = Kind::Counter, "shoal_ledger_snapshots_total", ["kind"],
-        "Snapshots of the ledger, taken here or installed from the leader.";
+        "Ledger snapshots taken by this master or installed from the leader.";
     MASTER_UNAVAILABLE = Kind::Counter, "shoal_requests_unavailable_total", [],
-        "Requests that found no leader in time.";
+        "Requests that timed out waiting for a leader.";
     OFFERS_MADE = Kind::Counter, "shoal_offers_made_total", [],
         "Offers made by this master as leader.";
     NOTICES = Kind::Counter, "shoal_stream_notices_total", [],
-        "Events sent to the streams of frameworks.";
+        "Events sent on framework streams.";
     LEASES_ENDED = Kind::Counter, "shoal_agent_leases_ended_total", [],
-        "Agents given up as unreachable by this master as leader.";
+        "Agents that this master, as leader, marked unreachable because their lease expired.";
     REMOVAL_PAUSED = Kind::Gauge, "shoal_agent_removal_paused", [],
-        "Whether too many agents vanished together to give them up: 1 or 0.";
+        "Whether marking agents unreachable is paused because too many disconnected at once: 1 or 0.";
     RECOVERY_AWAITED = Kind::Gauge, "shoal_recovery_awaited_agents", [],
         "Agents that services wait for after a restore; 0 when services are not on hold.";
     BACKUPS = Kind::Counter, "shoal_backups_total", ["result"],
         "Scheduled backups of this master, by result: ok or failed.";
     BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
-        "When this master took its newest scheduled backup.";
+        "Unix time of this master's latest successful scheduled backup.";
     SESSIONS = Kind::Gauge, "shoal_agent_sessions", [],
-        "Agent sessions that this master holds.";
+        "Open agent sessions on this master.";
     STREAMS = Kind::Gauge, "shoal_framework_streams", [],
-        "Framework streams that this master holds.";
+        "Open framework streams on this master.";
     AGENT_CONNECTED = Kind::Gauge, "shoal_agent_connected", [],
-        "Whether a master commands the agent of this node: 1 or 0.";
+        "Whether this agent has a session with a master: 1 or 0.";
     AGENT_KEEPER = Kind::Gauge, "shoal_agent_keeper_reached", [],
-        "Whether the agent of this node reaches its keeper: 1 or 0.";
+        "Whether this agent is connected to its keeper: 1 or 0.";
     AGENT_DISK_FULL = Kind::Gauge, "shoal_agent_disk_full", [],
-        "Whether the disk of the agent of this node is full or read-only, so that it takes no new task: 1 or 0.";
+        "Whether this agent refuses new tasks because its disk is full or read-only: 1 or 0.";
     SECRET_DELIVERIES = Kind::Counter, "shoal_secret_deliveries_total", ["result"],
-        "Requests from agents for the secrets of a task that this master answered, by result: delivered, refused or unavailable.";
+        "Agent requests for task secrets that this master answered, by result: delivered, refused or unavailable.";
     SECRET_LOADS = Kind::Counter, "shoal_agent_secret_loads_total", ["source"],
         "Task starts on this node's agent that needed cluster secrets, by source: master, copy or none.";
     SECRET_TASKS = Kind::Gauge, "shoal_agent_secret_tasks", [],
@@ -181,109 +181,109 @@ catalogue! {
     TRASH_RESTORED = Kind::Counter, "shoal_agent_trash_restored_total", [],
         "Restores from the trash into a volume of this node's agent.";
     AGENT_TASKS = Kind::Gauge, "shoal_agent_tasks", ["state"],
-        "Tasks of the agent of this node, running or all that are not forgotten.";
+        "Tasks on this agent, by state: running, or all (includes finished tasks that the agent still tracks).";
     AGENT_LAUNCHED = Kind::Counter, "shoal_agent_launched_tasks_total", [],
-        "Tasks that the agent of this node took in.";
+        "Task launches that this agent accepted.";
     AGENT_UPDATES = Kind::Counter, "shoal_agent_updates_sent_total", ["kind"],
-        "Status updates that the agent of this node sent, by whether it was the first time.";
+        "Status updates that this agent sent, by kind: first or again (a retry).";
     LEDGER_APPLIED = Kind::Gauge, "shoal_ledger_applied_index", [],
         "The last ledger index that this master applied.";
     DISK_SECONDS = Kind::Histogram(SECONDS), "shoal_disk_persist_duration_seconds", [],
-        "Time from the order of a batch of the log until it is durable.";
+        "Time from submitting a batch of Raft log writes until it is durable.";
     DISK_FULL = Kind::Gauge, "shoal_disk_full", [],
-        "Whether the log of this master waits for room on its disk: 1 or 0.";
+        "Whether this master's Raft log is blocked by a full disk: 1 or 0.";
     RAFT_LEADER_KNOWN = Kind::Gauge, "shoal_raft_leader_known", [],
-        "Whether this master knows who leads: 1 or 0.";
+        "Whether this master knows the current leader: 1 or 0.";
     RAFT_VOTERS = Kind::Gauge, "shoal_raft_voters", ["status"],
-        "Voting masters in the quorum, by whether the gossip sees them: alive or absent.";
+        "Voting masters in the quorum, by gossip status: alive or absent.";
     RAFT_LEARNERS = Kind::Gauge, "shoal_raft_learners", [],
-        "Masters in the quorum that do not vote: spares, and newcomers that catch up.";
+        "Non-voting masters in the quorum: spares, and new masters that are catching up.";
     RAFT_REPLACED = Kind::Counter, "shoal_raft_voters_replaced_total", [],
-        "Voters whose place another master took while this one led.";
+        "Voters replaced by another master while this master was the leader.";
     RAFT_MESSAGES_DROPPED = Kind::Counter, "shoal_raft_messages_dropped_total", ["cause"],
-        "Raft messages dropped: not for this master or impossible, or too many waited for the disk.";
+        "Raft messages dropped, by cause: refused (misaddressed or invalid) or disk_slow (too many were waiting for the disk).";
     LEDGER_AGE = Kind::Gauge, "shoal_ledger_age_seconds", [],
-        "How long ago this master last heard of a leader, in seconds; 0 when its ledger is current.";
+        "Seconds since this master last had contact with a leader; 0 when its ledger is current.";
     LEDGER_AGENTS = Kind::Gauge, "shoal_ledger_agents", ["status"],
-        "Agents in the ledger of this master, by status.";
+        "Agents in this master's ledger, by status.";
     LEDGER_DRAINS = Kind::Gauge, "shoal_ledger_drains", ["phase"],
         "Agents with a drain, by phase: migrating, overdue (migrating past the deadline), stopping or drained.";
     LEDGER_MIGRATIONS = Kind::Gauge, "shoal_ledger_migrating_instances", ["state"],
         "Instances that have to leave their agent: draining, blocked (cannot migrate) or rebalancing.";
     LEDGER_FRAMEWORKS = Kind::Gauge, "shoal_ledger_frameworks", ["status"],
-        "Frameworks in the ledger of this master, by status.";
+        "Frameworks in this master's ledger, by status.";
     LEDGER_TASKS = Kind::Gauge, "shoal_ledger_tasks", ["state"],
-        "Tasks in the ledger of this master that are not over, by state; waiting ones have no agent.";
+        "Non-terminal tasks in this master's ledger, by state; waiting tasks are not placed on an agent yet.";
     LEDGER_INSTANCES = Kind::Gauge, "shoal_ledger_service_instances", ["state"],
-        "Instances of all services in the ledger of this master: wanted, running, and waiting for an agent.";
+        "Service instances in this master's ledger, by state: wanted (desired count), running or waiting (not placed yet).";
     SERVICE_ROLLBACKS = Kind::Counter, "shoal_service_rollbacks_total", [],
         "Deployments that failed and were rolled back automatically. Every master reports the count of the whole cluster.";
     LEDGER_JOBS = Kind::Gauge, "shoal_ledger_jobs", ["state"],
-        "Jobs in the ledger of this master: those that run at their times, and those that are off.";
+        "Jobs in this master's ledger, by state: on (enabled) or off (disabled).";
     LEDGER_OFFERS = Kind::Gauge, "shoal_ledger_offers", [],
-        "Offers in the ledger of this master that are out.";
+        "Outstanding offers in this master's ledger.";
     LEDGER_CPUS = Kind::Gauge, "shoal_ledger_cpus", ["share"],
-        "Processors of all agents in the ledger of this master: total, and of these free and offered.";
+        "CPUs of all agents in this master's ledger, by share: total, free or offered.";
     LEDGER_MEMORY = Kind::Gauge, "shoal_ledger_memory_bytes", ["share"],
-        "Main memory of all agents in the ledger of this master: total, and of these free and offered.";
+        "Memory of all agents in this master's ledger, by share: total, free or offered.";
     LEDGER_DISK = Kind::Gauge, "shoal_ledger_disk_bytes", ["share"],
-        "Disk of all agents in the ledger of this master: total, and of these free and offered.";
+        "Disk space of all agents in this master's ledger, by share: total, free or offered.";
     GOSSIP_BYTES = Kind::Counter, "shoal_gossip_bytes_total", ["direction", "kind"],
-        "Bytes of gossip datagrams, and frames of streams, by direction and by what they are for.";
+        "Bytes of gossip datagrams and stream frames, by direction and kind.";
     GOSSIP_PROBES = Kind::Counter, "shoal_gossip_probes_total", ["stage"],
-        "Probes by the stages they came to: begun, indirect, stream, vouched for, failed.";
+        "Probes by stage reached: begun, indirect, stream, vouched (only another member reached the target) or failed.";
     GOSSIP_TRIPS = Kind::Histogram(SECONDS), "shoal_gossip_round_trip_seconds", [],
-        "How long pings took that were answered directly.";
+        "Round-trip time of direct pings.";
     GOSSIP_HEALTH = Kind::Gauge, "shoal_gossip_health_score", [],
-        "How badly this node hears by its own judgement: 0 is well, 7 is worst.";
+        "This node's estimate of its own network health: 0 is best, 7 is worst.";
     GOSSIP_CONFIRMATIONS = Kind::Counter, "shoal_gossip_suspicions_confirmed_total", [],
-        "Times another member could not reach whom this node suspects, either.";
+        "Times another member confirmed that it cannot reach a member that this node suspects.";
     GOSSIP_ALARMS = Kind::Counter, "shoal_gossip_false_alarms_total", [],
-        "Times this node said that it lives, as others suspected it or held it for failed.";
+        "Times this node refuted a report that it was suspect or failed.";
     GOSSIP_REVIVED = Kind::Counter, "shoal_gossip_revived_total", [],
-        "Failed members that turned out to live.";
+        "Failed members that were later found alive.";
     GOSSIP_RECONNECTS = Kind::Counter, "shoal_gossip_reconnects_total", [],
-        "Failed members that this node looked for.";
+        "Attempts by this node to reconnect to failed members.";
     GOSSIP_STREAMS = Kind::Counter, "shoal_gossip_streams_total", ["outcome"],
-        "Gossip streams that this node wished for: opened, broken, refused as too many were open.";
+        "Outgoing gossip streams, by outcome: opened, broken or refused (too many were open).";
     GOSSIP_SYNCS = Kind::Counter, "shoal_gossip_syncs_total", ["outcome"],
-        "Synchronisations: started, and batches of entries that brought something.";
+        "State syncs, by outcome: started, or fruitful (a batch of entries contained new state).";
     GOSSIP_QUEUED = Kind::Gauge, "shoal_gossip_queued", ["queue"],
-        "What waits to be spread by this node, by queue: updates of members, news, broadcasts.";
+        "Messages waiting to be gossiped, by queue: updates (member status), news (metadata changes and leave notices) or broadcasts (user events and queries).";
     GOSSIP_SUSPICIONS = Kind::Counter, "shoal_gossip_suspicions_total", [],
-        "Probes of this node that ended in a suspicion.";
+        "Probes by this node that marked a member as suspect.";
     GOSSIP_REFUTED = Kind::Counter, "shoal_gossip_suspicions_refuted_total", [],
         "Suspicions seen by this node that were refuted in time.";
     GOSSIP_DECLARED = Kind::Counter, "shoal_gossip_failures_declared_total", [],
         "Members that this node declared failed.";
     GOSSIP_RENEWALS = Kind::Counter, "shoal_gossip_renewals_total", [],
-        "Times this node came back after the others held it for failed.";
+        "Times this node rejoined after other members declared it failed.";
     GOSSIP_STALLS = Kind::Counter, "shoal_gossip_stalls_total", [],
-        "Times this node was woken much too late to gossip: it was paused, or has no processor.";
+        "Times this node's gossip timer fired far too late because the process was paused or starved of CPU.";
     GOSSIP_EVENTS = Kind::Counter, "shoal_gossip_user_events_total", ["outcome"],
-        "User events: told by this node, heard by gossip, caught up by a synchronisation, or before its time.";
+        "User events, by outcome: told (sent by this node), heard (delivered), caught_up (delivered by a state sync) or before (skipped because they predate this node's join).";
     GOSSIP_QUERIES = Kind::Counter, "shoal_gossip_queries_total", ["outcome"],
-        "Queries: asked by this node, heard, or left unanswered because too many were open.";
+        "Queries, by outcome: asked (sent by this node), heard (received) or unanswered (too many were open).";
     GOSSIP_REPLIES = Kind::Counter, "shoal_gossip_query_replies_total", ["outcome"],
-        "Answers to queries: sent, repeated, relayed for others, too late to be sent; received, received again, received too late.";
+        "Query responses, by outcome: sent, repeated, relayed (for another member), late (not sent), received, received_again or received_late.";
     GOSSIP_BROADCASTS = Kind::Counter, "shoal_gossip_broadcasts_total", ["outcome"],
-        "Broadcasts that had no effect: known already, refused, or dropped from a full queue.";
+        "Broadcasts that had no effect, by outcome: known (duplicate), refused or dropped (the queue was full).";
     GOSSIP_REFUSED = Kind::Counter, "shoal_gossip_refused_total", ["what"],
-        "What the gossip refused or let go at a bound: strangers, members, gone members, news, seeds.";
+        "Items that gossip refused or evicted at a limit: strangers (new members over the rate limit), members, gone_members (failed or left), news (metadata changes and leave notices) or seeds.";
     HANDLER_RUNS = Kind::Counter, "shoal_event_handler_runs_total", ["outcome"],
-        "Runs of event handlers: succeeded, failed, or dropped from a full queue; of these the slow ones, and happenings that they missed.";
+        "Event handler runs, by outcome: succeeded, failed or dropped (the queue was full). Slow runs also count as slow; missed counts events that handlers fell too far behind to receive.";
     GOSSIP_CONFLICTS = Kind::Counter, "shoal_gossip_name_conflicts_total", [],
-        "Times another living node was seen with the name of this node.";
+        "Times another live node was seen with this node's name.";
     AGENT_REFUSED = Kind::Counter, "shoal_agent_refused_tasks_total", [],
-        "Launches that the agent of this node answered with an update that the task will not run.";
+        "Task launches that this agent rejected with a terminal status update.";
     AGENT_STALE = Kind::Counter, "shoal_agent_stale_commands_total", [],
-        "Commands of an older session that the agent of this node refused.";
+        "Commands from a stale session that this agent refused.";
     AGENT_DIALS = Kind::Counter, "shoal_agent_dials_total", [],
-        "Connections to a master that the agent of this node asked for.";
+        "Attempts by this agent to connect to a master.";
     AGENT_STRAYS = Kind::Counter, "shoal_agent_stray_processes_total", [],
-        "Processes that the keeper knows and the agent of this node does not.";
+        "Processes that the keeper reported and this agent has no record of.";
     AGENT_RESTARTED = Kind::Counter, "shoal_agent_restarted_tasks_total", [],
-        "Processes of tasks that the agent of this node started again by itself, as no master heard of their end.";
+        "Tasks that this agent restarted locally because no master acknowledged their exit.";
     AGENT_CHECKS_SKIPPED = Kind::Counter, "shoal_agent_checks_skipped_total", [],
         "Checks that this agent could not run, for example for lack of file descriptors. They do not count against tasks.";
     AGENT_CHECK_FALLBACKS = Kind::Counter, "shoal_agent_check_loopback_fallbacks_total", [],
@@ -297,23 +297,23 @@ catalogue! {
     AGENT_REGISTRY_RETRIES = Kind::Counter, "shoal_agent_registry_retries_total", [],
         "Registry requests that this agent repeated after a transient error or a rate limit.";
     AGENT_CLOCK_UNTRUSTED = Kind::Gauge, "shoal_agent_clock_untrusted", [],
-        "Whether the clock of this agent is before the last time that it knew, or far from those of others: 1 or 0.";
+        "Whether this agent's clock is behind its last recorded time or far from the clocks of other members: 1 or 0.";
     TASK_CPU = Kind::Scraped, "shoal_task_cpu_seconds_total", ["framework", "task"],
-        "Processor time that tasks of the agent of this node used since it was asked first, by the names of framework and task.";
+        "CPU time used by this agent's tasks since the first scrape, by framework name and task name.";
     TASK_THROTTLED = Kind::Scraped, "shoal_task_throttled_seconds_total", ["framework", "task"],
-        "How long these tasks waited since they had used up their processors.";
+        "Time that this agent's tasks were throttled at their CPU limit.";
     TASK_STALLED = Kind::Scraped, "shoal_task_stalled_seconds_total", ["framework", "task", "resource"],
-        "How long some process of these tasks waited for a processor, memory or a disk, if control groups are of version 2.";
+        "Time that at least one process of a task was stalled on CPU, memory or disk I/O. Requires cgroup v2.";
     TASK_MEMORY = Kind::Scraped, "shoal_task_memory_bytes", ["framework", "task"],
-        "Main memory that these tasks use, without that of files.";
+        "Memory used by this agent's tasks, excluding the page cache.";
     NODE_INFO = Kind::Scraped, "shoal_node_info", ["name", "roles"],
-        "Always 1; the labels say the name of the node and its roles, member if it has none.";
+        "Always 1; the labels give the node's name and roles (member if it has no role).";
     DATA_SIZE = Kind::Scraped, "shoal_data_size_bytes", [],
-        "Size of the file system that holds the data of this node, in bytes.";
+        "Size of the file system that holds this node's data directory, in bytes.";
     DATA_AVAILABLE = Kind::Scraped, "shoal_data_available_bytes", [],
-        "Bytes free on the file system that holds the data of this node.";
+        "Free space on the file system that holds this node's data directory, in bytes.";
     PROCESS_WRITTEN = Kind::Scraped, "shoal_process_written_bytes_total", [],
-        "Bytes that this process had written to disks.";
+        "Bytes that this process has written to disk.";
     CERTIFICATE_EXPIRY = Kind::Gauge, "shoal_certificate_expiry_timestamp_seconds", [],
         "When this node's certificate expires, in seconds since 1970; 0 without TLS.";
     CERTIFICATE_RENEWALS = Kind::Counter, "shoal_certificate_renewals_total", [],
@@ -323,21 +323,21 @@ catalogue! {
     TRUST_BUNDLE_AGE = Kind::Gauge, "shoal_trust_bundle_age_seconds", [],
         "Seconds since a master with a quorum confirmed this node's trust bundle, or since the node started.";
     CONFIG_RELOADS = Kind::Counter, "shoal_config_reloads_total", ["outcome"],
-        "How often the configuration was read again on HUP, by whether it was applied or refused.";
+        "Configuration reloads on SIGHUP, by outcome: applied or refused.";
     CONFIG_WAITING = Kind::Gauge, "shoal_config_waiting_keys", [],
-        "Keys of the configuration whose new value waits for a restart.";
+        "Changed configuration keys that take effect only after a restart.";
     BUILD_INFO = Kind::Scraped, "shoal_build_info", ["version"],
-        "Always 1; the label says which version runs.";
+        "Always 1; the label gives the running version.";
     PROCESS_START = Kind::Scraped, "process_start_time_seconds", [],
         "When the process started, in seconds since 1970.";
     PROCESS_CPU = Kind::Scraped, "process_cpu_seconds_total", [],
-        "Processor time used, in seconds.";
+        "CPU time used, in seconds.";
     PROCESS_MEMORY = Kind::Scraped, "process_resident_memory_bytes", [],
-        "Main memory used, in bytes.";
+        "Resident memory, in bytes.";
     PROCESS_FILES = Kind::Scraped, "process_open_fds", [],
         "Open file descriptors.";
     PROCESS_MAX_FILES = Kind::Scraped, "process_max_fds", [],
-        "The most file descriptors that this process may have open.";
+        "Maximum number of open file descriptors.";
 }
 
 #[cfg(test)]
