@@ -1,48 +1,46 @@
-//! The bounds of the gossip: sizes of datagrams, tags and tables, and what a reply may cost.
+//! Gossip limits: sizes of datagrams, tags, tables and replies.
 //!
-//! What happens at a bound is said beside it; every refusal has a counter in [`crate::Stats`].
+//! Each limit states what happens when it is reached; every refusal has a counter in [`crate::Stats`].
 
 use std::time::Duration;
 
-/// Bytes in one datagram, in and out; a longer one is dropped. Source: memberlist's UDP buffer,
-/// which fits an Ethernet frame with room for tunnels.
+/// Bytes in one datagram, sent or received; a longer one is dropped. Source: memberlist's UDP buffer, which
+/// fits an Ethernet frame with room for tunnels.
 pub const DATAGRAM_BYTES: usize = 1_400;
-/// Bytes around the sections at most: version, flags, key id and nonce in front, the tag behind.
+/// Bytes of envelope overhead per datagram, at most: version, flags, key id, nonce and authentication tag.
 pub const ENVELOPE_BYTES: usize = 34;
 /// Keys in a keyring; further ones are refused. Ours.
 pub const KEYS: usize = 8;
-/// How far datagrams of one sender may overtake each other, in its datagrams; what is further
-/// behind is dropped as replayed. A multiple of 64. Ours: some seconds of a busy sender.
+/// Replay window per sender, in datagrams; an older datagram is dropped as a replay. The value must be a
+/// multiple of 64. Ours: a few seconds of traffic from a busy sender.
 pub const REPLAY_WINDOW: usize = 1_024;
 /// Sections in one datagram; more make it malformed. Ours.
 pub const SECTIONS: usize = 16;
-/// Bytes in one frame of a stream, in and out; a longer one is not read, and ends the stream.
-/// Ours.
+/// Bytes in one stream frame, sent or received; a longer one closes the stream. Ours.
 pub const FRAME_BYTES: usize = 64 * 1_024;
-/// Frames that one side sends on one stream; what does not fit comes with the next
-/// synchronisation. A full table of the usual descriptions fits. Ours.
+/// Frames that each side sends on one stream; the rest follows in the next state sync. A full member table
+/// with typical metadata fits. Ours.
 pub const STREAM_FRAMES: usize = 64;
-/// Streams that the machine has open at once; further wishes are dropped and counted. Ours.
+/// Open gossip streams per node; further requests to open one are dropped and counted. Ours.
 pub const STREAMS: usize = 32;
-/// Bytes in front of a section's body: its type and a length of at most two bytes (in a frame,
-/// three).
+/// Bytes in a section header: the type and a length of up to two bytes (three in a stream frame).
 pub const SECTION_HEAD_BYTES: usize = 3;
 /// Bytes in a cluster label; longer ones are refused at start. Ours.
 pub const LABEL_BYTES: usize = 64;
 
 /// The longest encoded identity: node, generation, renewal, family, IPv6 address, port.
 pub const IDENTITY_BYTES: usize = 16 + 4 + 4 + 1 + 16 + 2;
-/// The longest encoded (node, generation, version).
+/// The longest encoded tuple of node, generation and metadata version.
 pub const LIFE_BYTES: usize = 9 + 9 + 6 + 11;
-/// The longest encoded rumour about a receiver: identity, incarnation, state.
+/// The longest encoded status report about the receiver: identity, incarnation and state.
 pub const RUMOUR_BYTES: usize = 2 + IDENTITY_BYTES + 4 + 2;
-/// The encoded coordinate of a node.
+/// The encoded network coordinate of a node.
 pub const COORDINATE_BYTES: usize = 8 * 3 + 3 + 3 + 2;
-/// The encoded time of a node.
+/// The encoded wall-clock time of a node.
 pub const TIME_BYTES: usize = 8;
-/// Bytes kept free for news in a datagram whose SWIM part is full. Ours.
+/// Bytes reserved for metadata and leave notices in a datagram whose SWIM section is full. Ours.
 pub const NEWS_BYTES_KEPT: usize = 120;
-/// Bytes of one SWIM packet: what the envelope, the sender, a rumour and some news leave of it.
+/// Bytes in one SWIM packet: the space left in a datagram after the envelope and the other sections.
 pub const SWIM_BYTES: usize = DATAGRAM_BYTES
     - ENVELOPE_BYTES
     - (SECTION_HEAD_BYTES + LIFE_BYTES)
@@ -58,137 +56,132 @@ pub const TAGS: usize = 64;
 pub const TAG_KEY_BYTES: usize = 64;
 /// Bytes in the value of a tag; longer ones are refused. Ours.
 pub const TAG_VALUE_BYTES: usize = 512;
-/// Bytes of all tags of one node, keys and values and [`TAG_OVERHEAD_BYTES`] each; more are
-/// refused, so that what a node tells about itself fits one datagram. Serf: 512.
+/// Bytes in all tags of one node, counting keys, values and [`TAG_OVERHEAD_BYTES`] per tag. More are refused,
+/// so that a node's metadata fits in one datagram. Serf: 512.
 pub const TAGS_BYTES: usize = 1_024;
-/// What a tag costs beyond its key and value.
+/// Encoding overhead of one tag.
 pub const TAG_OVERHEAD_BYTES: usize = 8;
-/// The longest encoded description of a node: life, name and tags with their frames.
+/// The longest encoded metadata of a node: generation, name and tags.
 pub const META_BYTES: usize =
     (LIFE_BYTES + 2) + (shoal_api::limits::NAME_BYTES + 3) + TAGS_BYTES + 3;
 
-/// Members in the table, this node and the gone ones too. A further one that lives takes the place of one
-/// that is gone: of those that were hardly there, and then of all, the one that is gone for longest. Where all
-/// live, news of further ones is dropped and counted. Ours.
+/// Members in the table, including this node and departed (failed or left) members. In a full table a new
+/// live member replaces the member that departed earliest, short-lived members first. If all members are
+/// alive, updates about new ones are dropped and counted. Ours.
 pub const MEMBERS: usize = 10_000;
-/// How long a member must have lived for its end to be remembered as long as configured. Whoever has the
-/// key can make up members, or send again what one that is forgotten once sent, and none of these answers
-/// for so long. Ours.
+/// Minimum lifetime for a member to be retained for the configured time after it departs. A holder of the
+/// gossip key can forge or replay members, but such members do not stay alive this long. Ours.
 pub const BRIEF_LIFE: Duration = Duration::from_secs(60);
-/// How long the end of any other is remembered at most. Ours: long enough to be seen, and for a network that
-/// is cut right after a start.
+/// How long a member that lived for less than [`BRIEF_LIFE`] is retained after it departs, at most. Ours:
+/// long enough to be noticed, and to cover a partition right after a start.
 pub const BRIEF_KEPT: Duration = Duration::from_secs(600);
-/// How long a node that finds company takes whatever members it is told of: all of a cluster are new to it.
-/// Ours.
+/// How long after joining a cluster a node accepts new members without a rate limit. Ours.
 pub const WELCOME: Duration = Duration::from_secs(60);
-/// New members that one address may tell of at once after that, and one more with each
-/// [`STRANGER_PAUSE`]; further ones are refused and counted, and may be heard of again from others. Ours:
-/// far more than come at a time, unless clusters meet.
+/// Burst of new members that one address may announce after [`WELCOME`]. Further ones are refused and
+/// counted, but can still be learned from other addresses. Ours: normally reached only when clusters merge.
 pub const STRANGERS: u32 = 1_024;
-/// See [`STRANGERS`].
+/// Interval at which one address may announce one more member after its [`STRANGERS`] burst.
 pub const STRANGER_PAUSE: Duration = Duration::from_secs(1);
-/// The same for all addresses together: half of a table at once, and one more with each
-/// [`STRANGER_PAUSE_OF_ALL`]. Ours.
+/// Burst of new members that all addresses together may announce: half of the member table. Ours.
 pub const STRANGERS_OF_ALL: u32 = MEMBERS as u32 / 2;
-/// See [`STRANGERS_OF_ALL`].
+/// Interval at which one more member is accepted after the [`STRANGERS_OF_ALL`] burst.
 pub const STRANGER_PAUSE_OF_ALL: Duration = Duration::from_millis(100);
-/// Addresses of which it is remembered how many new members they told of; while there are more, further
-/// ones may tell of none. Ours.
+/// Addresses tracked by the rate limit on new members; at the limit, other addresses cannot announce any.
+/// Ours.
 pub const STRANGER_SOURCES: usize = 4_096;
 /// Seeds remembered from joins; further ones are ignored and counted. Ours.
 pub const SEEDS: usize = 64;
-/// Pieces of news waiting to be spread; beyond it the most often sent one is dropped. Ours.
+/// Metadata and leave notices queued for gossip; at the limit, the most often sent one is dropped. Ours.
 pub const NEWS: usize = 4_096;
-/// Packets that wait until a newcomer has heard who is gone; further ones are dropped. Ours.
+/// Packets that a joining node buffers until its first full state sync; further ones are dropped. Ours.
 pub const PACKETS_HELD: usize = 256;
-/// Packets of nodes that are no members here, kept until these have answered; beyond it the oldest is dropped.
-/// Ours.
+/// Packets from unknown nodes buffered until the sender answers a challenge; at the limit, the oldest is
+/// dropped. Ours.
 pub const PACKETS_KEPT: usize = 256;
-/// How long one is kept. Ours: far longer than an answer takes.
+/// How long a packet from an unknown node is buffered. Ours: far longer than a round trip.
 pub const PACKET_KEPT: Duration = Duration::from_secs(5);
-/// Members that never answered and are called at one time; the rest waits. Ours.
+/// Unverified members (those that have never answered) probed concurrently; the rest wait. Ours.
 pub const CALLED: usize = 256;
-/// Members called in one look at the roll, of which there are 32 in a period of probes; the rest waits. Ours.
+/// Members probed in one bulk probe round, of which there are 32 per probe period; the rest wait. Ours.
 pub const CALLS_AT_ONCE: usize = 16;
-/// Members whose confirmation of one suspicion is remembered; further ones change nothing. Ours.
+/// Confirmations recorded per suspicion; further ones are ignored. Ours.
 pub const CONFIRMATIONS: usize = 16;
-/// Things that other members asked this one to find out, at once; more are not taken. Ours.
+/// Concurrent indirect pings and suspicion checks on behalf of other members; further requests are dropped.
+/// Ours.
 pub const ERRANDS: usize = 256;
-/// Nodes asked about in one pull; the rest waits for its next turn. Ours.
+/// Nodes in one metadata request; the rest wait for the next request. Ours.
 pub const PULLS_PER_DATAGRAM: usize = 32;
-/// Datagrams that answer one pull; the rest is asked for again. Ours.
+/// Datagrams in the response to one metadata request; the rest is requested again. Ours.
 pub const PULL_REPLY_DATAGRAMS: usize = 8;
-/// Buckets that the table is hashed into for synchronising. Ours.
+/// Hash buckets into which the member table is divided for a state sync. Ours.
 pub const SYNC_BUCKETS: usize = 64;
-/// Datagrams that answer one synchronisation; the rest comes with the next one. Ours.
+/// Datagrams in the response to one state sync; the rest follows in the next sync. Ours.
 pub const SYNC_REPLY_DATAGRAMS: usize = 16;
-/// The longest encoded entry of a synchronisation beside the node's description.
+/// The longest encoded state sync entry, excluding the node's metadata.
 pub const ENTRY_BYTES: usize = (2 + IDENTITY_BYTES) + 4 + 2 + 2 + 11 + 3 + 2;
 
 /// Bytes in the name of an event or a query; longer ones are refused. Ours.
 pub const EVENT_NAME_BYTES: usize = 128;
-/// What the names of queries that nodes ask among themselves begin with.
+/// Name prefix of the internal queries that nodes send to each other.
 pub const INTERNAL_PREFIX: &str = "_shoal_";
 /// Bytes of name and payload of an event; longer ones are refused. Serf: 512 by default.
 pub const EVENT_BYTES: usize = 1_024;
-/// Bytes of an encoded query without what its asker adds; longer ones are refused. Serf: 1 024.
+/// Bytes in an encoded query, excluding its header; longer ones are refused. Serf: 1,024.
 pub const QUERY_BYTES: usize = 1_100;
-/// Bytes of an answer; longer ones are refused. Source: Serf.
+/// Bytes in a query response; longer ones are refused. Source: Serf.
 pub const ANSWER_BYTES: usize = 1_024;
-/// What an asker adds to a query: time, id, identity, timeout, and its frame.
+/// The longest query header: Lamport time, id, sender identity, timeout and framing.
 pub const QUERY_HEAD_BYTES: usize = 11 + 9 + (2 + IDENTITY_BYTES) + 11 + 3;
 /// Bytes of one broadcast; longer ones make a datagram malformed. Ours.
 pub const BROADCAST_BYTES: usize = QUERY_BYTES + QUERY_HEAD_BYTES;
-/// Broadcasts waiting to be spread; beyond it the one that was sent most often is dropped, and
-/// counted. Ours.
+/// Broadcasts queued for gossip; at the limit, the most often sent one is dropped and counted. Ours.
 pub const BROADCASTS: usize = 512;
 /// Broadcasts in one section; more make it malformed. Ours.
 pub const BROADCASTS_PER_SECTION: usize = 64;
 /// Datagrams of broadcasts to one member in one round of gossip. Ours.
 pub const BROADCAST_DATAGRAMS: usize = 4;
-/// Which part of a round of gossip a broadcast waits at most before it goes on. Ours.
+/// Divisor of the gossip interval that gives the delay before a new broadcast is sent. Ours.
 pub const BROADCAST_HASTE: u32 = 8;
-/// How many times the usual receivers a round has that tells a new broadcast. Ours: with twice as many the first
-/// wave reaches all but one of 400 members instead of one of 17, and those few wait for the next round. A
-/// broadcast is not sent more often in all.
+/// Fan-out multiplier for the first gossip round of a new broadcast. The total number of transmissions is
+/// unchanged. Ours: doubling the fan-out makes the first round miss 1 member in 400 instead of 1 in 17.
 pub const BROADCAST_BURST: usize = 2;
-/// Broadcasts of a newer version remembered, so that none is passed on twice; beyond it the
-/// oldest is forgotten. Ours.
+/// Broadcasts of an unknown (newer) type remembered so that each is forwarded only once; at the limit, the
+/// oldest is evicted. Ours.
 pub const UNKNOWN_KEPT: usize = 256;
-/// Events remembered; beyond it the oldest are forgotten. Source: Serf.
+/// User events retained; at the limit, the oldest is evicted. Source: Serf.
 pub const EVENTS_KEPT: usize = 512;
-/// Events compared in one synchronisation, the newest. Ours.
+/// Most recent user events compared in one state sync. Ours.
 pub const EVENTS_COMPARED: usize = 96;
-/// Events that wait for earlier ones to come; beyond it the earliest waits no longer. Ours: as many
-/// as are remembered.
+/// User events buffered for in-order delivery; at the limit, the earliest is delivered without waiting. Ours:
+/// as many as are retained.
 pub const EVENTS_WAITING: usize = EVENTS_KEPT;
-/// Rounds of gossip for which an event waits for an earlier one at most. Ours: gossip brings it in the
-/// first one, or another member is asked for it after each.
+/// Gossip rounds for which a user event waits for a missing earlier event. Ours: that event usually arrives
+/// in the first round, and is requested from another member after each round.
 pub const EVENT_ROUNDS: u32 = 4;
-/// Queries remembered, so that none counts twice; beyond it the oldest is forgotten. Serf: 512.
+/// Queries remembered for deduplication; at the limit, the oldest is evicted. Serf: 512.
 pub const QUERIES_KEPT: usize = 1_024;
-/// Logical times that an event or a query may lie back; older ones are dropped. Ours.
+/// How far an event or query may be behind the local Lamport clock; older ones are dropped. Ours.
 pub const LAMPORT_WINDOW: u64 = 1_024;
-/// Logical times that an event or a query may lie ahead; others are dropped, so that no single
-/// one uses up all times. Ours.
+/// How far an event or query may be ahead of the local Lamport clock; later ones are dropped, so that one
+/// message cannot exhaust the clock. Ours.
 pub const LAMPORT_JUMP: u64 = 1 << 40;
-/// Queries of one node that wait for answers at a time; more are refused. Ours.
+/// Concurrent queries sent by one node; more are refused. Ours.
 pub const QUERIES_ASKED: usize = 64;
-/// Queries that one node may answer at a time; others go unanswered, and are counted. Ours.
+/// Concurrent queries that one node is answering; further ones are counted and not answered. Ours.
 pub const QUERIES_OPEN: usize = 256;
-/// The longest time for which answers to a query count. Ours.
+/// The longest query timeout; a longer one is refused. Ours.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
-/// Other members through which an answer comes, at most. Source: Serf.
+/// The largest relay factor: members through which a query response is also sent. Source: Serf.
 pub const RELAYS: u8 = 5;
-/// Times that an answer is sent until its receipt comes. Ours.
+/// Attempts to send a query response until it is acknowledged. Ours.
 pub const REPLY_TRIES: u32 = 5;
 /// Names and tags in the filter of a query; more are refused. Ours.
 pub const FILTERS: usize = 64;
-/// Bytes that a compiled expression of a filter may take; bigger ones are refused. Ours.
+/// Bytes in a compiled regular expression of a query filter; larger ones are refused. Ours.
 pub const EXPRESSION_BYTES: usize = 64 * 1024;
-/// Depth to which an expression of a filter may nest; deeper ones are refused. Ours.
+/// Nesting depth of a regular expression in a query filter; deeper ones are refused. Ours.
 pub const EXPRESSION_NESTS: u32 = 32;
-/// Members remembered as forgotten on an operator's word; beyond it the oldest may come back as
+/// Members remembered as pruned by an operator; at the limit, the oldest is evicted and may reappear as
 /// failed. Ours.
 pub const PRUNED: usize = 1_024;
 

@@ -1,26 +1,28 @@
-//! The bounds on words: what a name, an id or a message may be at most.
+//! Size limits of names, ids and messages.
 
 /// Bytes in an id chosen by a client. Source: Mesos, task and executor ids.
 pub const ID_BYTES: usize = 255;
 /// Bytes in a node's name. Ours.
 pub const NAME_BYTES: usize = 128;
-/// Bytes in a role. Ours; Mesos has no bound of its own.
+/// Bytes in a role name. Ours; Mesos has no bound of its own.
 pub const ROLE_BYTES: usize = 255;
 /// Roles that one framework may subscribe with. Ours.
 pub const ROLES_PER_FRAMEWORK: usize = 1_000;
-/// Offer constraints of one framework, in all its roles. Ours; Mesos has no bound.
+/// Offer constraints per framework, across all its roles. Ours; Mesos has no bound.
 pub const CONSTRAINTS_PER_FRAMEWORK: usize = 200;
-/// Amounts in the least offers that one framework asks for, in all its roles. Ours; Mesos has no bound.
+/// Minimum resource quantities in a framework's `offer_filters`, across all its roles; more are refused.
+/// Ours; Mesos has no bound.
 pub const MINIMUMS_PER_FRAMEWORK: usize = 200;
 /// Bytes in a pattern of an offer constraint. Ours.
 pub const PATTERN_BYTES: usize = 1_024;
 /// Bytes of a compiled pattern of an offer constraint. Ours; Mesos counts 4096 bytes of another engine.
 pub const PATTERN_COMPILED_BYTES: usize = 128 * 1024;
-/// Between TERM and KILL where neither the call nor the task says. Source: Mesos, command executor.
+/// Default time between SIGTERM and SIGKILL, if neither the kill request nor the task sets one. Source:
+/// Mesos, command executor.
 pub const KILL_GRACE: std::time::Duration = std::time::Duration::from_secs(3);
-/// Tasks in one accept. Ours.
+/// Tasks in one ACCEPT call. Ours.
 pub const TASKS_PER_ACCEPT: usize = 10_000;
-/// Bytes in the message of a status update; longer ones are cut. Ours.
+/// Bytes in the message of a status update; a longer one is truncated. Ours.
 pub const STATUS_MESSAGE_BYTES: usize = 4 * 1024;
 /// Tasks in one `shoal run`; more are refused.
 pub const TASKS_PER_RUN: u32 = 100_000;
@@ -34,18 +36,19 @@ pub const JOB_NAME_BYTES: usize = 150;
 pub const SERVICE_ID_BYTES: usize = 200;
 /// Networks of one task. Ours.
 pub const NETWORKS_PER_TASK: usize = 8;
-/// Ports of its machine that lead to one task, in all its networks. Ours.
+/// Host port mappings per task, across all its networks. Ours.
 pub const MAPPINGS_PER_TASK: usize = 200;
-/// Addresses of a task in one network; more are not told. Ours.
+/// Addresses of a task in one network; further ones are not reported. Ours.
 pub const ADDRESSES_PER_NETWORK: usize = 8;
-/// Bytes in the name of a host. Source: Linux.
+/// Bytes in a hostname. Source: Linux.
 pub const HOSTNAME_BYTES: usize = 64;
-/// Bytes of one message between a framework and an executor. Ours; Mesos has no bound of its own.
+/// Bytes in one message between a framework and an executor; a longer one is refused. Ours; Mesos has no
+/// bound of its own.
 pub const WORDS_BYTES: usize = 4 * 1024 * 1024;
-/// Bytes of one status update of an executor, its data included. Ours: updates are written down by every master.
+/// Bytes in one status update from an executor, including its data. Ours: every master stores each update.
 pub const EXECUTOR_UPDATE_BYTES: usize = 256 * 1024;
-/// Bytes of one piece of a relayed file. Ours: each costs its reader a request, and a session's other messages wait
-/// for it.
+/// Bytes in one chunk of a relayed file. Ours: each chunk costs one request and delays the other messages of
+/// the session.
 pub const FILE_PIECE_BYTES: usize = 512 * 1024;
 /// Bytes of one message on a session between master and agent. Ours.
 pub const SESSION_MESSAGE_BYTES: usize = 16 * 1024 * 1024;

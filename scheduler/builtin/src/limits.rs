@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-/// Ended runs that are remembered; the oldest goes first. Ours.
+/// Finished runs retained; at the limit, the oldest is evicted. Ours.
 pub const ENDED_RUNS: usize = 1_000;
-/// Tasks of ended runs that are remembered, all together; the oldest run goes first. Ours.
+/// Tasks retained across all finished runs; at the limit, the oldest run is evicted. Ours.
 pub const ENDED_SLOTS: u64 = 200_000;
-/// Tasks placed by one plan; what is left waits for the next offers. Ours.
+/// Tasks placed by one plan; the rest wait for the next offers. Ours.
 pub const PLACEMENTS_PER_PLAN: usize = 4_096;
 
-/// Services that there may be. Ours.
+/// Services in the cluster; more are refused. Ours.
 pub const SERVICES: usize = 100_000;
-/// Instances of all services together. Ours.
+/// Instances across all services; more are refused. Ours.
 pub const SERVICE_INSTANCES: u64 = 1_000_000;
-/// Versions of a service that are remembered. Source: Marathon, `zk_max_versions`.
+/// Versions retained per service. Source: Marathon, `zk_max_versions`.
 pub const SERVICE_VERSIONS: usize = 50;
 /// How long a replacement waits for an offer from the GROUP_BY group that the old instance leaves empty.
 pub const BALANCE_WAIT: Duration = Duration::from_secs(10);
@@ -21,74 +21,79 @@ pub const BALANCE_WAIT: Duration = Duration::from_secs(10);
 pub const CRASH_LOOP_FAILURES: u32 = 3;
 /// How long after its deployment began a crash loop marks a version as failed.
 pub const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(300);
-/// How long all instances of a failed version must serve before it counts as recovered.
+/// How long all instances of a failed version must be healthy before it counts as recovered.
 pub const STABLE_UPTIME: Duration = Duration::from_secs(30);
-/// How long the instances of a new service must serve before `--wait` succeeds.
+/// How long the instances of a new service must be healthy before `--wait` succeeds.
 pub const CREATION_WATCH: Duration = Duration::from_secs(2);
-/// Groups of services that there may be. Ours.
+/// Service groups in the cluster; more are refused. Ours.
 pub const GROUPS: usize = 100_000;
-/// Versions of everything that are remembered, by which groups are made what they were. Source: the same.
+/// Versions of the root group retained for group rollbacks. Source: Marathon, `zk_max_versions`.
 pub const ROOT_VERSIONS: usize = 50;
 /// How long services wait for the known agents after a restore or a forced recovery. Ours.
 pub const RECOVERY_HOLD: Duration = Duration::from_secs(60);
-/// Jobs that there may be. Ours.
+/// Jobs in the cluster; more are refused. Ours.
 pub const JOBS: usize = 200_000;
-/// Steps of one walk over a job's calendar; the next entry continues the walk. A step passes one time, or one hour
-/// of a cron expression. Ours: more than the days since 1970.
+/// Steps in one evaluation of a job's schedule; the next ledger entry continues it. A step covers one
+/// scheduled time, or one hour of a cron expression. Ours: more than the days since 1970.
 pub const CALENDAR_STEPS: u32 = 200_000;
-/// Runs of a job that are remembered. As many abandoned runs are remembered in addition. Ours.
+/// Runs retained per job. The same number of abandoned runs is retained in addition. Ours.
 pub const JOB_HISTORY: usize = 20;
-/// How long they are remembered; the last of a job stays. Ours: a quarter of a year and a bit.
+/// How long job runs are retained; the latest run of a job is always kept. Ours: a little over three months.
 pub const JOB_HISTORY_AGE: Duration = Duration::from_secs(100 * 86_400);
-/// Bytes of the end of each file that a run wrote which are kept. Ours.
+/// Bytes retained from the end of each log file of a job run. Ours.
 pub const JOB_OUTPUT_BYTES: usize = 1_024;
-/// Runs of all jobs together of which those are kept; the oldest go first. Ours: 20 MiB at most.
+/// Runs across all jobs whose log tails are retained; at the limit, the oldest is evicted. Ours: 20 MiB at
+/// most.
 pub const JOB_OUTPUTS: usize = 10_000;
-/// Runs that are over and whose files were not looked at so far; the oldest goes first, unread. Ours.
+/// Finished runs whose log tails have not been collected yet; at the limit, the oldest is skipped. Ours.
 pub const JOB_UNREAD: usize = 10_000;
-/// Runs of a job whose times statistics are made of. Ours.
+/// Runs per job used for duration statistics. Ours.
 pub const JOB_TIMES: usize = 100;
-/// How long is waited for the word that a run is over whose task has ended. Ours.
+/// How long an asynchronous run waits for its completion callback after its task has finished; then the run
+/// counts as lost. Ours.
 pub const JOB_CALL: Duration = Duration::from_secs(86_400);
-/// Runs of a job that are remembered of all agents together which run it by themselves; of each that are as many as of
-/// any job. Ours.
+/// Runs retained per local job across all agents. [`JOB_HISTORY`] applies to each agent. Ours.
 pub const LOCAL_HISTORY: usize = 1_000;
-/// How long a run that an agent began by itself may go on after the agent is to give its job up. Ours.
+/// How long an active run of a local job may continue after the job is unassigned from the agent. Ours.
 pub const PIN_GRACE: Duration = Duration::from_secs(86_400);
-/// How long nothing is tried after an agent refused such a job, or lost it. Ours.
+/// Delay before a local job is assigned again after the agent refused or lost it. Ours.
 pub const PIN_AGAIN: Duration = Duration::from_secs(30);
-/// How far ahead a time may be that an agent has taken: beyond that its clock is wrong, and what it takes for over is not.
-/// Ours.
+/// How far in the future a scheduled time reported by an agent may be. Beyond this, the agent's clock counts
+/// as wrong and its schedule is reset to the present. Ours.
 pub const CLOCK_AHEAD: Duration = Duration::from_secs(86_400);
-/// How long such an agent has no jobs of its own. Ours.
+/// Delay before a local job is assigned again to an agent whose clock exceeded [`CLOCK_AHEAD`]. Ours.
 pub const CLOCK_AGAIN: Duration = Duration::from_secs(600);
-/// Agents that get or give up such a job with one entry; the rest follows. Ours.
+/// Agents to which a local job is assigned, or from which it is removed, in one ledger entry; the rest follow
+/// in later entries. Ours.
 pub const PINS_AT_ONCE: usize = 1_000;
-/// Runs of a job that can wait for each other. Ours.
+/// Active and queued runs per job; further scheduled times are skipped. Ours.
 pub const JOB_RUNS: usize = 1_000;
-/// How often a run may be begun elsewhere because its agent lost it. Ours.
+/// Times a run is rescheduled after its agent lost it; then the run fails. Ours.
 pub const RUN_MOVES: u32 = 10;
-/// How long a run is waited for whose agent cannot be reached. Ours.
+/// How long a run waits for its unreachable agent before the run is abandoned. Ours.
 pub const RUN_AWAY: Duration = Duration::from_secs(600);
-/// Waves in which one parent of a job succeeded and another did not so far; the oldest goes first. Ours.
+/// Scheduled times for which a dependent job tracks that one parent has succeeded while another has not; at
+/// the limit, the oldest is evicted. Ours.
 pub const WAVES: usize = 32;
-/// How late a run may begin that counts as begun in time: as long as a new leader may need. Ours.
+/// How late a job run may start and still count as on time. This allows for a leader election. Ours.
 pub const ON_TIME: Duration = Duration::from_secs(5);
-/// What waits to be told of jobs; the oldest goes first. Ours.
+/// Queued job notifications; at the limit, the oldest is dropped. Ours.
 pub const LETTERS: usize = 10_000;
-/// How late a run may begin before somebody is told. Ours.
+/// How late a job run may start before a notification is sent. Ours.
 pub const LATE: Duration = Duration::from_secs(60);
-/// Deployments under way. Source: Marathon, `max_running_deployments`.
+/// Concurrent deployments; more are refused. Source: Marathon, `max_running_deployments`.
 pub const DEPLOYMENTS: usize = 100;
-/// Deployments that have ended and are remembered, with how; the oldest goes first. Ours.
+/// Finished deployments retained with their results; at the limit, the oldest is evicted. Ours.
 pub const ENDED_DEPLOYMENTS: usize = 100;
-/// A deployment is shown for that long at least. Ours: clients look for it right after they made it.
+/// Minimum time for which a deployment is listed. Ours: clients look it up right after they create it.
 pub const DEPLOYMENT_SHOWN: Duration = Duration::from_secs(1);
-/// How long an instance waits for a place before others end for it. Ours: what is free is offered within that.
+/// How long an instance waits for placement before it preempts other tasks. Ours: free resources are offered
+/// within this time.
 pub const PREEMPTION_WAIT: Duration = Duration::from_secs(10);
-/// How long what they had is kept for it from services of lower priority. Ours: longer than tasks take to end.
+/// How long resources freed by a preemption are withheld from services of lower priority. Ours: longer than
+/// tasks take to stop.
 pub const PREEMPTION_HOLD: Duration = Duration::from_secs(120);
-/// Services that room is looked for at once, which is done every second. Ours.
+/// Services evaluated in one preemption pass, which runs every second. Ours.
 pub const PREEMPTION_LOOKS: usize = 20;
 /// Templates of one task.
 pub const TEMPLATES: usize = 32;

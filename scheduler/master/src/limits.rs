@@ -2,56 +2,60 @@
 
 /// How long a migration waits for capacity before it counts as infeasible. Ours: long enough for a preemption.
 pub const PLACEMENT_PATIENCE: std::time::Duration = std::time::Duration::from_secs(15);
-/// How long a rebalance of a service may go without a finished move before its other moves are given up. Ours.
+/// How long the rebalance of a service may go without a finished move before its remaining moves are
+/// cancelled. Ours.
 pub const MOVE_STALL: std::time::Duration = std::time::Duration::from_secs(600);
 /// Moves that one rebalance starts; a further rebalance plans the rest. Ours.
 pub const REBALANCE_MOVES: usize = 1_000;
 /// Instances for which a drain records why they did not migrate; further ones stop unrecorded. Ours.
 pub const UNMOVED_INSTANCES: usize = 1_000;
-/// How long a master must have heard of no leader before it believes a stranger that a newer life of the
-/// cluster began without it. Many elections, and less than an operator takes to notice. Ours.
+/// How long a master must be without a leader before it accepts, from a master outside its quorum, that a
+/// newer incarnation of the cluster has replaced its own. Ours: many elections, but less than an operator
+/// takes to notice.
 pub const ABANDONED: std::time::Duration = std::time::Duration::from_secs(60);
-/// Masters that the ledger knows, voters and others. Ours.
+/// Masters recorded in the ledger, including non-voters; further ones are ignored. Ours.
 pub const MASTERS: usize = 64;
 /// Members of the quorum, voters and spares, beyond which the leader adds no further master.
 pub const MEMBERS_MOST: usize = 7;
-/// Commands of this master that wait for their entry; more are refused as "busy". Ours.
+/// Uncommitted commands per master; more are refused as "busy". Ours.
 pub const OUTSTANDING: usize = 65_536;
-/// Commands that wait to ride with others; more are written at once. Ours.
+/// Offer declines deferred so that they can share a ledger entry with other commands; further ones are
+/// written immediately. Ours.
 pub const LAZY: usize = 4_096;
 /// Commands in one entry. Ours.
 pub const COMMANDS_PER_ENTRY: usize = 4_096;
-/// Bytes of commands in one entry, or in one forward to the leader; a longer one travels alone. Ours.
+/// Bytes of commands in one entry, or in one batch forwarded to the leader; a larger command is sent alone.
+/// Ours.
 pub const ENTRY_BYTES: usize = 4 << 20;
-/// Bytes of one command; a longer one is refused, as no entry could hold it with its header. Ours.
+/// Bytes in one command; a longer one is refused, because it would not fit in an entry with its header. Ours.
 pub const COMMAND_BYTES: usize = shoal_quorum::limits::ENTRY_BYTES - HEADER_BYTES;
-/// Bytes of one command that somebody asks for. Ours: what follows from it, such as the accept that has a run of that
-/// length launched, is a bit longer, and has to fit as well.
+/// Bytes in one command from a client; a longer one is refused. Ours: a derived command, such as the accept
+/// that launches a run, is slightly longer and must also fit.
 pub const ASKED_BYTES: usize = COMMAND_BYTES - (64 << 10);
-/// Bytes that a command's header may take in an entry, amply.
+/// Bytes reserved for a command's header in an entry, with a wide margin.
 const HEADER_BYTES: usize = 1 << 10;
-/// Entries of this leader that are not committed yet; more commands wait. Ours.
+/// Uncommitted entries at the leader; further commands are queued. Ours.
 pub const ENTRIES_IN_FLIGHT: usize = 64;
-/// How long an entry of fewer than [`COMMANDS_WORTH_ENTRY`] commands waits for more while an earlier one
-/// is under way. Ours: less than an entry takes under load.
+/// How long an entry with fewer than [`COMMANDS_WORTH_ENTRY`] commands waits for more while an earlier entry
+/// is uncommitted. Ours: less than a commit takes under load.
 pub const ENTRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(2);
-/// So many commands do not wait for company. Ours.
+/// Queued commands at which the leader proposes an entry without waiting for [`ENTRY_PAUSE`]. Ours.
 pub const COMMANDS_WORTH_ENTRY: usize = 512;
-/// Commands that wait at the leader for room in an entry; more are dropped and retried. Ours.
+/// Commands queued at the leader; further ones are dropped and retried. Ours.
 pub const QUEUED_AT_LEADER: usize = 262_144;
-/// Commands in one forward to the leader. Ours.
+/// Commands in one batch forwarded to the leader. Ours.
 pub const COMMANDS_PER_FORWARD: usize = 1_024;
-/// Framework streams held by one master. Ours.
+/// Framework streams per master; more are refused. Ours.
 pub const STREAMS: usize = 10_000;
-/// Agent sessions held by one master. Ours.
+/// Agent sessions per master; more are refused. Ours.
 pub const SESSIONS: usize = 100_000;
-/// Reads and file pieces that wait. Ours.
+/// Pending reads and file chunk requests per master; further ones fail. Ours.
 pub const ASKS: usize = 65_536;
 /// Recent state hashes that are kept to compare with other masters. Ours.
 pub const HASHES: usize = 8_192;
 /// Status updates in one command. Ours.
 pub const UPDATES_PER_COMMAND: usize = 1_024;
-/// Bytes after which a command takes no more updates that executors wrote. Ours.
+/// Bytes of executor status updates after which a command accepts no more updates. Ours.
 pub const UPDATE_BYTES_PER_COMMAND: usize = 1 << 20;
 
 const _: () = assert!(COMMAND_BYTES <= shoal_ledger::limits::COMMAND_BODY_BYTES);

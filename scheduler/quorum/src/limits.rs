@@ -2,41 +2,41 @@
 
 use std::time::Duration;
 
-/// Bytes of one entry; a larger proposal is returned. Ours.
+/// Bytes in one entry; a larger proposal is rejected. Ours.
 pub const ENTRY_BYTES: usize = 16 * 1024 * 1024;
-/// Bytes of the entries in one append message; a single larger entry travels alone. Ours.
+/// Bytes of entries in one append message; a larger entry is sent alone. Ours.
 pub const APPEND_BYTES: usize = 1024 * 1024;
-/// Entries in one append message that is taken from a peer; more are refused. Ours.
+/// Entries in one append message from a peer; a message with more is refused. Ours.
 pub const APPEND_ENTRIES: usize = 1 << 20;
-/// Append messages to one peer that are not answered; then the leader waits. Ours.
+/// Unacknowledged append messages per peer; at the limit, the leader waits. Ours.
 pub const APPENDS_IN_FLIGHT: usize = 256;
-/// Terms and indexes that a peer may name; larger ones are refused, so that counting on from them never
-/// overflows. Ours.
+/// The largest term or index accepted from a peer; larger ones are refused to prevent overflow. Ours.
 pub const NUMBER: u64 = 1 << 62;
 /// Bytes of one encoded message; a larger one is not decoded. Ours.
 pub const MESSAGE_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes proposed and not committed; beyond, proposals are returned. Ours.
+/// Bytes of uncommitted entries; at the limit, proposals are rejected. Ours.
 pub const UNCOMMITTED_BYTES: usize = 64 * 1024 * 1024;
-/// Proposals that wait for the next poll; beyond, they are returned. Ours.
+/// Proposals queued for the next poll; further ones are rejected. Ours.
 pub const PROPOSALS_WAITING: usize = 65_536;
-/// Batches given to the disk and not durable; then the machine waits for the disk. Ours.
+/// Batches submitted to the disk and not yet durable; at the limit, Raft waits for the disk. Ours.
 pub const BATCHES_IN_FLIGHT: usize = 256;
-/// How long a leader's disk may take for one batch before the leader hands over to one whose disk
-/// works, and between two such attempts. Ours.
+/// How long the leader's disk may take to write one batch before the leader transfers leadership to another
+/// master. Also the interval between such attempts. Ours.
 pub const DISK_STALLED: Duration = Duration::from_secs(2);
-/// Messages that wait for the disk; beyond, new ones are dropped, as a network might. Ours.
+/// Messages waiting for a disk write; further ones are dropped, which Raft treats as packet loss. Ours.
 pub const MESSAGES_HELD: usize = 16_384;
-/// Bytes of committed entries handed out at a time. Ours.
+/// Bytes of committed entries applied in one batch. Ours.
 pub const APPLY_BYTES: usize = 8 * 1024 * 1024;
-/// Entries in memory after which a snapshot is wanted. Ours.
+/// Entries in memory that trigger a snapshot. Ours.
 pub const TAIL_ENTRIES_WANT: usize = 200_000;
-/// Bytes of entries in memory after which a snapshot is wanted. Ours: as a rule one is taken unasked long before.
+/// Bytes of entries in memory that trigger a snapshot. Ours: a routine snapshot is usually taken much
+/// earlier.
 pub const TAIL_BYTES_WANT: usize = 256 * 1024 * 1024;
-/// Bytes of entries in memory after which proposals are returned. Ours.
+/// Bytes of entries in memory at which proposals are rejected. Ours.
 pub const TAIL_BYTES: usize = 512 * 1024 * 1024;
-/// Entries before a snapshot that stay in memory for a peer that is a little behind. Ours.
+/// Entries before the latest snapshot that stay in memory for slightly lagging peers. Ours.
 pub const TAIL_ENTRIES_KEPT: usize = 20_000;
-/// Bytes of such entries. Ours.
+/// Bytes of entries before the latest snapshot that stay in memory for slightly lagging peers. Ours.
 pub const TAIL_BYTES_KEPT: usize = 16 * 1024 * 1024;
 /// Bytes of a snapshot; a larger one is refused by the receiver. Ours.
 pub const SNAPSHOT_BYTES: usize = 4 * 1024 * 1024 * 1024;
@@ -44,48 +44,50 @@ pub const SNAPSHOT_BYTES: usize = 4 * 1024 * 1024 * 1024;
 pub const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
 /// Chunks in a snapshot; more are refused by the receiver. Ours.
 pub const SNAPSHOT_CHUNKS: usize = 1 << 20;
-/// Pieces of a snapshot that are sent and not answered. Ours.
+/// Unacknowledged snapshot messages per transfer. Ours.
 pub const SNAPSHOT_PIECES_IN_FLIGHT: usize = 8;
-/// How long a snapshot may make no progress before its unanswered pieces are sent again. Ours.
+/// How long a snapshot transfer may stall before its unacknowledged messages are resent. Ours.
 pub const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);
-/// How long a snapshot may make no progress before it has failed. Ours.
+/// How long a snapshot transfer may stall before it fails. Ours.
 pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Reads that wait; beyond, they fail at once. Ours.
+/// Pending linearizable reads; further ones fail immediately. Ours.
 pub const READS_WAITING: usize = 65_536;
-/// Rounds of reads under way; later reads wait for one to end. Ours.
+/// Concurrent read-index rounds; later reads wait for one to finish. Ours.
 pub const READ_ROUNDS: usize = 4;
-/// How long a round may go unanswered before its reads are asked again. Ours.
+/// How long a read-index round may go unanswered before it is retried. Ours.
 pub const READ_RETRY: Duration = Duration::from_millis(250);
-/// How long a read may take before it fails. Ours.
+/// Timeout of a linearizable read. Ours.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an own snapshot stays in memory after it was taken or a peer began to need it. Ours.
+/// How long a local snapshot stays in memory after it was taken or a peer began to need it. Ours.
 pub const IMAGE_KEPT: Duration = Duration::from_secs(30);
-/// Changes of the membership between two snapshots; beyond, none begins and a snapshot is wanted.
-/// Ours.
+/// Membership changes between two snapshots; at the limit, further changes are refused as busy and a snapshot
+/// is triggered. Ours.
 pub const MEMBERSHIPS: usize = 64;
 /// Members of a quorum, learners included. Ours.
 pub const MEMBERS: usize = 16;
-/// Removed ids that are remembered; the oldest is forgotten. Ids are 64 random bits and never minted
-/// twice, so the list is a second line only. Ours.
+/// Ids of removed members that are remembered; at the limit, the oldest is evicted. Ids are 64 random bits
+/// and never reused, so this list is only a safeguard. Ours.
 pub const REMOVED_IDS: usize = 1024;
-/// Entries that a learner may lack when it gets a vote. Ours.
+/// Entries by which a learner may lag and still be promoted to voter. Ours.
 pub const CAUGHT_UP: u64 = 10_000;
-/// After a broken stream to the leader, what a follower's rank is multiplied with. Ours.
+/// Delay per follower rank before a follower starts an election after its connection to the leader breaks.
+/// Ours.
 pub const HINT_STAGGER: Duration = Duration::from_millis(20);
-/// After a broken stream to the leader, how long until the next attempt. Ours.
+/// Interval between election attempts after the connection to the leader breaks. Ours.
 pub const HINT_RETRY: Duration = Duration::from_millis(50);
-/// After a broken stream to the leader, how long votes may take before the next attempt; more than a round
-/// trip between masters that are far apart. Ours.
+/// How long a follower waits for a vote in progress before its next election attempt, after the connection to
+/// the leader breaks. Longer than a round trip between distant masters. Ours.
 pub const HINT_YIELD: Duration = Duration::from_millis(200);
-/// After a broken stream to the leader, how many attempts; then the election timeout decides. Ours.
+/// Fast election attempts after the connection to the leader breaks; then the normal election timeout
+/// applies. Ours.
 pub const HINT_ATTEMPTS: u32 = 20;
-/// Founders of a cluster. Ours.
+/// Masters that bootstrap a cluster together; a larger number is refused. Ours.
 pub const FOUNDERS: usize = 7;
-/// Bytes of a message between founders; a larger one is not decoded. Ours.
+/// Bytes in a bootstrap message; a larger one is not decoded. Ours.
 pub const BOOTSTRAP_BYTES: usize = 1024;
-/// How often a founder repeats its promise to those who have not answered. Ours.
+/// Interval at which a bootstrapping master resends its promise to masters that have not answered. Ours.
 pub const PROMISE_RETRY: Duration = Duration::from_millis(500);
-/// How long a founder waits before it says who is missing, and between two such reports. Ours.
+/// Delay before, and interval between, a bootstrapping master's reports of which masters are missing. Ours.
 pub const MISSING_REPORT: Duration = Duration::from_secs(60);
 
 const _: () = assert!(APPEND_BYTES + ENTRY_BYTES < MESSAGE_BYTES);

@@ -2,39 +2,40 @@
 
 use std::time::Duration;
 
-/// Kinds of scalar resource that count for shares, in the order in which they are first seen.
-/// Further kinds are offered like any other but leave shares as they are; counted in the report.
-/// Source: ours.
+/// Kinds of scalar resource that count toward fair shares, in the order first seen. Further kinds are still
+/// offered and counted in the allocator's report, but do not affect shares. Ours.
 pub const SCALAR_KINDS: usize = 16;
-/// Offers in one plan; agents beyond it stay touched and are visited by the next pass. Source: ours,
-/// so that one plan stays a small entry.
+/// Offers in one allocation pass; the remaining agents wait for the next pass. Ours: it keeps the ledger
+/// entry small.
 pub const OFFERS_PER_PLAN: usize = 16_384;
-/// Agents that a pass looks at before it plans for those of them that have something. Ours: what is known of
-/// so many is read side by side, and is still at hand when they are planned for.
+/// Agents that an allocation pass scans in one batch before it plans their offers. Ours: a batch is read
+/// together and is still in the CPU cache during planning.
 pub const AGENTS_AT_ONCE: usize = 64;
-/// Decline filters in all. When full the one that expires first is dropped, counted, and its agent
-/// touched, as if it had expired. Source: ours.
+/// Decline filters in the cluster; at the limit, the one that would expire first is expired early and
+/// counted. Ours.
 pub const FILTERS: usize = 1_000_000;
-/// The longest life of a filter. Source: Mesos, 365 days.
+/// The longest duration of a decline filter. Source: Mesos, 365 days.
 pub const FILTER_LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// The shortest life of a filter that is one at all. Source: Mesos, one allocation interval.
+/// The shortest duration of a non-zero decline filter. Source: Mesos, one allocation interval.
 pub const FILTER_LIFE_MIN: Duration = Duration::from_secs(1);
-/// Filters expire together on ticks of this length, so that what they free is one entry. Source:
-/// design, "a shared tick of about a second".
+/// Decline filters expire together at this interval, so that the freed resources are offered in one ledger
+/// entry. Ours.
 pub const FILTER_TICK: Duration = Duration::from_secs(1);
-/// How long an agent waits for another look if something of it was left because of a quota: what others
-/// give up may have made room. Source: Mesos, one allocation interval.
+/// Delay before the allocator revisits an agent whose resources were withheld because of a quota. Source:
+/// Mesos, one allocation interval.
 pub const HELD_INTERVAL: Duration = Duration::from_secs(1);
-/// After how long an offer that is not answered may be taken back for others that wait. Source: ours,
-/// longer than frameworks keep offers on purpose: two minutes in Fenzo.
+/// How long an offer may stay unanswered before it can be rescinded for other waiting frameworks. Ours:
+/// longer than frameworks hold offers on purpose (two minutes in Fenzo).
 pub const OFFER_PATIENCE: Duration = Duration::from_secs(150);
-/// How long others come first where a framework let an offer lie. Ours, as long as they waited.
+/// How long other frameworks take precedence over a framework whose unanswered offer was rescinded. Ours: as
+/// long as they waited.
 pub const HOARDER_PAUSE: Duration = OFFER_PATIENCE;
-/// Candidates tried in the order of their shares before the rest is compared one by one. Ours.
+/// Candidates tried in fair-share order before the allocator scans the rest linearly. Ours.
 pub const ORDERED_ATTEMPTS: usize = 16;
-/// An offer needs this many cpus, in thousandths, or [`MIN_MEM`]. Source: Mesos, `cpus:0.01|mem:32`.
+/// Minimum CPU in an offer, in thousandths of a CPU, unless the offer has [`MIN_MEM`]. Source: Mesos,
+/// `cpus:0.01|mem:32`.
 pub const MIN_CPUS: i64 = 10;
-/// An offer needs this much memory, in thousandths of a MB, or [`MIN_CPUS`]. Source: Mesos.
+/// Minimum memory in an offer, in thousandths of a MB, unless the offer has [`MIN_CPUS`]. Source: Mesos.
 pub const MIN_MEM: i64 = 32_000;
 
 const _: () = assert!(FILTER_LIFE_MIN.as_nanos() <= FILTER_LIFE_MAX.as_nanos());
