@@ -158,7 +158,7 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
     let isolation = isolation.map_err(|why| Failure::new(Exit::Failed, why, hint))?;
     let equipped = isolation.equipping(&told.gpus).map(Arc::new);
     equipped.map_err(|why| {
-        let hint = "list only devices that this machine has; see docs/how-to/isolation.md";
+        let hint = "list only devices that this machine has; see docs/how-to/gpus.md";
         Failure::new(Exit::Failed, why, hint)
     })
 }
