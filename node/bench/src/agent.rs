@@ -48,14 +48,15 @@ pub(super) async fn run(flags: &AgentFlags) -> Result<Measured, Failure> {
     let found = plan.run(&flags.cluster, measure).await?;
     Ok(Measured {
         figures: vec![
-            Figure::new("agent.memory", found.busy, "MiB").beside("without any task", found.idle),
+            Figure::new("agent.memory", found.busy, "MiB").beside("without tasks", found.idle),
             Figure::new("agent.restart", found.restart, "ms"),
             Figure::new("agent.disturbed", found.disturbed as f64, "tasks"),
         ],
         setup: vec![format!(
-            "1 master and 2 agents on loopback, fsync on; {} tasks of `sleep` on one of them; memory is PSS, of agent and \
-             keeper without tasks; restart is from the begin of the process that follows a SIGKILL until the master has a \
-             session with an agent that has found its tasks; disturbed are those that are not there as they were",
+            "1 master and 2 agents on loopback, fsync on; {} `sleep` tasks on one agent; memory is the PSS of the \
+             agent and its keeper, excluding tasks; restart is the time from the new process's start after a \
+             SIGKILL until the agent has recovered its tasks and has a session; disturbed counts tasks that were \
+             lost or changed",
             flags.tasks
         )],
     })
@@ -68,12 +69,12 @@ async fn measure(flags: &AgentFlags, cluster: &Cluster) -> Result<Found, Failure
     let busy = launch(flags, cluster, &mut framework).await?;
     let mut agents = cluster.nodes().iter().filter(|node| node.agent);
     let idle = agents.find(|node| node.name != busy.name);
-    let idle = idle.ok_or_else(|| failed("the cluster has one agent only"))?;
+    let idle = idle.ok_or_else(|| failed("the cluster has only one agent"))?;
     tokio::time::sleep(REST).await;
     let (usage, keeper) = with_keeper(busy.pid)?;
     let (idle, _) = with_keeper(idle.pid)?;
     let tasks = children(keeper);
-    let pid = Pid::from_raw(busy.pid).ok_or_else(|| failed("no such pid"))?;
+    let pid = Pid::from_raw(busy.pid).ok_or_else(|| failed("the agent's pid is invalid"))?;
     kill_process(pid, Signal::KILL).map_err(failed)?;
     let restart = back(cluster, busy, &master.http.to_string()).await?;
     let now = children(keeper);
@@ -115,13 +116,17 @@ async fn launch<'a>(
         match event["update"]["status"]["state"].as_str().unwrap_or("") {
             "TASK_STARTING" => {}
             "TASK_RUNNING" => running += 1,
-            other => return Err(failed(format!("a task is {other}: {event}"))),
+            other => {
+                return Err(failed(format!(
+                    "a task reached the unexpected state {other}: {event}"
+                )));
+            }
         }
     }
     let place = place.unwrap_or_default();
     let mut nodes = cluster.nodes().iter();
     let node = nodes.find(|node| Some(&*node.http.host) == place.as_str());
-    node.ok_or_else(|| failed(format!("no node is at {place}")))
+    node.ok_or_else(|| failed(format!("no node has the address {place}")))
 }
 
 /// Waits until a killed agent has its session again, and says how long that took it from the begin of its process.
@@ -140,7 +145,7 @@ async fn back(cluster: &Cluster, agent: &Node, master: &str) -> Result<Duration,
             return age(pid);
         }
     }
-    Err(failed("the agent does not come back"))
+    Err(failed("the agent did not reconnect after its restart"))
 }
 
 fn is_connected(master: &Client, name: &str) -> Result<bool, Failure> {

@@ -46,14 +46,14 @@ pub(super) fn run(flags: &AllocatorFlags) -> Result<Measured, Failure> {
     Ok(Measured {
         figures: vec![
             Figure::new("allocator.cycle", median(&asked.cycles), "ms")
-                .beside("reading what is free on every agent", median(&asked.looks)),
+                .beside("reading every agent's free resources", median(&asked.looks)),
             Figure::new("allocator.cycle_worst", part(&asked.cycles, 100), "ms"),
             Figure::new("allocator.cycle_tenth", median(&few.cycles), "ms").beside(
-                "as much for each agent as above",
+                "allocator.cycle scaled linearly",
                 per_agent(sizes[0], sizes[1]),
             ),
             Figure::new("allocator.cycle_fivefold", median(&many.cycles), "ms").beside(
-                "as much for each agent as above",
+                "allocator.cycle scaled linearly",
                 per_agent(sizes[2], sizes[1]),
             ),
             Figure::new("allocator.change_median", median(&changes), "us"),
@@ -61,12 +61,12 @@ pub(super) fn run(flags: &AllocatorFlags) -> Result<Measured, Failure> {
         ],
         setup: vec![
             format!(
-                "{} agents, then {} and {}; {} frameworks in {} roles; {} whole cycles of each in one \
-                 thread, every agent offered in each",
+                "{} agents, then {} and {}; {} frameworks in {} roles; {} full cycles per size on one thread; each \
+                 cycle offers every agent",
                 sizes[1], sizes[0], sizes[2], flags.frameworks, flags.roles, flags.rounds
             ),
             format!(
-                "a change: one of {} agents has free resources again, all others are offered; {} of them",
+                "change: one of {} agents has free resources again while all others are offered; {} samples",
                 sizes[1],
                 changes.len()
             ),
@@ -101,7 +101,9 @@ fn whole_cycles(flags: &AllocatorFlags, agents: u32) -> Result<Cycles, Failure> 
         }
         cycles.push(milliseconds(started.elapsed()));
         if made != agents as usize || free == 0 {
-            return Err(failed(format!("cycle {round} makes {made} offers")));
+            return Err(failed(format!(
+                "cycle {round} made {made} offers; expected one per agent"
+            )));
         }
     }
     Ok(Cycles { cycles, looks })

@@ -151,7 +151,7 @@ impl Home {
         let mut life = Life {
             executor,
             stopper,
-            connection: connection.ok_or_else(|| failed("the agent opens no session"))?,
+            connection: connection.ok_or_else(|| failed("the agent did not open a session"))?,
             fence: Fence {
                 incarnation: Incarnation(1),
                 epoch: Epoch(self.lives),
@@ -161,7 +161,7 @@ impl Home {
         };
         let first = life.hear().await?;
         if !matches!(first, AgentMessage::Hello(_)) {
-            return Err(failed("the agent says no hello"));
+            return Err(failed("the agent's first message was not Hello"));
         }
         let (cluster, agent, fence) = (CLUSTER, AGENT, life.fence);
         life.say(MasterMessage::Welcome {
@@ -313,7 +313,7 @@ impl Life {
                 return Ok(update);
             }
         }
-        Err(failed("the agent tells nothing of its tasks"))
+        Err(failed("the agent sent no task status update"))
     }
 
     /// Waits until the agent has taken in all that it was told.
@@ -327,7 +327,7 @@ impl Life {
             Ok::<_, Failure>(())
         };
         let answered = tokio::time::timeout(PATIENCE, answered).await;
-        answered.map_err(|_| failed("the agent does not answer"))?
+        answered.map_err(|_| failed("the agent did not respond to a ping"))?
     }
 
     async fn say(&mut self, message: MasterMessage) -> Result<(), Failure> {
@@ -350,7 +350,7 @@ impl Life {
     pub async fn end(mut self) -> Result<(), Failure> {
         self.stopper.stop();
         let ended = tokio::time::timeout(PATIENCE, self.executor.ended()).await;
-        let ended = ended.map_err(|_| failed("the agent does not end"))?;
+        let ended = ended.map_err(|_| failed("the agent did not stop in time"))?;
         ended.map_err(failed)
     }
 }

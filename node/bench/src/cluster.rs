@@ -144,8 +144,8 @@ pub async fn unless_ended<T>(work: impl Future<Output = Result<T, Failure>>) -> 
     let mut terminate = listen(SignalKind::terminate())?;
     tokio::select! {
         done = work => done,
-        _ = interrupt.recv() => Err(failed("it was interrupted")),
-        _ = terminate.recv() => Err(failed("it was ended by TERM")),
+        _ = interrupt.recv() => Err(failed("the benchmark was interrupted")),
+        _ = terminate.recv() => Err(failed("the benchmark was stopped by SIGTERM")),
     }
 }
 
@@ -192,7 +192,7 @@ impl Cluster {
         let out = process.stdout.take().expect("the output is piped");
         let lives = Lives::default();
         let found = tokio::time::timeout(START, started(out, &lives)).await;
-        let nodes = found.map_err(|_| failed("the cluster is not usable within a minute"))??;
+        let nodes = found.map_err(|_| failed("the cluster was not ready within a minute"))??;
         Ok(Cluster {
             process,
             nodes,
@@ -240,7 +240,7 @@ impl Cluster {
         // It was not waited for, so the pid is its own.
         let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok());
         let pid = pid.and_then(Pid::from_raw);
-        let pid = pid.ok_or_else(|| failed("the cluster has ended"))?;
+        let pid = pid.ok_or_else(|| failed("the cluster has exited"))?;
         kill_process(pid, signal).map_err(|error| failed(error.to_string()))
     }
 
@@ -277,7 +277,7 @@ impl Cluster {
         };
         tokio::time::timeout(START, ask)
             .await
-            .map_err(|_| failed("no leader within a minute"))
+            .map_err(|_| failed("no leader was elected within a minute"))
     }
 
     /// Whether the first master, asked once, knows a leader.
@@ -302,7 +302,7 @@ impl Cluster {
         };
         tokio::time::timeout(START, wait)
             .await
-            .map_err(|_| failed("a master stays away"))
+            .map_err(|_| failed("a master did not report a leader within a minute"))
     }
 
     /// Ends it and removes what it left on disk.
@@ -315,11 +315,11 @@ impl Cluster {
         let _gone = self.signal(Signal::TERM);
         tokio::time::timeout(END, self.process.wait())
             .await
-            .map_err(|_| failed("the cluster does not end"))?
+            .map_err(|_| failed("the cluster did not stop in time"))?
             .map_err(|error| failed(error.to_string()))?;
         if let Some(folder) = &self.temporary {
             fs::remove_dir_all(folder)
-                .map_err(|error| failed(format!("{} stays: {error}", folder.display())))?;
+                .map_err(|error| failed(format!("cannot remove {}: {error}", folder.display())))?;
         }
         Ok(())
     }
@@ -349,7 +349,9 @@ async fn started(out: tokio::process::ChildStdout, lives: &Lives) -> Result<Vec<
     {
         if line.starts_with("node ") {
             let node = node_of(&line);
-            found.push(node.ok_or_else(|| failed(format!("a node is told as '{line}'")))?);
+            found.push(
+                node.ok_or_else(|| failed(format!("cannot parse the `shoal dev` line '{line}'")))?,
+            );
         } else if line.starts_with("api ") {
             let lives = Arc::clone(lives);
             tokio::spawn(async move {
@@ -361,7 +363,7 @@ async fn started(out: tokio::process::ChildStdout, lives: &Lives) -> Result<Vec<
             return Ok(found);
         }
     }
-    Err(failed("the cluster ended while it started"))
+    Err(failed("the cluster exited during startup"))
 }
 
 /// Reads the line by which `shoal dev` tells of a node.

@@ -68,7 +68,7 @@ impl fmt::Display for Conditions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "conditions: {} cores that do {:.1} GHz, load {} before and {} after, {} % steal, {}, shoal {} ({})",
+            "conditions: {} cores measured at {:.1} GHz, load {} before and {} after, {} % steal, {}, shoal {} ({})",
             self.cores,
             self.gigahertz,
             self.load_before,

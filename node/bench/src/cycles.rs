@@ -78,9 +78,9 @@ pub(super) async fn run(flags: &CyclesFlags) -> Result<Measured, Failure> {
             Figure::new("cycles.rate", rate, "tasks/s"),
         ],
         setup: vec![format!(
-            "one agent without a cluster; {tasks} tasks of /bin/true after {warm_up} others, {AT_ONCE} at once, each with \
-             control groups, namespaces and a network of its own, and forgotten once it has ended; counted of agent and \
-             keeper together, and of the machine, before and after"
+            "one standalone agent; {tasks} /bin/true tasks after {warm_up} warm-up tasks, {AT_ONCE} at a time; each \
+             has its own cgroups, namespaces and network, and is removed when it exits; usage of the agent, its \
+             keeper and the host is counted before and after"
         )],
     })
 }
@@ -97,7 +97,9 @@ async fn cycle(life: &mut Life, numbers: std::ops::Range<u64>) -> Result<(), Fai
             let update = life.update().await?;
             if update.state.is_terminal() && update.state != TaskState::Finished {
                 let (state, why) = (update.state, update.message);
-                return Err(failed(format!("a task is {state}: {why}")));
+                return Err(failed(format!(
+                    "a task reached the unexpected state {state}: {why}"
+                )));
             }
             left -= u64::from(update.state.is_terminal());
         }
@@ -126,7 +128,9 @@ async fn settled(home: &Home, life: &mut Life) -> Result<Left, Failure> {
 }
 
 fn look(home: &Home) -> Result<Left, Failure> {
-    let keeper = home.keeper().ok_or_else(|| failed("no keeper runs"))?;
+    let keeper = home
+        .keeper()
+        .ok_or_else(|| failed("the keeper is not running"))?;
     let both = ["self".to_owned(), keeper.to_string()];
     let mut left = Left::default();
     for process in &both {

@@ -64,8 +64,8 @@ pub(super) async fn run(flags: &ElectionsFlags) -> Result<Measured, Failure> {
             Figure::new("elections.unanswered", unanswered as f64, "questions"),
         ],
         setup: vec![format!(
-            "{} masters on loopback, {threads} threads that keep the cores busy for {} s, all at \
-             one priority; unanswered are questions for the leader, two a second",
+            "{} masters on loopback; {threads} threads keep the cores busy for {} s, all at the same priority; \
+             unanswered counts failed leader lookups, sent twice per second",
             flags.masters,
             flags.duration.as_secs()
         )],

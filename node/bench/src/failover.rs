@@ -43,9 +43,8 @@ pub(super) async fn run(flags: &FailoverFlags) -> Result<Measured, Failure> {
     };
     let mut figures = Vec::new();
     let mut setup = vec![format!(
-        "{} masters as processes on loopback, fsync on; from the signal to the next committed \
-         command, offered to every other master every {} ms; the dead one is started again, the \
-         stopped one goes on",
+        "{} master processes on loopback, fsync on; time from the signal to the next committed command, which is \
+         sent to every other master every {} ms; a killed leader is restarted, and a stopped one is resumed",
         flags.masters,
         ASK_EVERY.as_millis()
     )];
@@ -95,8 +94,9 @@ async fn strike(cluster: &Cluster, player: &mut Player, blow: Blow) -> Result<f6
         .collect();
     let command = player
         .accept()
-        .ok_or_else(|| failed("too few offers for the rounds"))?;
-    let pid = rustix::process::Pid::from_raw(leader.pid).ok_or_else(|| failed("no such pid"))?;
+        .ok_or_else(|| failed("too few offers for this number of rounds"))?;
+    let pid = rustix::process::Pid::from_raw(leader.pid)
+        .ok_or_else(|| failed("the leader's pid is invalid"))?;
     let signal = |signal| rustix::process::kill_process(pid, signal).map_err(failed);
     let struck = Instant::now();
     signal(match blow {
@@ -139,7 +139,7 @@ pub(super) async fn anybody(
     drop(found);
     let answer = tokio::time::timeout(PATIENCE, outcomes.recv()).await;
     answer
-        .map_err(|_| failed("no master committed anything for 30 s"))?
+        .map_err(|_| failed("no master committed a command for 30 s"))?
         .ok_or_else(|| failed("no master is left"))
 }
 

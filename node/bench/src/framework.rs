@@ -78,13 +78,13 @@ impl Framework {
         let response = post(&mut connection, &headers, None, call.to_string()).await?;
         if response.status() != StatusCode::OK {
             let status = response.status();
-            return Err(failed(format!("a subscription is answered with {status}")));
+            return Err(failed(format!("SUBSCRIBE failed with status {status}")));
         }
         let stream = response
             .headers()
             .get("Mesos-Stream-Id")
             .and_then(|value| value.to_str().ok())
-            .ok_or_else(|| failed("a subscription has no stream id"))?;
+            .ok_or_else(|| failed("the SUBSCRIBE response has no stream id"))?;
         let stream = Arc::from(stream);
         let mut connections = Vec::new();
         for _ in 0..calls {
@@ -103,7 +103,8 @@ impl Framework {
         };
         let subscribed = framework.next().await?;
         let id = subscribed["subscribed"]["framework_id"]["value"].as_str();
-        framework.caller.id = Arc::from(id.ok_or_else(|| failed("no framework id is told"))?);
+        framework.caller.id =
+            Arc::from(id.ok_or_else(|| failed("the master sent no framework id"))?);
         Ok(framework)
     }
 
@@ -135,8 +136,8 @@ impl Framework {
                 return Ok(record);
             }
             let frame = tokio::time::timeout(PATIENCE, self.body.frame()).await;
-            let frame = frame.map_err(|_| failed("the master says nothing for 30 s"))?;
-            let frame = frame.ok_or_else(|| failed("the stream ended"))?;
+            let frame = frame.map_err(|_| failed("the master sent no event for 30 s"))?;
+            let frame = frame.ok_or_else(|| failed("the event stream closed"))?;
             if let Some(data) = frame.map_err(failed)?.data_ref() {
                 self.decoder.push(data);
             }
@@ -175,12 +176,14 @@ impl Caller {
         let calling = post(&mut connection, &self.headers, Some(&self.stream), call);
         let response = tokio::time::timeout(PATIENCE, calling)
             .await
-            .map_err(|_| failed("a call is not answered for 30 s"))??;
+            .map_err(|_| failed("a scheduler call got no response for 30 s"))??;
         let status = response.status();
         let body = response.into_body().collect().await.map_err(failed)?;
         if status != StatusCode::ACCEPTED {
             let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-            return Err(failed(format!("a call is answered with {status}: {text}")));
+            return Err(failed(format!(
+                "a scheduler call failed with status {status}: {text}"
+            )));
         }
         Ok(())
     }

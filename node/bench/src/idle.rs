@@ -65,15 +65,14 @@ pub(super) async fn run(flags: &IdleFlags) -> Result<Measured, Failure> {
         ),
     ];
     let mut setup = vec![format!(
-        "3 masters and 3 agents, then one process that is both, on loopback; one framework that \
-         declines everything for its default of 5 s; watched for {} s each; the most of any node, \
-         its keeper included; memory is PSS",
+        "3 masters and 3 agents, then one process with both roles, on loopback; one framework declines every offer \
+         with the default 5 s filter; each cluster is measured for {} s; figures are the maximum over the nodes, \
+         including their keepers; memory is PSS",
         flags.duration.as_secs()
     )];
     setup.extend(many.iter().chain(&one).map(|watched| {
         format!(
-            "{}: {:.1} MiB ({:.1} with all that is shared), {} threads, {:.2} % of a core, \
-             {:.1} MB/day",
+            "{}: {:.1} MiB PSS ({:.1} MiB RSS), {} threads, {:.2} % of a core, {:.1} MB/day",
             watched.node.name,
             watched.pss,
             watched.rss,

@@ -60,10 +60,10 @@ pub(super) async fn run(flags: &JobsFlags) -> Result<Measured, Failure> {
     Ok(Measured {
         figures,
         setup: vec![format!(
-            "{} masters and 1 agent on loopback, fsync on; {} jobs, of which {} a second are due for {} s; each \
-             run writes its own clock, read by a process of `date`; {} children, from the clock at their parent's end \
-             to that at their begin; restart is how long the leader, killed at the end, takes from its start until it \
-             tells of a job by the newest ledger",
+            "{} masters and 1 agent on loopback, fsync on; {} jobs, {} due per second for {} s; each run records \
+             its start time with `date`; {} dependent jobs, timed from the parent's end to the child's start; \
+             restart is the time from the killed leader's new start until it serves a job from the up-to-date \
+             ledger",
             flags.masters,
             flags.schedules,
             flags.rate,
@@ -124,8 +124,10 @@ async fn measure(flags: &JobsFlags, cluster: &Cluster) -> Result<Found, Failure>
 async fn restart(cluster: &Cluster) -> Result<f64, Failure> {
     let leader = cluster.leader().await?;
     let node = cluster.nodes().iter().find(|node| node.peer == leader.peer);
-    let http = &node.ok_or_else(|| failed("the leader is no node"))?.http;
-    let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("no such pid"))?;
+    let http = &node
+        .ok_or_else(|| failed("the leader is not one of the cluster's nodes"))?
+        .http;
+    let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("the leader's pid is invalid"))?;
     kill_process(pid, Signal::KILL).map_err(failed)?;
     let killed = Instant::now();
     let look = async || {
@@ -209,7 +211,9 @@ async fn ask(
         true => Ok(()),
         false => {
             let text = String::from_utf8_lossy(&told.to_bytes()).into_owned();
-            Err(failed(format!("{path} is answered with {status}: {text}")))
+            Err(failed(format!(
+                "the request to {path} failed with status {status}: {text}"
+            )))
         }
     }
 }
@@ -289,7 +293,9 @@ async fn children(
                 break;
             }
             if Instant::now() > end {
-                return Err(failed("a child did not follow its parent within a minute"));
+                return Err(failed(
+                    "a dependent job did not run within a minute of its parent",
+                ));
             }
             sleep(Duration::from_millis(5)).await;
         }

@@ -38,8 +38,8 @@ pub(super) async fn run(flags: &LaunchFlags) -> Result<Measured, Failure> {
             Figure::new("launch.p99", part(&times, 99), "ms"),
         ],
         setup: vec![format!(
-            "{} masters and 1 agent on loopback, fsync on; {} tasks of /bin/true one after the \
-             other, from the ACCEPT's first byte to TASK_RUNNING, JSON over HTTP",
+            "{} masters and 1 agent on loopback, fsync on; {} /bin/true tasks in sequence, timed from the first \
+             byte of ACCEPT to TASK_RUNNING; JSON over HTTP",
             flags.masters, flags.tasks
         )],
     };
@@ -89,7 +89,11 @@ async fn measure(flags: &LaunchFlags, cluster: &Cluster) -> Result<Vec<f64>, Fai
                 "TASK_STARTING" | "TASK_RUNNING" => {}
                 // Its offer was taken back at that moment, as when the agent goes to its home master.
                 "TASK_DROPPED" => break,
-                other => return Err(failed(format!("a task is {other}: {event}"))),
+                other => {
+                    return Err(failed(format!(
+                        "a task reached the unexpected state {other}: {event}"
+                    )));
+                }
             }
         }
         if let Some(running) = running.filter(|_| number >= WARM_UP) {
@@ -98,7 +102,9 @@ async fn measure(flags: &LaunchFlags, cluster: &Cluster) -> Result<Vec<f64>, Fai
     }
     match times.len() * 2 > flags.tasks as usize {
         true => Ok(times),
-        false => Err(failed("most tasks were dropped, or ended unseen")),
+        false => Err(failed(
+            "most tasks were dropped or finished without reporting TASK_RUNNING",
+        )),
     }
 }
 

@@ -94,7 +94,7 @@ impl Player {
     pub(super) fn made(&mut self, outcome: &Outcome) -> Result<(), Failure> {
         let Outcome::Offers(Ok(shoal_offers::Outcome::OffersMade { made, skipped: 0 })) = outcome
         else {
-            return Err(failed(format!("offers are not made: {outcome:?}")));
+            return Err(failed(format!("cannot create offers: {outcome:?}")));
         };
         for at in 0..u64::from(*made) {
             let id = OfferId {
@@ -150,7 +150,7 @@ pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
     let mut measured = Measured {
         figures: vec![
             Figure::new("ledger.throughput", many.rate, "accepts/s").beside(
-                "that many small records in one durable write after the other",
+                "sequential group commits of one small record per accept in flight",
                 bound,
             ),
             Figure::new("ledger.latency_median", median(&many.latencies), "ms"),
@@ -160,9 +160,8 @@ pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
             Figure::new("ledger.one_p99", part(&one.latencies, 99), "ms"),
         ],
         setup: vec![format!(
-            "{} masters as processes on loopback, fsync on; {} agents with sessions; accepts of \
-             one task each through the leader's peer port, {} in flight for {:.0} s, then one at a \
-             time",
+            "{} master processes on loopback, fsync on; {} connected agents; one-task accepts through the leader's \
+             peer port, {} in flight for {:.0} s, then one at a time",
             flags.masters,
             flags.agents,
             flags.in_flight,
@@ -276,9 +275,7 @@ pub(super) async fn measure(
         }
     }
     if latencies.is_empty() {
-        return Err(failed(
-            "no accept was committed in the time of the measurement",
-        ));
+        return Err(failed("no accept was committed during the measurement"));
     }
     Ok(Counted {
         rate: latencies.len() as f64 / counts_from.elapsed().as_secs_f64(),
@@ -293,6 +290,6 @@ fn is_accepted(outcome: &Outcome) -> Result<(), Failure> {
             launched,
             refused: 0,
         })) if launched.len() == 1 => Ok(()),
-        other => Err(failed(format!("an accept launched nothing: {other:?}"))),
+        other => Err(failed(format!("an accept launched no task: {other:?}"))),
     }
 }

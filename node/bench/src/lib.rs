@@ -70,8 +70,8 @@ pub fn run(flags: &BenchFlags, form: OutputForm) -> Result<ExitCode, Failure> {
         None => {
             return Err(Failure::new(
                 Exit::Usage,
-                "nothing to measure is named",
-                "name one of `shoal bench --list`",
+                "no benchmark was specified",
+                "run `shoal bench --list`, then `shoal bench NAME`",
             ));
         }
     }
@@ -84,7 +84,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         true => ledger::runtime()?,
         false => shoal_host::io_runtime::runtime()?,
     };
-    let (name, measured) = during("measures", || match command {
+    let (name, measured) = during("running the benchmark", || match command {
         BenchCommand::Ledger(flags) => ("ledger", runtime.block_on(ledger::run(flags))),
         BenchCommand::Launch(flags) => ("launch", runtime.block_on(launch::run(flags))),
         BenchCommand::Tasks(flags) => ("tasks", runtime.block_on(tasks::run(flags))),

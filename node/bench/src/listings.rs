@@ -92,7 +92,7 @@ pub(super) fn run(flags: &ListingsFlags) -> Result<Measured, Failure> {
     Ok(Measured {
         figures,
         setup: vec![format!(
-            "{} running tasks of one framework on {} agents, in one thread; {} turns of each",
+            "{} running tasks of one framework on {} agents, on one thread; {} rounds per listing",
             flags.tasks, flags.agents, flags.rounds
         )],
     })
@@ -114,10 +114,10 @@ fn timed(
         let copy: Vec<Vec<u8>> = pieces.iter().map(|piece| piece.to_vec()).collect();
         copied.push(milliseconds(started.elapsed()));
         if copy.is_empty() {
-            return Err(failed(format!("{name} lists nothing")));
+            return Err(failed(format!("{name} produced no output")));
         }
     }
-    Ok(Figure::new(name, median(&wrote), "ms").beside("a copy of its bytes", median(&copied)))
+    Ok(Figure::new(name, median(&wrote), "ms").beside("copying its bytes", median(&copied)))
 }
 
 /// A ledger of agents whose tasks run.
@@ -139,7 +139,7 @@ pub(super) fn connected(
 ) -> Result<Vec<(AgentId, Epoch)>, Failure> {
     let open = |number| match apply(offers, 1, agent(number))?.0 {
         Outcome::Session { agent, epoch } => Ok((agent, epoch)),
-        _ => Err(failed("an agent without a session")),
+        _ => Err(failed("cannot register a simulated agent")),
     };
     (0..agents).map(open).collect()
 }
@@ -156,7 +156,7 @@ pub(super) fn fill(
     let role = Role::new(wire::ROLE).expect("the role is well formed");
     let (subscribed, _) = apply(offers, 0, framework(0, role))?;
     let Outcome::Subscribed { framework } = subscribed else {
-        return Err(failed("a framework that is not subscribed"));
+        return Err(failed("cannot subscribe the simulated framework"));
     };
     let each = tasks.div_ceil(agents.len() as u32);
     for (number, agent) in (0..).zip(agents) {
@@ -199,7 +199,7 @@ fn launch(
         filters,
     } = wire::accept(Codec::Json, &text)?
     else {
-        return Err(failed("an ACCEPT that is none"));
+        return Err(failed("the ACCEPT was decoded as a different call"));
     };
     let accepted = OffersCommand::Accepted {
         framework: framework.clone(),
@@ -211,11 +211,11 @@ fn launch(
     };
     let (accepted, _) = apply(offers, 3, accepted)?;
     let Outcome::Accepted { launched, refused } = accepted else {
-        return Err(failed("an ACCEPT that is dropped"));
+        return Err(failed("the ledger dropped the ACCEPT"));
     };
     if refused > 0 {
         return Err(failed(format!(
-            "{refused} tasks do not fit on an agent: take more agents"
+            "{refused} tasks do not fit on an agent; raise --agents"
         )));
     }
     start(offers, (agent, epoch), &launched, framework)
@@ -255,7 +255,7 @@ fn start(
             update: update(task),
         };
         let (Outcome::Done, _) = apply(offers, 5, acknowledged)? else {
-            return Err(failed("an update that is not out"));
+            return Err(failed("cannot acknowledge a status update"));
         };
     }
     Ok(())

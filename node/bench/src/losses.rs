@@ -48,17 +48,17 @@ pub(super) async fn run(flags: &LossesFlags) -> Result<Measured, Failure> {
         ],
         setup: vec![
             format!(
-                "{} masters and {} agents on loopback; {} instances of `sleep` with the defaults of a service",
+                "{} masters and {} agents on loopback; a service with default settings and {} instances of `sleep`",
                 flags.masters, flags.agents, flags.instances
             ),
             format!(
-                "{} times an agent, its keeper and its tasks are killed at once and not started again: until as many \
-                 instances as before run on the other agents",
+                "{} rounds kill an agent with its keeper and tasks, without a restart; timed until the full \
+                 instance count runs on the other agents",
                 flags.rounds
             ),
             format!(
-                "{} times an agent alone is killed, and started again after {} s: until it is connected, and how many \
-                 instances were replaced",
+                "{} rounds kill only the agent and restart it after {} s; timed until it reconnects, and replaced \
+                 instances are counted",
                 flags.rounds,
                 flags.away.as_secs_f64()
             ),
@@ -128,7 +128,7 @@ async fn until_whole(
     count: usize,
     lost: Option<&Node>,
 ) -> Result<BTreeSet<String>, Failure> {
-    until("its instances do not run", || {
+    until("the service did not reach its instance count", || {
         let document = client.get(&format!("{SERVICE}/tasks")).ok()?;
         let tasks = document["tasks"].as_array()?.iter();
         let here = tasks.filter(|task| lost.is_none_or(|node| task["host"] != *node.http.host));
@@ -142,7 +142,7 @@ async fn until_whole(
 
 /// Waits until exactly so many agents have a session.
 async fn until_connected(client: &Client, count: usize) -> Result<(), Failure> {
-    until("agents do not come and go", || {
+    until("an agent did not connect or disconnect", || {
         let document = client.get("/shoal/v1/agents").ok()?;
         let agents = document["agents"].as_array()?.iter();
         let connected = agents.filter(|agent| agent["status"] == "connected");

@@ -33,9 +33,9 @@ pub(super) fn run(flags: &MemoryFlags) -> Result<Measured, Failure> {
             Figure::new("memory.task", each(idle, busy, flags.tasks), "bytes"),
         ],
         setup: vec![format!(
-            "{} agents without tasks in a ledger and an allocator, then {} running tasks on them, of a command \
-             with two variables and a label, whose framework knows that they run; the growth of this process, \
-             divided",
+            "{} idle agents in a ledger and an allocator, then {} running tasks, each with two environment \
+             variables, a label and an acknowledged TASK_RUNNING; figures are this process's memory growth per \
+             agent and per task",
             flags.agents, flags.tasks
         )],
     })

@@ -37,17 +37,17 @@ pub(super) async fn run(flags: &PollingFlags) -> Result<Measured, Failure> {
     Ok(Measured {
         figures: vec![
             Figure::new("polling.commit_p99", part(&beside.latencies, 99), "ms")
-                .beside("while nobody polls", part(&alone.latencies, 99)),
+                .beside("without polling", part(&alone.latencies, 99)),
             Figure::new("polling.commits", beside.rate, "accepts/s")
-                .beside("while nobody polls", alone.rate),
+                .beside("without polling", alone.rate),
             Figure::new("polling.first_byte_median", median(&first), "ms"),
             Figure::new("polling.first_byte_worst", part(&first, 100), "ms"),
             Figure::new("polling.whole_median", median(&whole), "ms"),
         ],
         setup: vec![format!(
-            "{} masters as processes on loopback, fsync on; {} agents with sessions, {} tasks; accepts of one \
-             task each through the leader's peer port, {} in flight; {} clients in this process that poll \
-             /state of the leader without a pause, {} answers of up to {:.1} MB",
+            "{} master processes on loopback, fsync on; {} connected agents, {} tasks; one-task accepts through the \
+             leader's peer port, {} in flight; {} clients in this process poll the leader's /state continuously; {} \
+             responses of up to {:.1} MB",
             flags.masters,
             flags.agents,
             flags.tasks,
@@ -78,7 +78,7 @@ async fn measure_both(flags: &PollingFlags, cluster: &Cluster) -> Result<Both, F
     let leader = cluster.leader().await?;
     let node = cluster.nodes().iter().find(|node| node.peer == leader.peer);
     let http = node
-        .ok_or_else(|| failed("the leader is no node"))?
+        .ok_or_else(|| failed("the leader is not one of the cluster's nodes"))?
         .http
         .clone();
     let agents = guest::play_agents(flags.agents, &cluster.peers()).await?;
@@ -150,7 +150,7 @@ async fn look(master: &HostPort) -> Result<Look, Failure> {
         .await
         .map_err(failed)?;
     if response.status() != 200 {
-        return Err(failed("/state is not answered with 200"));
+        return Err(failed("/state did not return 200"));
     }
     let (first, mut bytes) = (milliseconds(started.elapsed()), 0);
     while let Some(chunk) = response.chunk().await.map_err(failed)? {

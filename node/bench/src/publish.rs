@@ -47,7 +47,7 @@ pub(super) async fn run(flags: &PublishFlags) -> Result<Measured, Failure> {
     let figures = plan.run(&flags.cluster, measure).await?;
     let setup = format!(
         "{} clients and one HTTP server in this process, on loopback; responses of {} bytes; the median of {ROUNDS} \
-         turns of {} s for each proxy; haproxy in TCP mode with its default threads",
+         rounds of {} s for each proxy; haproxy in TCP mode with its default threads",
         flags.clients,
         RESPONSE.len(),
         flags.duration.as_secs_f64()
@@ -125,7 +125,7 @@ fn start_haproxy(
         Failure::new(
             Exit::Failed,
             error,
-            "install haproxy, or name it with --haproxy",
+            "install haproxy, or pass its path with --haproxy",
         )
     })
 }
@@ -146,7 +146,7 @@ async fn wait_until_answering(proxy: SocketAddr) -> Result<(), Failure> {
     let deadline = Instant::now() + START;
     while let Err(error) = client(proxy, Connections::OnePerRequest, Instant::now()).await {
         if Instant::now() > deadline {
-            return Err(failed(format!("{proxy} does not answer: {error}")));
+            return Err(failed(format!("{proxy} is not responding: {error}")));
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

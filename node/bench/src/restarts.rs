@@ -42,13 +42,13 @@ pub(super) async fn run(flags: &RestartsFlags) -> Result<Measured, Failure> {
     Ok(Measured {
         figures: vec![
             Figure::new("restarts.least", found.least as f64, "instances")
-                .beside("its minimum health", f64::from(least)),
+                .beside("the service's minimum health", f64::from(least)),
             Figure::new("restarts.took", found.took, "s"),
         ],
         setup: vec![format!(
-            "{} masters and {} agents on loopback, fsync on; {} instances of `sleep` are replaced, of which {} % have to \
-             serve and 10 % more may be there; the leader is killed {} times meanwhile; least is the smallest number \
-             that ran and were not told to end, after any entry of the ledger",
+            "{} masters and {} agents on loopback, fsync on; rolling restart of {} instances of `sleep`, with {} % \
+             minimum health and 10 % surge; the leader is killed {} times during it; least is the lowest number of \
+             instances that were running and not being stopped, after any ledger entry",
             flags.masters, flags.agents, flags.instances, flags.minimum, flags.kills
         )],
     })
@@ -77,11 +77,11 @@ async fn measure(flags: &RestartsFlags, cluster: &Cluster) -> Result<Found, Fail
         let part = flags.instances * kill / (u32::from(flags.kills) + 1);
         if until_new(&client, &made, part).await? == Way::Done {
             return Err(failed(
-                "all was replaced before the leader was killed so often",
+                "the deployment finished before the last leader kill; lower --kills or raise --instances",
             ));
         }
         let leader = cluster.leader().await?;
-        let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("no such pid"))?;
+        let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("the leader's pid is invalid"))?;
         kill_process(pid, Signal::KILL).map_err(failed)?;
         alive.retain(|node| node.peer != leader.peer);
     }
@@ -90,7 +90,7 @@ async fn measure(flags: &RestartsFlags, cluster: &Cluster) -> Result<Found, Fail
     // Whoever was started again does not know all that happened.
     let witness = alive
         .first()
-        .ok_or_else(|| failed("every master was killed once"))?;
+        .ok_or_else(|| failed("every master was killed, so none has all events; lower --kills"))?;
     let witness = Client::new(&witness.http.to_string())?;
     let least = least(&witness, &made, flags.instances as usize)?;
     Ok(Found { least, took })
@@ -112,7 +112,9 @@ async fn until_new(client: &Client, made: &Value, count: u32) -> Result<Way, Fai
         let row = client.get(&path).unwrap_or_default();
         match row["state"].as_str() {
             Some("succeeded") => return Ok(Way::Done),
-            Some("failed" | "paused") => return Err(failed(format!("it does not go on: {row}"))),
+            Some("failed" | "paused") => {
+                return Err(failed(format!("the deployment failed or is paused: {row}")));
+            }
             Some(_) | None => {}
         }
         let serving = row.pointer("/under_way/0/serving").and_then(Value::as_u64);
@@ -121,7 +123,7 @@ async fn until_new(client: &Client, made: &Value, count: u32) -> Result<Way, Fai
         }
         sleep(LOOK).await;
     }
-    Err(failed("a deployment takes more than three minutes"))
+    Err(failed("the deployment took more than three minutes"))
 }
 
 async fn until_done(client: &Client, made: &Value) -> Result<(), Failure> {
@@ -131,7 +133,7 @@ async fn until_done(client: &Client, made: &Value) -> Result<(), Failure> {
 
 fn path_of(made: &Value) -> Result<String, Failure> {
     let id = made["deploymentId"].as_str();
-    let id = id.ok_or_else(|| failed(format!("no deployment is told: {made}")))?;
+    let id = id.ok_or_else(|| failed(format!("the response has no deployment id: {made}")))?;
     Ok(format!("/shoal/v1/deployments/{id}"))
 }
 
@@ -145,7 +147,7 @@ fn least(client: &Client, made: &Value, instances: usize) -> Result<usize, Failu
         let way = count.take(&event.kind, &told, &made["deploymentId"]);
         if count.counts && !counted && count.serving.len() < instances {
             return Err(failed(
-                "a master does not keep the events of so many instances",
+                "the master's event history is too short; lower --instances",
             ));
         }
         if way == Way::Done {
@@ -154,7 +156,9 @@ fn least(client: &Client, made: &Value, instances: usize) -> Result<usize, Failu
                 .ok_or_else(|| failed("the deployment changed nothing"));
         }
     }
-    Err(failed("the end of the deployment is not told"))
+    Err(failed(
+        "the event stream closed before the deployment finished",
+    ))
 }
 
 /// Who serves, as events tell it one after the other.

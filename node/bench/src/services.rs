@@ -50,13 +50,14 @@ pub(super) async fn run(flags: &ServicesFlags) -> Result<Measured, Failure> {
         ],
         setup: vec![
             format!(
-                "{} masters and {} agents on loopback, fsync on; {} services of one instance one after the other, from \
-                 the PUT's first byte to the event of TASK_RUNNING; then one from 1 to {} instances of `sleep`",
+                "{} masters and {} agents on loopback, fsync on; {} one-instance services in sequence, timed from \
+                 the first byte of the PUT to the TASK_RUNNING event; then one service scales from 1 to {} \
+                 instances of `sleep`",
                 flags.masters, flags.agents, flags.rounds, flags.instances
             ),
             format!(
-                "in one ledger in memory, {} services of {INSTANCES} instances each: one of each is started again, and \
-                 one of one of them",
+                "in-memory ledger with {} services of {INSTANCES} instances each; pass replaces one instance of \
+                 every service, and change replaces one instance of one service",
                 flags.services
             ),
         ],
@@ -78,7 +79,7 @@ fn measure(flags: &ServicesFlags, cluster: &Cluster) -> Result<(Vec<f64>, f64), 
             let event = events
                 .next_event()
                 .map_err(|error| failed(error.to_string()))?;
-            let event = event.ok_or_else(|| failed("the stream of events ended"))?;
+            let event = event.ok_or_else(|| failed("the event stream closed"))?;
             let event: Value = serde_json::from_str(&event.data).unwrap_or_default();
             match event["state"].as_str() {
                 Some("TASK_RUNNING") => {

@@ -48,8 +48,8 @@ pub(super) async fn run(flags: &SessionsFlags) -> Result<Measured, Failure> {
             Figure::new("sessions.open_worst", part(&whole, 100), "ms"),
         ],
         setup: vec![format!(
-            "3 masters as processes on loopback, fsync on; {} agents in this process, each with a connection; \
-             from the leader's SIGKILL until a task is launched, and until every agent has a session, {} times",
+            "3 master processes on loopback, fsync on; {} simulated agents, each with its own connection; time from \
+             the leader's SIGKILL until a task is launched, and until every agent has reconnected; {} rounds",
             flags.agents, flags.rounds
         )],
     })
@@ -96,8 +96,9 @@ async fn round(
     let made = guest::one(&mut connection, making).await?;
     player.made(&made)?;
     let of_dead = masters.iter().position(|peer| *peer == leader.peer);
-    let of_dead = of_dead.ok_or_else(|| failed("the leader is no master"))?;
-    let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("no such pid"))?;
+    let of_dead =
+        of_dead.ok_or_else(|| failed("the leader is not one of the cluster's masters"))?;
+    let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("the leader's pid is invalid"))?;
     let left: Vec<HostPort> = masters
         .iter()
         .filter(|peer| **peer != leader.peer)
@@ -121,7 +122,8 @@ async fn round(
     let placed = async {
         loop {
             let accept = player.accept();
-            let accept = accept.ok_or_else(|| failed("no offer outlives the leader"))?;
+            let accept =
+                accept.ok_or_else(|| failed("no offer is left after the leader's failure"))?;
             if let Outcome::Offers(Ok(shoal_offers::Outcome::Accepted { launched, .. })) =
                 anybody(&player.guest, &left, accept).await?
                 && !launched.is_empty()
@@ -133,7 +135,7 @@ async fn round(
     let both = async { tokio::join!(placed, back) };
     let (placed, back) = tokio::time::timeout(PATIENCE, both)
         .await
-        .map_err(|_| failed("not all agents came back"))?;
+        .map_err(|_| failed("not all agents reconnected in time"))?;
     Ok((milliseconds(placed?), milliseconds(back)))
 }
 
@@ -155,7 +157,9 @@ async fn play(
     }
     while agents.len() < count as usize {
         let opened = tokio::time::timeout(PATIENCE, told.recv()).await;
-        agents.extend(opened.map_err(|_| failed("an agent finds no master"))?);
+        agents.extend(
+            opened.map_err(|_| failed("a simulated agent could not connect to any master"))?,
+        );
     }
     Ok(agents)
 }

@@ -75,10 +75,10 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
         Figure::new("starts.ended_median", own, "ms"),
     ];
     let mut setup = vec![format!(
-        "one agent without a cluster, its checkpoint with fsync; {} tasks of {PROGRAM} one after the other, from the \
-         agent's order until it tells that they run, and have ended; each in the files of an image, with namespaces for \
-         processes, mounts, network, messages and names, the control groups cpu, memory and pids, and a filter for system \
-         calls; {:?} before each start, also those of others",
+        "one standalone agent, checkpoint fsync on; {} {PROGRAM} tasks in sequence, timed from the launch request \
+         until the agent reports them running, and finished; each runs in an image with PID, mount, network, IPC \
+         and UTS namespaces, the cpu, memory and pids cgroups, and a seccomp filter; {:?} pause before each start, \
+         for every runtime",
         flags.rounds, flags.pause
     )];
     for peer in peers {
@@ -86,10 +86,10 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
             None => {
                 let figure = |name| Figure::new(name, median(&peer.times), "ms");
                 let [to_end, to_start] = peer.figures.map(figure);
-                figures.push(to_end.beside("the same by the agent, until it has ended", own));
-                figures.push(to_start.beside("the agent's start, until it runs", begun));
+                figures.push(to_end.beside("Shoal, until the task exits", own));
+                figures.push(to_start.beside("Shoal, until the task runs", begun));
             }
-            Some(why) => setup.push(format!("{} is not measured: {why}", peer.name)),
+            Some(why) => setup.push(format!("{} was skipped: {why}", peer.name)),
         }
     }
     Ok(Measured { figures, setup })
@@ -112,12 +112,15 @@ async fn start(life: &mut Life, number: u64, pause: Duration) -> Result<(f64, f6
             break;
         }
         if state.is_terminal() {
-            return Err(failed(format!("a task is {state}: {}", update.message)));
+            return Err(failed(format!(
+                "a task reached the unexpected state {state}: {}",
+                update.message
+            )));
         }
     }
     let ended = milliseconds(started.elapsed());
     life.forget(number).await?;
-    let running = running.ok_or_else(|| failed("a task ended and never ran"))?;
+    let running = running.ok_or_else(|| failed("a task ended without reporting TASK_RUNNING"))?;
     Ok((running, ended))
 }
 

@@ -30,8 +30,8 @@ pub(super) async fn run(flags: &StreamsFlags) -> Result<Measured, Failure> {
             Figure::new("streams.all_worst", part(&all, 100), "ms"),
         ],
         setup: vec![format!(
-            "{} masters as processes on loopback, fsync on; {} frameworks with a connection each, in this \
-             process; from a command that an agent is gone until the last of them has read FAILURE, {} times",
+            "{} master processes on loopback, fsync on; {} frameworks in this process, each with its own \
+             connection; time from marking an agent as gone until the last framework has read FAILURE; {} rounds",
             flags.masters, flags.frameworks, flags.rounds
         )],
     })
@@ -60,7 +60,7 @@ async fn measure(flags: &StreamsFlags, cluster: &Cluster) -> Result<(Vec<f64>, V
         let started = Instant::now();
         match guest::one(&mut connection, command).await? {
             Outcome::Offers(Ok(_)) => commits.push(milliseconds(started.elapsed())),
-            other => return Err(failed(format!("an agent cannot be gone: {other:?}"))),
+            other => return Err(failed(format!("cannot mark an agent as gone: {other:?}"))),
         }
         let mut last = started;
         while let Some(heard) = hearing.join_next().await {

@@ -41,17 +41,18 @@ pub(super) async fn run(flags: &TakeoversFlags) -> Result<Measured, Failure> {
         figures: vec![
             Figure::new("takeovers.late_median", median(&late), "ms"),
             Figure::new("takeovers.late_worst", part(&late, 100), "ms"),
-            Figure::new("takeovers.runs", late.len() as f64, "runs").beside("times due", rounds),
+            Figure::new("takeovers.runs", late.len() as f64, "runs")
+                .beside("scheduled runs", rounds),
         ],
         setup: vec![
             format!(
-                "{} masters and 1 agent on loopback, fsync on; {} times the leader is killed within {:.0} ms of the second \
-                 at which a job is due once; each run writes its own clock, read by a process of `date`",
+                "{} masters and 1 agent on loopback, fsync on; {} rounds kill the leader within {:.0} ms of a \
+                 one-time job's scheduled time; each run records its start time with `date`",
                 flags.masters,
                 flags.rounds,
                 AROUND * 1e3
             ),
-            format!("late, in ms: {}", all.join(" ")),
+            format!("start delays, in ms: {}", all.join(" ")),
         ],
     })
 }
@@ -72,11 +73,11 @@ async fn measure(flags: &TakeoversFlags, cluster: &Cluster) -> Result<Vec<f64>, 
         let before = until_seen(&marks, 0).await.len();
         let part = f64::from(round) / f64::from(flags.rounds.max(2) - 1);
         until(at + AROUND * (2.0 * part - 1.0)).await;
-        let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("no such pid"))?;
+        let pid = Pid::from_raw(leader.pid).ok_or_else(|| failed("the leader's pid is invalid"))?;
         kill_process(pid, Signal::KILL).map_err(failed)?;
         let seen = until_seen(&marks, before + 1).await;
         if seen.len() <= before {
-            return Err(failed("a run did not begin within a minute"));
+            return Err(failed("a run did not start within a minute"));
         }
     }
     sleep(AFTER).await;

@@ -38,7 +38,7 @@ pub(super) async fn run(flags: &TasksFlags) -> Result<Measured, Failure> {
     let measure = async |cluster: &Cluster| rounds(flags, cluster).await;
     let (offered, arrays) = plan.run(&flags.cluster, measure).await?;
     let held = match flags.cluster.isolation.join(",") {
-        told if told.is_empty() => "what the machine allows".to_owned(),
+        told if told.is_empty() => "the default isolators".to_owned(),
         told => told,
     };
     Ok(Measured {
@@ -48,13 +48,13 @@ pub(super) async fn run(flags: &TasksFlags) -> Result<Measured, Failure> {
         ],
         setup: vec![
             format!(
-                "{} masters and 1 agent on loopback, fsync on; {} tasks of /bin/true, at most {} \
-                 at once, held by {held}, each launched, ended, durable and acknowledged; as one \
-                 array of `shoal run`, then by a framework with JSON over HTTP",
+                "{} masters and 1 agent on loopback, fsync on; {} /bin/true tasks, at most {} at a time, confined \
+                 by {held}; each is launched, finished, persisted and acknowledged; first as one `shoal run` array, \
+                 then through a framework with JSON over HTTP",
                 flags.masters, flags.tasks, flags.at_once
             ),
             format!(
-                "of {} rounds the one with the median ratio; all of tasks.rate: {}; of tasks.array: {}",
+                "the round with the median ratio out of {}; ratios of tasks.rate: {}; of tasks.array: {}",
                 flags.rounds,
                 ratios(&offered),
                 ratios(&arrays)
@@ -152,7 +152,7 @@ fn array(flags: &TasksFlags, cluster: &Cluster, round: u32) -> Result<f64, Failu
     let mut ended = 0;
     while ended < flags.tasks {
         let event = events.next_event().map_err(failed)?;
-        let event = event.ok_or_else(|| failed("the stream of events ended"))?;
+        let event = event.ok_or_else(|| failed("the event stream closed"))?;
         let told: Told<'_> = serde_json::from_str(&event.data).map_err(failed)?;
         ended += u32::from(is_end(told.state, event.data.as_bytes())?);
     }
@@ -206,7 +206,7 @@ async fn by_offers(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure
             calls.spawn(async move { caller.call(0, call).await });
         }
     }
-    let started = started.ok_or_else(|| failed("there was no offer"))?;
+    let started = started.ok_or_else(|| failed("the framework received no offer"))?;
     Ok(f64::from(ended) / started.elapsed().as_secs_f64())
 }
 
@@ -216,7 +216,9 @@ fn is_end(state: &str, event: &[u8]) -> Result<bool, Failure> {
         "TASK_FINISHED" => Ok(true),
         other => {
             let event = String::from_utf8_lossy(event);
-            Err(failed(format!("a task is {other}: {event}")))
+            Err(failed(format!(
+                "a task reached the unexpected state {other}: {event}"
+            )))
         }
     }
 }

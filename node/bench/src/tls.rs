@@ -18,7 +18,7 @@ pub(super) fn failed(what: impl std::fmt::Display) -> Failure {
 }
 
 /// How the conditions of a report describe the second cluster.
-pub const SETUP: &str = "then the same on a new cluster with mutual TLS, HTTPS and an API token";
+pub const SETUP: &str = "repeated on a new cluster with mutual TLS, HTTPS and an API token";
 
 /// The credentials of a cluster that `shoal dev --tls` started. A clone is cheap.
 #[derive(Clone, Debug)]

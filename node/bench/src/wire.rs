@@ -92,8 +92,8 @@ pub(super) fn run(flags: &WireFlags) -> Result<Measured, Failure> {
     Ok(Measured {
         figures,
         setup: vec![format!(
-            "an ACCEPT of {} tasks ({} bytes as JSON, {} as protobuf), read and validated; OFFERS of {}, \
-             and an UPDATE, written; {} turns of each, in one thread",
+            "decodes and validates an ACCEPT of {} tasks ({} bytes as JSON, {} as protobuf); encodes OFFERS with {} \
+             offers, and an UPDATE; {} rounds of each, on one thread",
             flags.tasks,
             json.len(),
             protobuf.len(),
@@ -143,7 +143,7 @@ impl Turns {
         let as_json = median(&self.json);
         [
             Figure::new(json, as_json, "us").beside(
-                "the same text by serde_json, of no type",
+                "the same document with untyped serde_json",
                 median(&self.generic),
             ),
             Figure::new(protobuf, median(&self.protobuf), "us").beside("as JSON", as_json),
@@ -212,9 +212,9 @@ pub(super) fn accept(codec: Codec, body: &[u8]) -> Result<Call, Failure> {
     match receive(&head, body).map_err(failed)? {
         Request::Call(received) => match received.admit(Some(&standing), None).map_err(failed)? {
             Admitted::Call(call) => Ok(call.call),
-            Admitted::Nothing => Err(failed("an ACCEPT that asks for nothing")),
+            Admitted::Nothing => Err(failed("the ACCEPT was decoded as an empty call")),
         },
-        Request::Subscribe { .. } => Err(failed("an ACCEPT that subscribes")),
+        Request::Subscribe { .. } => Err(failed("the ACCEPT was decoded as SUBSCRIBE")),
     }
 }
 
