@@ -6,39 +6,39 @@ pub(crate) use shoal_host::limits::{DEV_RESTART, NODE_END};
 pub(crate) use shoal_http::limits::HTTP_CONNECTIONS;
 pub(crate) use shoal_peer::limits::PEER_HANDSHAKES;
 
-/// Room on the disk below which `shoal doctor` complains. Ours: a log and its snapshots, twice.
+/// Free disk space below which `shoal doctor` reports a problem. Ours: twice a log and its snapshots.
 pub const DOCTOR_ROOM_BYTES: u64 = 256 * 1024 * 1024;
-/// A sync that `shoal doctor` calls slow. Ours: a commit takes a millisecond on a good disk.
+/// The `fsync` latency that `shoal doctor` reports as slow. Ours: a commit takes a millisecond on a good disk.
 pub const DOCTOR_SYNC_SLOW: Duration = Duration::from_millis(10);
-/// A sync that is too slow for a master: as long as the quorum's heartbeat.
+/// The `fsync` latency that is too slow for a master. It equals the quorum's heartbeat interval.
 pub const DOCTOR_SYNC_BAD: Duration = Duration::from_millis(100);
-/// Files that a node may have to open: `HTTP_CONNECTIONS` and as much again for all else.
+/// The open-file limit that `shoal doctor` recommends: `HTTP_CONNECTIONS`, and the same number for everything else.
 pub const DOCTOR_FILES: u64 = 2 * HTTP_CONNECTIONS as u64;
-/// Fewer are too few for any node. Ours.
+/// The open-file limit below which `shoal doctor` reports an error. Ours.
 pub const DOCTOR_FILES_MIN: u64 = 1024;
-/// Processes that an agent with its tasks may have to start. Ours.
+/// The process limit that `shoal doctor` recommends for an agent and its tasks. Ours.
 pub const DOCTOR_PROCESSES: u64 = 4096;
-/// How long `shoal doctor` waits for a node's answer.
+/// How long `shoal doctor` waits for a node's response.
 pub const DOCTOR_ANSWER: Duration = Duration::from_secs(3);
-/// Members whose clocks `shoal doctor` asks for. More: those with the lowest ids.
+/// Members whose clocks `shoal doctor` checks. More: only those with the lowest ids.
 pub const DOCTOR_CLOCKS: usize = 32;
-/// How far clocks may be apart. Ours: schedules and records are of seconds.
+/// The clock skew that `shoal doctor` tolerates. Ours: schedules and records have a resolution of one second.
 pub const DOCTOR_CLOCK_SECONDS: f64 = 1.0;
 
-/// How long a node, and then its keeper and tasks, may take to end before they are ended.
+/// How long `shoal dev` waits for a node to stop, and then for its keeper and tasks. Longer: they are killed.
 pub const DEV_END: Duration = Duration::from_secs(8);
-/// How often `shoal dev` says what it waits for.
+/// How often `shoal dev` prints what it is waiting for.
 pub const DEV_WORD: Duration = Duration::from_secs(15);
 /// How often `shoal dev --demo` checks whether its service is healthy.
 pub const DEMO_POLL: Duration = Duration::from_millis(100);
 
-/// How long another living node may have this node's name before this one gives up: longer than
-/// the gossip needs to see that the holder has failed.
+/// How long a node waits while another live node has its name, before it reports the conflict. Ours: longer than gossip
+/// needs to detect that the other node has failed.
 pub const NAME_PATIENCE: Duration = Duration::from_secs(30);
-/// How often a node says so that goes on all the same.
+/// How often a node that keeps running despite a name conflict logs it again.
 pub const NAME_REMINDER: Duration = Duration::from_secs(600);
 
-/// How long a node with data of a cluster looks for members of it before it starts without.
+/// How long a node with existing cluster data looks for members of that cluster. Longer: it starts without them.
 pub const STRANGERS: Duration = Duration::from_secs(1);
 /// How long shell completion waits for the names of services and jobs. Longer: it offers none. Ours.
 pub const NAME_COMPLETION: Duration = Duration::from_secs(1);

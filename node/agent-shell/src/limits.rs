@@ -1,4 +1,4 @@
-//! The bounds of the executor, each with its policy when full.
+//! The limits of the agent runtime, each with what happens when it is reached.
 
 use std::time::Duration;
 
@@ -7,47 +7,48 @@ pub(crate) use shoal_fetch::limits::FETCH_TIME;
 pub(crate) use shoal_http::limits::UNREAD;
 pub(crate) use shoal_network::limits::TOOL_TIME;
 
-/// Events that wait for the agent machine. Full: whoever tells waits.
+/// Events queued for the agent's state machine. Full: senders wait.
 pub const EVENTS: usize = 4 * 1024;
-/// Events taken in before what the machine wants is done. Ours.
+/// Events that the state machine processes before its outputs are executed. Ours.
 pub const EVENTS_AT_ONCE: usize = 512;
-/// Messages that wait for one master. Full: the connection is given up.
+/// Messages queued for one master. Full: the connection is closed.
 pub const MESSAGES: usize = 8 * 1024;
-/// Messages written at once.
+/// Messages in one write to a master.
 pub const MESSAGES_AT_ONCE: usize = 256;
-/// Orders that wait for the keeper. Full: the connection to it is given up and it is listed again.
+/// Requests queued for the keeper. Full: the agent reconnects and lists the keeper's tasks again.
 pub const ORDERS: usize = 64 * 1024;
-/// Those of them that share a write, if they wait together. Ours.
+/// Queued requests in one write to the keeper. Ours.
 pub const ORDERS_AT_ONCE: usize = 16;
-/// The checkpoint log is written anew when it is longer than this and four times what it says. Ours.
+/// The checkpoint log is compacted when it exceeds both this size and four times its compacted size. Ours.
 pub const LOG_BYTES: u64 = 8 * 1024 * 1024;
-/// Bytes of one piece of a file. Source: Mesos, 16 pages.
+/// Bytes in one chunk of a file. Source: Mesos, 16 pages.
 pub const PIECE_BYTES: usize = 64 * 1024;
-/// Entries of one folder that are listed; one with more is refused. Ours.
+/// Entries in a directory listing. More: refused. Ours.
 pub const BROWSED: usize = 10_000;
-/// How often a file is looked for that is being moved. Ours.
+/// Attempts to find a file that is being moved. Ours.
 pub const LOOKS: usize = 16;
-/// Connections that masters want to be opened and that wait for who answers. Full: the wish is refused. Ours.
+/// Tunnels that masters have requested and that wait for a handler. Full: the request is refused. Ours.
 pub const TUNNELS: usize = 64;
-/// Those who wait for a view of the agent. Full: the next one waits. Ours.
+/// Queued requests for the agent's state. Full: the next one waits. Ours.
 pub const VIEWS: usize = 16;
-/// Requests of executors that wait for the agent. Full: the next one waits. Ours.
+/// Executor requests queued for the agent. Full: the next one waits. Ours.
 pub const VISITS: usize = 256;
-/// Events that wait for an executor to read them. Full: it is cut off, and subscribes again. Ours.
+/// Events queued for one executor. Full: it is disconnected and subscribes again. Ours.
 pub const EXECUTOR_EVENTS: usize = 8 * 1024;
-/// How late a record is written that nothing waits for. Ours.
+/// The longest delay before the agent writes a checkpoint record that nothing waits for. Ours.
 pub const WRITE_LATE: Duration = Duration::from_secs(1);
-/// How soon a write to a full disk is tried again. Ours.
+/// The pause before a write to a full disk is retried. Ours.
 pub const WRITE_AGAIN: Duration = Duration::from_secs(1);
-/// How often it is looked at whether the disk can be written. Ours.
+/// How often the agent checks that its disk is writable. Ours.
 pub const ROOM_LOOK: Duration = Duration::from_secs(2);
-/// Bytes that must be free for the agent, or the disk counts as full: a sandbox and some records need more. Ours.
+/// Bytes that must be free on the agent's disk. Less: the disk counts as full. Ours: a sandbox and a few records need
+/// space.
 pub const ROOM_LEAST: u64 = 4 * 1024 * 1024;
 /// Bytes that must be free before a full disk is used again. Ours.
 pub const ROOM_AGAIN: u64 = 2 * ROOM_LEAST;
-/// A disk on which fewer files can be made counts as full. Ours.
+/// Inodes that must be free on the agent's disk. Fewer: the disk counts as full. Ours.
 pub const FILES_LEAST: u64 = 64;
-/// Tasks that are looked at at one time. Full: the next one waits. Ours.
+/// Task checks that run concurrently. Full: the next one waits. Ours.
 pub const PROBES: usize = 128;
 /// The agent runs at most one check for this many descriptors of its limit, so that checks cannot use them up. Ours.
 pub const DESCRIPTORS_PER_PROBE: u64 = 4;
@@ -57,87 +58,85 @@ pub const PROBE_HEAD_START: Duration = Duration::from_millis(500);
 pub const PROBE_STALL: Duration = Duration::from_secs(2);
 /// The longest pause between two polls for the exit of a check command. Ours.
 pub const PROBE_POLL: Duration = Duration::from_millis(50);
-/// How often the answer to a check may point to another path. Ours.
+/// Requests in one HTTP check, including redirects. Ours.
 pub const REDIRECTS: usize = 10;
-/// Tasks whose files are fetched at one time. Full: the next one waits. Ours.
+/// Tasks that fetch their files concurrently. Full: the next one waits. Ours.
 pub const FETCHES: usize = 16;
-/// A task whose files take longer than this makes room for the next one, as far as there are [`SLOW_FETCHES`]. Ours.
+/// How long a fetch holds its slot. Longer: it moves to one of the [`SLOW_FETCHES`] slots, so that the next task can
+/// start. Ours.
 pub const FETCH_TURN: Duration = Duration::from_secs(10);
-/// Tasks beside those whose files take long. Full: the next one keeps its place among the others. Ours: each has a
-/// thread that waits.
+/// Additional slots for slow fetches. Full: a slow fetch keeps its ordinary slot. Ours: each blocks a thread.
 pub const SLOW_FETCHES: usize = 64;
-/// Bytes of files that are kept for later tasks, unless the agent is told otherwise. Source: Mesos,
-/// fetcher_cache_size.
+/// Bytes in the fetcher cache by default. Source: Mesos, `fetcher_cache_size`.
 pub const KEPT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// Bytes of memory that a task may use at least, however little it asked for: less starts no program. Source: Mesos.
+/// Bytes in the lowest memory limit of a task. A lower request is raised, so that its program can start. Source: Mesos.
 pub const TASK_MEMORY_LEAST: u64 = 32 * 1024 * 1024;
-/// Bytes of records that wait for a full disk; beyond, the log is written anew. Ours.
+/// Bytes of checkpoint records buffered while the disk is full. More: the whole log is rewritten instead. Ours.
 pub const UNWRITTEN_BYTES: usize = 64 * 1024 * 1024;
-/// How long an agent waits at its start for another one that still writes the checkpoint log. Ours.
+/// How long a starting agent waits for another agent to unlock the checkpoint log. Ours.
 pub const LOCK_WAIT: Duration = Duration::from_secs(2);
-/// How soon it looks again. Ours.
+/// The pause between attempts to lock the checkpoint log. Ours.
 pub const LOCK_AGAIN: Duration = Duration::from_millis(5);
-/// How soon the keeper's socket is tried again at first. Ours.
+/// The first pause between attempts to connect to the keeper. Ours.
 pub const KEEPER_RETRY_MIN: Duration = Duration::from_millis(2);
-/// How late at most. Ours.
+/// The longest pause between attempts to connect to the keeper. Ours.
 pub const KEEPER_RETRY_MAX: Duration = Duration::from_millis(250);
-/// A keeper that is started and not reached after this is complained about, and again. Ours.
+/// How often the agent logs that it cannot reach the keeper. Ours.
 pub const KEEPER_WORD: Duration = Duration::from_secs(10);
-/// How long a sandbox is kept after its last change, unless the agent is told otherwise. Source: Mesos, gc_delay.
+/// How long a sandbox is kept after its last change by default. Source: Mesos, `gc_delay`.
 pub const SANDBOX_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
-/// How often the room on the disk is looked at, which says how old sandboxes may be. Source: Mesos,
-/// disk_watch_interval.
+/// How often the agent checks disk usage, which determines the maximum age of sandboxes. Source: Mesos,
+/// `disk_watch_interval`.
 pub const DISK_WATCH: Duration = Duration::from_secs(60);
 /// The shortest time between two sweeps of the disk, however short `trash_retention` is.
 pub const DISK_WATCH_LEAST: Duration = Duration::from_secs(5);
-/// How often what tasks write is looked at. Ours: what one can write meanwhile is what its output may be
-/// longer than allowed.
+/// How often the agent checks task logs. A log can exceed its size limit by what the task writes in this time. Ours.
 pub const LOG_LOOK: Duration = Duration::from_secs(1);
-/// Tasks for which it is listened how often they lacked memory. More: nothing is told of that. Ours: each costs three
-/// descriptors.
+/// Tasks whose memory pressure is monitored. More: it is not reported for them. Ours: each costs three descriptors.
 pub const PRESSURES: usize = 4096;
-/// Tasks that end between two looks. More: what those wrote last is neither cut nor sent on. Ours.
+/// Tasks that end between two log checks. More: their last output is neither truncated nor forwarded. Ours.
 pub const LAST_WORDS: usize = 16 * 1024;
-/// Bytes of one file of output that are sent on at one look; what is left comes with the next ones. Ours.
+/// Bytes of one log file that are forwarded in one round. The rest follows in later rounds. Ours.
 pub const FORWARDED_BYTES: usize = 256 * 1024;
-/// Bytes of a line that is sent on; of a longer one each part is a line. Source: rsyslog, maxMessageSize.
+/// Bytes in a forwarded log line. More: the line is split. Source: rsyslog, `maxMessageSize`.
 pub const FORWARDED_LINE: usize = 8 * 1024;
-/// For how long output is sent on at one look; those whose turn did not come are the first at the next one. Ours.
+/// How long one round of log forwarding may take. Logs that it skipped go first in the next round. Ours.
 pub const FORWARD_TIME: Duration = Duration::from_millis(500);
-/// For how long a log that has no room is waited for. Then the output waits in its files. Ours.
+/// How long forwarding waits for a log destination that is full. Longer: the output stays in its files until later.
+/// Ours.
 pub const FORWARD_WAIT: Duration = Duration::from_millis(100);
-/// Times at which it is known how long the output of a task was. More: of the older ones every other is
-/// forgotten. Ours.
+/// Samples of a task log's size, which map times to offsets. More: every second sample is dropped. Ours.
 pub const LOG_MARKS: usize = 512;
-/// Tasks that have ended of which that is known still. Ours.
+/// Ended tasks whose log size samples are kept. Ours.
 pub const LOGS_ENDED: usize = 256;
-/// A file of a task's output whose holes end here is moved together. Ours: ext4 has 16 times as much room for a
-/// file.
+/// Bytes in the hole at the start of a truncated task log. More: the hole is collapsed. Ours: the largest ext4 file is
+/// 16 times this size.
 pub const LOG_OFFSET_MOST: u64 = 1 << 40;
-/// It is looked for tasks that take more than they have for one part in so many of the time. Ours.
+/// The pause after a scan of the tasks' disk usage, as a multiple of the scan's duration. Ours.
 pub const WEIGH_REST: u32 = 50;
-/// How late it is looked again at most. Ours.
+/// The longest pause between two scans of the tasks' disk usage. Ours.
 pub const WEIGH_LATE: Duration = Duration::from_secs(60);
-/// Folders in folders that are weighed; a task that has more of them exceeds any quota. Ours: each costs a
+/// Levels of nested directories in a disk usage scan. More: the task counts as over its quota. Ours: each costs a
 /// descriptor.
 pub const WEIGH_DEPTH: usize = 128;
-/// How soon the agent's metrics follow again once they did: it changes with each task, and whoever shows it would wake up
-/// each time. Ours.
+/// The shortest time between two updates of the agent's metrics. Ours: otherwise every task change would wake their
+/// readers.
 pub const SHOW_PAUSE: Duration = Duration::from_millis(100);
-/// How often the processes of tasks are measured by an agent that lends what they do not use. Ours: as late
-/// an owner may have his share back.
+/// How often an agent with oversubscription measures the usage of its tasks. A task can wait this long to reclaim its
+/// resources. Ours.
 pub const MEASURE: Duration = Duration::from_secs(5);
-/// How often old sandboxes are looked for on a disk that does not fill. Ours.
+/// How often expired sandboxes are removed while the disk has enough space. Ours.
 pub const SWEEP: Duration = Duration::from_secs(3600);
-/// How long what was said last may take to leave when the agent stops. Ours.
+/// How long a stopping agent may take to send its last messages. Ours.
 pub const FAREWELL: Duration = Duration::from_secs(2);
-/// How soon it is asked at first whether a container runs that its daemon was told to start. Ours: it takes that long.
+/// The first pause between checks that a Docker container has started. Ours: a start takes about that long.
 pub const CONTAINER_LOOK_MIN: Duration = Duration::from_millis(100);
-/// How late it is asked at most. Ours.
+/// The longest pause between checks that a Docker container has started. Ours.
 pub const CONTAINER_LOOK_MAX: Duration = Duration::from_secs(2);
-/// Containers of which that is asked at one time. Full: the next one waits. Ours.
+/// Docker containers whose start is checked concurrently. Full: the next one waits. Ours.
 pub const CONTAINER_LOOKS: usize = 16;
-/// Bytes of a variable that Docker reads out of a file. Source: Docker, which takes lines of 64 KiB.
+/// Bytes in an environment variable that is passed to Docker in a file. Source: Docker, which reads lines of up to 64
+/// KiB.
 pub const CONTAINER_VARIABLE: usize = 60 * 1024;
 
 const _: () = assert!(EVENTS_AT_ONCE <= EVENTS);
@@ -146,14 +145,15 @@ const _: () = assert!(FORWARD_TIME.as_nanos() < LOG_LOOK.as_nanos());
 const _: () = assert!(CONTAINER_LOOK_MIN.as_nanos() < CONTAINER_LOOK_MAX.as_nanos());
 const _: () = assert!(KEEPER_RETRY_MIN.as_nanos() < KEEPER_RETRY_MAX.as_nanos());
 
-/// Processes and threads of a task that an agent is told no other number for. More: the task cannot start
-/// them. Ours: an eighth of what a small machine has, and what a large program needs.
+/// Processes and threads of one task by default. More: the task cannot create them. Ours: an eighth of a small
+/// machine's limit, and enough for a large program.
 pub const TASK_PIDS: u32 = 4096;
 
-/// The first user of tasks' own user namespaces. Ours: nobody else is known to give out numbers from here on.
+/// The first host user id for the user namespaces of tasks. Ours: no other software is known to allocate ids from here
+/// up.
 pub const TASK_USERS: u32 = 0x7000_0000;
 
-/// Bytes that are kept at least of a file that a task writes its output to. Source: Mesos, one page.
+/// Bytes in the lowest size limit of a task's log file. Source: Mesos, one page.
 pub const TASK_LOG_LEAST: u64 = 4096;
 
 /// How long the lookup of a task's user and groups may take. Longer: the launch fails. Ours.
@@ -171,21 +171,21 @@ pub const EXEC_COMMANDS: usize = 64;
 pub const FORWARDED_CONNECTIONS: usize = 256;
 /// How long a task may take to accept a forwarded connection. Longer: the connection fails. Ours.
 pub const FORWARD_CONNECT: Duration = Duration::from_secs(5);
-/// Containers within the tasks of an agent that it knows, those that have ended among them. More: those that are known
-/// for longest are forgotten; where all run, a new one is refused. Ours.
+/// Nested containers that an agent tracks, including ended ones. More: the oldest ended ones are dropped; if all are
+/// running, a new one is refused. Ours.
 pub const CONTAINERS: usize = 1024;
 
-/// How long a command may take to end whose caller is gone, before it is killed. Ours.
+/// How long a command may take to exit after its client disconnects. Longer: it is killed. Ours.
 pub const EXEC_GRACE: Duration = Duration::from_secs(2);
-/// How soon it is noticed that the task of a command has ended, where no control groups end both.
+/// How often the agent checks whether a command's task has ended, if no cgroup stops both together.
 pub const EXEC_WATCH: Duration = Duration::from_millis(250);
-/// How soon it is looked again whether what a command left behind has ended.
+/// How often the agent checks whether a command's remaining processes have exited.
 pub const EXEC_LOOK: Duration = Duration::from_millis(2);
-/// Pieces of output that are still sent once a command has ended. Ours: more than its pipes or its terminal hold.
+/// Chunks of output that are sent after a command has exited. Ours: more than its pipes or its terminal buffer.
 pub const EXEC_LAST: usize = 64;
 
 /// Bytes of all rendered templates of one task.
 pub const RENDERED_BYTES: usize = 1024 * 1024;
 
-/// Names of tasks whose use `/metrics` of an agent shows. More: they are summed up as others. Ours.
+/// Task names whose usage an agent's `/metrics` shows. More: they are summed in one series. Ours.
 pub const TASK_NAMES: usize = 100;

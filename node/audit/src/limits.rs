@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Entries that wait for the disk, for each of the two logs. More: dropped and counted. Ours.
+/// Entries queued for the disk, for each of the two logs. More: dropped and counted. Ours.
 pub const QUEUED: usize = 8 * 1024;
 /// Files of each log. The oldest is deleted when one more starts. Ours.
 pub const SEGMENTS: u64 = 8;
@@ -14,14 +14,14 @@ pub const SYNC: Duration = Duration::from_secs(1);
 pub const TEXT_BYTES: usize = 256;
 /// Bytes of an entry's object, which can list several ids. More: cut. Ours.
 pub const OBJECT_BYTES: usize = 1024;
-/// Bytes at the end of a file in which its last entry is looked for. Ours: escapes make a string six times as long.
+/// Bytes at the end of a file that are searched for its last entry. Ours: escapes make a string six times as long.
 pub const LINE_BYTES: u64 = 16 * 1024;
 
 /// The period in which the refusals of one caller are counted. Ours.
 pub const WINDOW: Duration = Duration::from_secs(60);
 /// Refusals of one address without a principal that get their own entry in that period. More: aggregated. Ours.
 pub const ANONYMOUS_REFUSALS: u32 = 30;
-/// The same for one principal at one address. Ours.
+/// Refusals of one principal at one address that get their own entry in that period. More: aggregated. Ours.
 pub const AUTHENTICATED_REFUSALS: u32 = 600;
 /// Callers that are counted separately in that period, with and without a principal each. More: aggregated together. Ours.
 pub const CALLERS: usize = 64;

@@ -2,28 +2,29 @@
 
 use std::time::Duration;
 
-/// Bytes in a file of keys. More: refused. Ours: far more than a full keyring.
+/// Bytes in a key file. More: refused. Ours: far more than a full keyring.
 pub const KEY_FILE_BYTES: u64 = 4_096;
 
 /// Principals with a secret.
 pub const CREDENTIALS: usize = 100_000;
-/// Bytes of a file of credentials.
+/// Bytes in a credentials file.
 pub const CREDENTIALS_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes of a secret.
 pub const SECRET_BYTES: usize = 200;
-/// Wrong secrets of a principal that an address may send at once; then it is one a second.
+/// Failed authentications for one principal from one address in a burst. After that, one attempt per second is allowed.
 pub const GUESSES: u32 = 20;
-/// Addresses and groups of principals whose wrong secrets are counted.
+/// Pairs of an address and a group of principals whose failed authentications are counted. Full: new pairs are not
+/// counted until old ones expire.
 pub const GUESSERS: usize = 65_536;
 /// How long a master accepts a proof of the cluster key from `shoal cluster admin-token`.
 pub const KEY_PROOF_LIFETIME: Duration = Duration::from_secs(60);
-/// Bytes of a document of rate limits.
+/// Bytes in a rate limits document.
 pub const RATE_LIMITS_BYTES: usize = 1024 * 1024;
-/// Principals with a rate of their own.
+/// Principals with their own rate limit.
 pub const RATE_LIMITED_PRINCIPALS: usize = 10_000;
-/// Bytes of a document of access control lists.
+/// Bytes in an ACL document.
 pub const ACLS_BYTES: usize = 16 * 1024 * 1024;
-/// Rules in all of its lists.
+/// Rules in an ACL document.
 pub const ACL_RULES: usize = 10_000;
 /// CA certificates that a node presents or follows. A node that missed more CA rotations must join again.
 /// Source: rustls, whose handshake messages hold 64 KiB.

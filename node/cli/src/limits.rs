@@ -7,16 +7,16 @@ pub(crate) use shoal_client::limits::{
     EXEC_AHEAD, EXEC_ALIVE, EXEC_PIECE_BYTES, EXEC_PIECES, EXEC_SILENCE,
 };
 
-/// How long `shoal run` waits for one master that it tells to end the run, before it tells the next. Ours.
+/// How long `shoal run` waits for one master to accept a kill request. Longer: it tries the next master. Ours.
 pub const CLIENT_KILL: Duration = Duration::from_secs(5);
 
-/// How soon the command line looks again while something happens.
+/// The CLI's polling interval while the state is changing.
 pub const CLIENT_POLL_MIN: Duration = Duration::from_millis(15);
-/// How soon it looks again while nothing happens.
+/// The CLI's polling interval while nothing changes.
 pub const CLIENT_POLL_MAX: Duration = Duration::from_millis(250);
-/// How long `shoal run` waits for its tasks to start before it says so on a terminal.
+/// How long `shoal run` waits for its tasks to start before it reports the wait on a terminal.
 pub const CLIENT_WORD: Duration = Duration::from_secs(3);
-/// How long `shoal run` bears failing answers before it gives up.
+/// How long `shoal run` retries failing requests. Longer: it fails.
 pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);
 /// How often `shoal job run --wait` reads the state and the logs of its run.
 pub const JOB_POLL: Duration = Duration::from_millis(150);

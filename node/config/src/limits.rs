@@ -11,13 +11,13 @@ pub(crate) use shoal_gossip_shell::limits::HANDLERS;
 
 /// Bytes in a configuration file. More: refused. Ours.
 pub const CONFIG_FILE_BYTES: u64 = 1024 * 1024;
-/// Mistakes in a configuration file that are told, the first ones: more come of a file that is something
-/// else. Ours.
+/// Errors reported for a configuration file. More: omitted. Ours: a file with more is probably not a configuration
+/// file.
 pub const CONFIG_PROBLEMS: usize = 50;
 
 /// Addresses in `http`. More: the node refuses to start. Ours.
 pub const API_ADDRESSES: usize = 16;
-/// Interfaces on which a node looks for others. More: refused at its start.
+/// Network interfaces for mDNS discovery. More: the node refuses to start.
 pub const INTERFACES: usize = 16;
-/// Names of resources in one value of the configuration; more are refused. Ours: as many as shares count.
+/// Resource names in one configuration value. More: refused. Ours: as many as fair sharing counts.
 pub const RESOURCE_NAMES: usize = 16;

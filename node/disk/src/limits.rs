@@ -1,23 +1,23 @@
-//! Bounds and sizes of what is on disk.
+//! Limits and sizes of the ledger's files.
 
-/// Bytes of a log segment; a larger batch gets a segment of its own size. Ours: a second of a busy
-/// master, so that old ones can go soon.
+/// Bytes in a log segment. A larger batch gets a segment of its own size. Ours: one second of a busy master's writes,
+/// so that old segments can be deleted early.
 pub const SEGMENT_BYTES: u64 = 16 << 20;
-/// Bytes of one batch on disk. Ours; what the quorum may have in one batch fits.
+/// Bytes in one batch on disk. Ours: the quorum's largest batch fits.
 pub const RECORD_BYTES: usize = 1 << 30;
-/// Bytes written and synced together at most. Ours.
+/// Bytes in one group commit, which shares a write and an `fsync`. Ours.
 pub const GROUP_BYTES: usize = 16 << 20;
-/// Bytes of the log that the kernel is told at a time not to keep in memory. Ours.
+/// Bytes of the log that are dropped from the page cache at a time. Ours.
 pub const UNCACHE_BYTES: u64 = 1 << 20;
-/// Bytes of a snapshot that are synced at a time. Ours: a sync of the log that comes behind them waits for milliseconds, and
-/// not for the whole snapshot.
+/// Bytes of a snapshot that are synced at a time. Ours: a concurrent log sync then waits milliseconds, not for the
+/// whole snapshot.
 pub const SNAPSHOT_SYNC_BYTES: u64 = 2 << 20;
-/// Bytes of one piece of a snapshot. Ours.
+/// Bytes in one chunk of a snapshot. Ours.
 pub const CHUNK_BYTES: usize = 64 << 20;
-/// How long the log rests before the mark beside it is written. Ours: longer than a quiet cluster's entries
-/// are apart, and less than the half minute that the kernel keeps such a write in memory.
+/// How long the log is idle before its durability marker is written. Ours: longer than the gap between entries of a quiet
+/// cluster, and shorter than the kernel's writeback delay of 30 seconds.
 pub const MARK_REST: std::time::Duration = std::time::Duration::from_secs(15);
-/// Records after which the mark is written though the log does not rest. Ours: a page for so many of them.
+/// Records after which the durability marker is written even if the log is busy. Ours: it costs one page write.
 pub const MARK_RECORDS: u64 = 256;
-/// How often a full disk is tried again. Ours.
+/// The pause before a write to a full disk is retried. Ours.
 pub const FULL_RETRY: std::time::Duration = std::time::Duration::from_millis(500);

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 pub(crate) use shoal_host::limits::RESERVE_FILE_BYTES;
 
-/// Bytes that one task may fetch; what is unpacked counts as well. Ours.
+/// Bytes that one task may fetch, including extracted data. More: the fetch fails. Ours.
 pub const FETCHED_BYTES: u64 = 64 * 1024 * 1024 * 1024;
-/// Files that one task may fetch, likewise. Ours.
+/// Files that one task may fetch, including extracted ones. More: the fetch fails. Ours.
 pub const FETCHED_FILES: u64 = 1_000_000;
-/// For how long one task may fetch. Ours.
+/// How long one task may take to fetch its files. Longer: the fetch fails. Ours.
 pub const FETCH_TIME: Duration = Duration::from_secs(3600);
-/// How often a file is fetched at most whose transfer breaks. Ours.
+/// Attempts to download a file whose transfer is interrupted. Ours.
 pub const FETCH_TRIES: u32 = 3;
-/// The pause before that is done again; it doubles. Ours.
+/// The first pause between download attempts. It doubles. Ours.
 pub const FETCH_AGAIN: Duration = Duration::from_millis(500);
-/// How soon a task looks again whether another one has fetched what it wants, too. Ours.
+/// How often a task checks whether another task has finished fetching the same file. Ours.
 pub const FETCH_LOOK: Duration = Duration::from_millis(20);
 /// Layers of compression around an archive. More: it is refused. A server's `Content-Encoding` can add a second one.
 pub const COMPRESSION_LAYERS: usize = 4;

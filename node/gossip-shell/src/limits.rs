@@ -1,127 +1,121 @@
-//! The bounds of the gossip's driver.
+//! The limits of the gossip driver.
 
 use std::time::Duration;
 
 pub(crate) use shoal_auth::limits::KEY_FILE_BYTES;
 
-/// Requests that wait for the task. The asker waits when full.
+/// Requests queued for the gossip driver. Full: the caller waits.
 pub const REQUESTS: usize = 64;
-/// Changes of the list of members that wait for their reader. Full: dropped, counted, and the
-/// reader is told to read the list.
+/// Membership changes queued for their reader. Full: dropped and counted, and the reader must reload the member list.
 pub const CHANGES: usize = 1_024;
-/// Happenings that wait for whoever listens. Full: the oldest are dropped, and the listener is
-/// told how many.
+/// Gossip events queued for a subscriber. Full: the oldest are dropped, and the subscriber receives their count.
 pub const HAPPENINGS: usize = 1_024;
-/// Answers of those to join through that wait for whoever listens. Full: the oldest are dropped. All that
-/// may be asked fit.
+/// Responses of seeds queued for a subscriber. Full: the oldest are dropped. Ours: one for every possible seed.
 pub const ANSWERS: usize = shoal_membership::limits::SEEDS;
-/// Times of other members that wait for the agent; a newer one takes the place of the oldest. Ours: they age.
+/// Clock readings of other members queued for the agent. Full: a new one replaces the oldest. Ours: they go stale.
 pub const TIMES: usize = 1;
-/// Replies to one query that wait for its asker. Full: dropped and counted.
+/// Replies to one query that are queued for its caller. Full: dropped and counted.
 pub const REPLIES: usize = 1_024;
-/// Members whose addresses are kept on disk, to join through after a restart: as many as there may
-/// be seeds, half of them.
+/// Member addresses saved on disk for rejoining after a restart. Ours: half the limit on seeds.
 pub const REMEMBERED: usize = shoal_membership::limits::SEEDS / 2;
-/// How long changes of what is kept on disk are gathered.
+/// How long changes are batched before the gossip state is saved to disk.
 pub const REMEMBER: Duration = Duration::from_millis(500);
-/// How often it is looked at without a change.
+/// How often the saved gossip state is checked for changes while no event arrives.
 pub const REMEMBER_AGAIN: Duration = Duration::from_secs(10);
-/// Questions of other nodes that wait for their answers. Full: dropped, so that the asker hears
-/// nothing of this node.
+/// Internal queries of other nodes that wait for a reply. Full: dropped, and this node does not reply.
 pub const INNER_QUERIES: usize = 64;
-/// Datagrams read, or requests taken, before the machine's deadlines get their turn.
+/// Datagrams or requests that are processed before timers run.
 pub const BATCH: usize = 64;
-/// Bytes that the kernel keeps for the socket in each direction; beyond it datagrams are lost.
-/// Ours: a synchronisation of a hundred nodes at once fits.
+/// Bytes in each of the socket's send and receive buffers. Full: datagrams are lost. Ours: a simultaneous sync of a
+/// hundred nodes fits.
 pub const SOCKET_BYTES: usize = 2 * 1024 * 1024;
-/// How long a name that could not be resolved rests before it is tried again.
+/// The pause before a failed DNS lookup of a seed is retried.
 pub const RESOLVE_AGAIN: Duration = Duration::from_secs(3);
-/// How long one resolution may take.
+/// How long one DNS lookup may take.
 pub const RESOLVE: Duration = Duration::from_secs(10);
-/// How old the addresses of a name may be before a node without company asks for them anew.
+/// The age at which a node without peers resolves the names of its seeds again.
 pub const RESOLVE_ANEW: Duration = Duration::from_secs(30);
-/// How often a file of seeds is looked at.
+/// How often a seed file is checked for changes.
 pub const JOIN_FILE_LOOK: Duration = Duration::from_secs(2);
-/// Bytes of a file of seeds; a longer one is not read.
+/// Bytes in a seed file. More: the file is not read.
 pub const JOIN_FILE_BYTES: u64 = 64 * 1024;
-/// Wrong lines of a file of seeds that are told at once.
+/// Invalid lines of a seed file that are reported at a time.
 pub const JOIN_FILE_TOLD: usize = 8;
-/// Bytes of a message of multicast DNS that are read. Source: RFC 6762, section 17, less what only
-/// jumbo frames carry.
+/// Bytes of an mDNS message that are read. Source: RFC 6762, section 17, without jumbo frames.
 pub const MDNS_BYTES: usize = 1_500;
-/// Half of the time between the first two questions for others; each further one comes after twice
-/// the time. Source: RFC 6762, section 5.2.
+/// Half the interval between the first two mDNS queries. The interval doubles after each query. Source: RFC 6762,
+/// section 5.2.
 pub const MDNS_ASK: Duration = Duration::from_millis(500);
-/// The longest time between two questions for others. Source: Serf.
+/// The longest interval between two mDNS queries. Source: Serf.
 pub const MDNS_ASK_SELDOM: Duration = Duration::from_secs(60);
-/// The shortest time between two answers. Source: RFC 6762, section 6.
+/// The shortest interval between two mDNS responses. Source: RFC 6762, section 6.
 pub const MDNS_TELL: Duration = Duration::from_secs(1);
-/// How long an interface that cannot be used rests.
+/// The pause before mDNS retries an unusable interface.
 pub const MDNS_OPEN_AGAIN: Duration = Duration::from_secs(10);
-/// How long a member that joined may take to say its name and tags before it is told without. Ours: it is
-/// asked for them twice meanwhile.
+/// How long a join event waits for the member's name and tags. Longer: it is reported without them. Ours: they are
+/// requested twice in this time.
 pub const INTRODUCTION: Duration = Duration::from_secs(1);
 /// How often the counters are exported.
 pub const COUNT: Duration = Duration::from_secs(1);
-/// Streams of others that are served at once; the rest waits in the kernel. Ours.
+/// Incoming TCP streams that are served concurrently. More: they wait in the kernel's backlog. Ours.
 pub const STREAMS_TAKEN: usize = 64;
-/// Frames that were read and wait for the machine; their readers wait when full.
+/// Received frames queued for the state machine. Full: their readers wait.
 pub const FRAMES: usize = 64;
-/// How long a stream may take to open. Shorter than a probe of the patient profile. Ours.
+/// How long a TCP stream may take to connect. Ours: shorter than a probe of the patient profile.
 pub const STREAM_OPEN: Duration = Duration::from_secs(5);
-/// How long one frame may take to come. Ours.
+/// How long one frame may take to arrive. Ours.
 pub const STREAM_FRAME: Duration = Duration::from_secs(5);
-/// How long a stream may last. Ours.
+/// How long a TCP stream may stay open. Ours.
 pub const STREAM: Duration = Duration::from_secs(30);
-/// How long taking streams rests after the kernel refused one.
+/// The pause after a failure to accept a TCP stream.
 pub const STREAM_REST: Duration = Duration::from_millis(100);
-/// Ports tried, when any will do, until one is free for UDP and TCP.
+/// Attempts to find an ephemeral port that is free for both UDP and TCP.
 pub const PORT_TRIES: usize = 32;
 
-/// Times that seeds are asked in vain before that is logged; then each time that it has doubled.
+/// Unanswered attempts to join through seeds before the failure is logged. It is logged again whenever the count
+/// doubles.
 pub const ASKED_IN_VAIN: u32 = 4;
 
-/// Bytes in the name of a region or a zone. More: refused. Ours: it travels in the gossip.
+/// Bytes in the name of a region or a zone. More: refused. Ours: it is sent in gossip messages.
 pub const DOMAIN_NAME_BYTES: usize = 64;
-/// How long members are waited for that do not say which keys they have. Ours: longer than a member
-/// that died unseen counts as alive.
+/// How long a keyring query waits for members to respond. Ours: longer than gossip needs to detect a failed member.
 pub const KEYRING_ANSWERS: Duration = Duration::from_secs(10);
 
-/// Ids of forgotten keys that a node remembers; the oldest go first. Ours: years of rotation.
+/// Ids of removed keys that a node remembers. More: the oldest are dropped. Ours: years of rotation.
 pub const KEYS_FORGOTTEN: usize = 64;
 const _: () = assert!(KEYS_FORGOTTEN as u64 * 11 + 2 < KEY_FILE_BYTES);
-/// Of these, the latest, which a node tells to others that were away. Ours: they fit an answer.
+/// Ids of the most recently removed keys that a node sends to a returning member. Ours: they fit in one reply.
 pub const KEYS_FORGOTTEN_TOLD: usize = 16;
-/// How long a node waits before it asks again which keys were forgotten while it was away.
+/// The pause before a node asks again which keys were removed while it was offline.
 pub const KEYS_ASK_AGAIN: Duration = Duration::from_secs(30);
 
 /// Event handlers of a node. More: refused. Ours.
 pub const HANDLERS: usize = 32;
-/// Runs that wait for one event handler. More: dropped and counted. Ours.
+/// Invocations queued for one event handler. More: dropped and counted. Ours.
 pub const HANDLER_JOBS: usize = 256;
-/// Scripts of event handlers that run at a time, one for each handler, and those of handlers that the
-/// configuration does not name any more. More: they wait. Ours.
+/// Handler scripts that run concurrently: one per handler, plus those of handlers removed from the configuration. More:
+/// they wait. Ours.
 pub const HANDLERS_RUNNING: usize = 2 * HANDLERS;
-/// After how long a script of an event handler is called slow. It goes on. Source: Serf.
+/// How long a handler script runs before it is reported as slow. It keeps running. Source: Serf.
 pub const HANDLER_SLOW: Duration = Duration::from_secs(1);
-/// How long the end of a script's output is waited for once it has ended. Longer: something that it
-/// left behind holds it. Ours.
+/// How long a node waits for the output of an exited script to close. Longer: it assumes that a background process
+/// holds it open. Ours.
 pub const HANDLER_LAST_WORDS: Duration = Duration::from_millis(200);
-/// Scripts whose output is still read after their end, because of what they left behind. More: their
-/// output is closed. Ours.
+/// Exited scripts whose output is still read because a background process holds it open. More: their output is closed.
+/// Ours.
 pub const HANDLERS_LEFT_BEHIND: usize = 64;
-/// Bytes kept of what an event handler writes, of each stream; the rest is dropped. Source: Serf.
+/// Bytes kept of each output stream of an event handler. The rest is dropped. Source: Serf.
 pub const HANDLER_OUTPUT_BYTES: usize = 8 * 1024;
-/// Quiet after which what happened to members is told to event handlers. Source: Serf.
+/// The quiet period after which coalesced member events are delivered to handlers. Source: Serf.
 pub const HANDLER_COALESCE: Duration = Duration::from_secs(1);
-/// How long it is gathered at most. Source: Serf.
+/// The longest time for which member events are coalesced. Source: Serf.
 pub const HANDLER_COALESCE_MOST: Duration = Duration::from_secs(3);
 
 /// How long a starting node waits for answers to one search for a duplicate of itself. Ours.
 pub const DUPLICATE_ROUND: Duration = Duration::from_secs(1);
 /// The same wait for a node that starts at its previous address, which is an ordinary restart. Ours.
 pub const DUPLICATE_ROUND_IN_PLACE: Duration = Duration::from_millis(500);
-/// How often a question of that search is sent again over UDP. Ours.
+/// How often a query of that search is resent over UDP. Ours.
 pub const DUPLICATE_RESEND: Duration = Duration::from_millis(100);
 /// How long an inconclusive search is repeated. Ours: longer than gossip needs to detect a failure.
 pub const DUPLICATE_PATIENCE: Duration = Duration::from_secs(30);

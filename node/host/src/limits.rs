@@ -2,31 +2,34 @@
 
 use std::time::Duration;
 
-/// How long `shoal dev` waits before it starts a dead node again.
+/// How long `shoal dev` waits before it restarts a node that exited.
 pub const DEV_RESTART: Duration = Duration::from_secs(1);
 
-/// How long an accept loop rests after the kernel refused it a connection.
+/// The pause after a failure to accept a connection.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// How long what was sent may stay unread before the kernel closes the connection.
+/// How long sent data may stay unread. Longer: the kernel closes the connection.
 pub const TCP_UNREAD: Duration = Duration::from_secs(60);
 
-/// Bytes of messages between frameworks and executors that wait for one reader. Full: the message is lost. Ours.
+/// Bytes of messages between frameworks and executors that are queued for one reader. Full: the message is dropped.
+/// Ours.
 pub const WORDS_WAITING: usize = 16 * 1024 * 1024;
 
-/// How long each part of a node may take to end in good order.
+/// How long each component of a node may take to shut down gracefully.
 pub const NODE_END: Duration = Duration::from_secs(4);
 
-/// Images and fetched files leave one part in so many of a disk free, of its bytes and of its files. Ours.
+/// Image pulls and fetches leave 1/N of a disk's bytes and inodes free, where N is this value. Less free: they fail.
+/// Ours.
 pub const RESERVE_PART: u64 = 20;
-/// Bytes that are free enough, however large the disk is. Ours.
+/// Bytes in the largest free-space reserve, however large the disk is. Ours.
 pub const RESERVE_BYTES: u64 = 1024 * 1024 * 1024;
-/// The same of files. Ours.
+/// Inodes in the largest reserve, however large the disk is. Ours.
 pub const RESERVE_FILES: u64 = 100_000;
-/// What a file counts as before anything is in it. Ours: a block, as a rule.
+/// Bytes that an empty file counts as. Ours: a typical block.
 pub const RESERVE_FILE_BYTES: u64 = 4096;
-/// After so many bytes at the latest it is looked at whether the disk has room for more. Ours.
+/// Bytes that a pull or a fetch writes at most between two checks of free space. Ours.
 pub const RESERVE_LOOK_BYTES: u64 = 16 * 1024 * 1024;
-/// So many may write at once, and all see in time that the disk is nearly full. Ours: as many as fetch at one time.
+/// Concurrent writers that the free-space check allows for, so that each notices a nearly full disk in time. Ours: the
+/// number of concurrent fetches.
 pub const RESERVE_WRITERS: u64 = 16;
 
 const _: () = assert!(RESERVE_LOOK_BYTES < RESERVE_BYTES);

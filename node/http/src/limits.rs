@@ -4,36 +4,36 @@ use std::time::Duration;
 
 pub(crate) use shoal_host::limits::{ACCEPT_PAUSE, TCP_UNREAD};
 
-/// HTTP connections to all `http` addresses together, and to `agent_http`. Full: those that have waited longest for their clients are closed,
-/// one in 64; where all are being answered, the new one gets 503.
+/// HTTP connections to all `http` addresses together, and to `agent_http`. Full: 1 in 64 is closed, starting with those
+/// that have waited longest for their clients. If all are busy, the new one gets 503.
 pub const HTTP_CONNECTIONS: usize = 4096;
-/// Connections that wait to be accepted, as far as the system allows. Full: the kernel lets a client try
-/// again after a second. Ours: all agents and frameworks of a cluster may come back at once.
+/// Connections that wait to be accepted, capped by the system's limit. Full: the client retries after a second. Ours:
+/// all agents and frameworks of a cluster may reconnect at once.
 pub const BACKLOG: u32 = 4096;
-/// Clients that are being told of a 503 of that kind. More: closed without a word.
+/// Clients that are concurrently being sent a 503 for the connection limit. More: closed without a response.
 pub const HTTP_REFUSALS: usize = 64;
-/// How long telling one may take.
+/// How long sending that 503 may take.
 pub const HTTP_REFUSAL: Duration = Duration::from_secs(1);
-/// How long the TLS handshake of a client may take, from its first byte on. Longer: closed and counted.
+/// How long a client's TLS handshake may take from its first byte. Longer: closed and counted.
 pub const HTTPS_HANDSHAKE: Duration = Duration::from_secs(10);
 /// Bytes in the file of `https_certificate` or `https_key`. More: refused.
 pub const HTTPS_PEM_BYTES: u64 = 256 * 1024;
 /// Headers of one request. More: 431.
 pub const HTTP_HEADERS: usize = 64;
-/// Bytes that hyper buffers per connection; a longer head: 431.
+/// Bytes in the read buffer of a connection. Larger request headers: 431.
 pub const HTTP_BUFFER_BYTES: usize = 64 * 1024;
-/// How long a head may take, from its first byte on; the first head, from the connect on. Longer: 408.
+/// How long request headers may take from their first byte, or from the connect for the first request. Longer: 408.
 pub const HTTP_HEAD: Duration = Duration::from_secs(65);
-/// How long a connection may idle between requests. Longer: closed. Ours: clients that keep one
-/// connection for their calls, as pymesos does, may have nothing to say for long.
+/// How long a connection may be idle between requests. Longer: closed. Ours: clients such as pymesos keep one
+/// connection for their calls, and may leave it idle for a long time.
 pub const HTTP_IDLE: Duration = Duration::from_secs(60 * 60);
-/// How long a body may take. Longer: 408.
+/// How long a request body may take to arrive. Longer: 408.
 pub const HTTP_BODY: Duration = Duration::from_secs(20);
 /// Bytes in a request's body. More: 413. Ours: an accept of 10 000 small tasks fits.
 pub const HTTP_BODY_BYTES: usize = 16 * 1024 * 1024;
-/// Bytes in a body up to which it needs no room: it is bounded by its connection.
+/// Bytes in a small body, which does not count toward [`HTTP_BODIES_BYTES`]. The connection limit bounds their total.
 pub const HTTP_SMALL_BODY_BYTES: usize = 64 * 1024;
-/// Bytes in all larger bodies that are being read or answered. More: 503. Ours.
+/// Bytes in all larger bodies that are being read or processed. More: 503. Ours.
 pub const HTTP_BODIES_BYTES: usize = 256 * 1024 * 1024;
 /// JSON values in a body, or in one app or pod of a bulk request. More: 413.
 pub const JSON_VALUES: usize = 100_000;
@@ -52,12 +52,12 @@ pub const HTTP_PROCESSING_BYTES: usize = 1024 * 1024;
 pub const HTTP_PROCESSING_WAIT: Duration = Duration::from_secs(20);
 /// Bytes of an error message that quotes the body; the rest is cut off.
 pub const ERROR_BYTES: usize = 4 * 1024;
-/// How long a request may wait for its answer. Longer: 503.
+/// How long a request may wait for its response. Longer: 503.
 pub const HTTP_REQUEST: Duration = Duration::from_secs(30);
-/// Pieces that wait for the client of one stream. Full: its notices wait.
+/// Chunks queued for the client of one stream. Full: further messages wait.
 pub const HTTP_STREAM_PIECES: usize = 16;
 
-/// How long a client or an agent may read nothing of much that waits for it, before it is cut off.
+/// How long a client or an agent with a large backlog may read nothing. Longer: it is disconnected.
 pub const UNREAD: Duration = Duration::from_secs(20);
 
 /// How long an outgoing request may take to resolve a name, connect and complete the TLS handshake. The addresses of

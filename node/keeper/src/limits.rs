@@ -1,40 +1,41 @@
-//! The bounds of the keeper, and the times it waits.
+//! The keeper's limits and timeouts.
 
 use std::time::Duration;
 
-/// Tasks that one keeper knows, ended ones that are not forgotten included; a spawn beyond it is
-/// refused. Ours.
+/// Tasks that one keeper tracks, including ended ones that the agent has not released. More: the spawn is refused.
+/// Ours.
 pub const TASKS: usize = 32_768;
-/// Bytes of one frame on the socket, its length apart; a longer one ends the connection. Ours.
+/// Bytes in one frame on the socket, without its length prefix. More: the connection is closed. Ours.
 pub const FRAME_BYTES: usize = 16 * 1024 * 1024;
-/// Bytes of one spawn's strings; more is refused. Linux itself allows about 2 MB.
+/// Bytes in all strings of one spawn request. More: refused. Linux itself allows about 2 MB.
 pub const SPEC_BYTES: usize = 4 * 1024 * 1024;
-/// Clients at one time; another one is turned away. Ours.
+/// Concurrent clients. More: refused. Ours.
 pub const CLIENTS: usize = 8;
-/// Bytes that wait for a slow client; beyond it the client is dropped and must list again. Ours.
+/// Bytes queued for a slow client. More: it is disconnected and must list the tasks again. Ours.
 pub const CLIENT_BACKLOG_BYTES: usize = 2 * FRAME_BYTES;
-/// The journal is written anew when it is longer than this and mostly about what is forgotten. Ours.
+/// The journal is compacted when it exceeds this size and most of its records are obsolete. Ours.
 pub const JOURNAL_BYTES: u64 = 1024 * 1024;
-/// Between TERM and KILL for all tasks when the keeper is told to end by a signal. Ours.
+/// The time between SIGTERM and SIGKILL for all tasks when a signal stops the keeper. Ours.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
-/// The same when its lifeline was cut, or its folder was removed. Ours.
+/// The time between SIGTERM and SIGKILL when the keeper's lifeline closes or its directory is removed. Ours.
 pub const ORPHANED_GRACE: Duration = Duration::from_secs(1);
-/// A keeper without a client looks this often whether its folder is still there. Ours: with the grace it
-/// is shorter than the time after which an agent in an empty folder takes the place of the old one.
+/// How often a keeper without a client checks that its directory exists. Ours: even with the grace period, the tasks
+/// stop before an agent with an empty directory can replace the old agent.
 pub const HOME_LOOK: Duration = Duration::from_secs(1);
-/// After KILL to everything, the keeper waits this long for the last process. Ours.
+/// How long the keeper waits for the last process after it has sent SIGKILL to all. Ours.
 pub const SHUTDOWN_LAST: Duration = Duration::from_secs(5);
 /// How often a terminating task is checked for remaining processes once its first process has exited. Ours: only their
 /// parents are notified of their exit.
 pub const TERMINATION_POLL: Duration = Duration::from_millis(20);
-/// How long a program may take to say that it can go on as the keeper, which stands still for that. Ours.
+/// How long a new binary may take to confirm that it can take over from the running keeper. The keeper is blocked
+/// meanwhile. Ours.
 pub const TRIAL: Duration = Duration::from_secs(10);
-/// The pause before each look whether it has. Ours.
+/// The pause between checks for that confirmation. Ours.
 pub const TRIAL_PAUSE: Duration = Duration::from_millis(2);
-/// A keeper without a task that runs and without a client ends after this long: its journal keeps what
-/// an agent has yet to hear, and the next agent starts another keeper. Ours.
+/// How long a keeper stays without running tasks or clients. Longer: it exits. Its journal keeps unreported results,
+/// and the next agent starts a new keeper. Ours.
 pub const IDLE: Duration = Duration::from_secs(5);
-/// Users, and groups, of one user namespace. Ours: `nobody` is among them.
+/// User ids, and group ids, in one user namespace. Ours: the range includes `nobody`.
 pub const USERS: u32 = 1 << 16;
 /// Bytes of the stack on which a child runs until it executes its program. Ours.
 pub const CHILD_STACK_BYTES: usize = 96 * 1024;
@@ -55,32 +56,31 @@ pub const RELAYS_AT_ONCE: usize = 16;
 /// bound for a process that has escaped and keeps writing.
 pub const RELAY_LAST_BATCHES: usize = 256;
 
-/// Files of its control groups that are read at the end of a task; a request for more is refused. Ours.
+/// Cgroup files that are read when a task ends. More: the request is refused. Ours.
 pub const ACCOUNT_FILES: usize = 32;
-/// Processes of one control group that get a signal at one time: each costs a descriptor. Ours.
+/// Processes of one cgroup that are signalled in one batch. Ours: each costs a descriptor.
 pub const SIGNALLED_AT_ONCE: usize = 256;
-/// How often a control group is tried to be made while others remove the folder around it. Ours.
+/// Attempts to create a cgroup while its parent is being removed concurrently. Ours.
 pub const GROUP_TRIES: u32 = 16;
-/// How soon a control group is looked at again that could not be removed. Ours: its last process is about
-/// to be gone.
+/// The first pause before the removal of a cgroup is retried. It doubles. Ours: its last process is about to exit.
 pub const GROUP_LOOK_MIN: Duration = Duration::from_millis(1);
-/// The pause doubles up to this. Ours.
+/// The longest pause before the removal of a cgroup is retried. Ours.
 pub const GROUP_LOOK_MAX: Duration = Duration::from_secs(1);
-/// Ended tasks whose control groups are kept for others; those of more go. Ours.
+/// Ended tasks whose cgroups are kept for reuse. More: their cgroups are removed. Ours.
 pub const SPARE_GROUPS: usize = 64;
-/// How long they are kept after the last one was added, and how long a network or a stack of layers is that no process
-/// takes. Ours.
+/// How long spare cgroups are kept after the last one was added, and how long an unused prepared network namespace or
+/// layer mount is kept. Ours.
 pub const SPARE_FOR: Duration = Duration::from_secs(1);
-/// Bytes of memory that a task had at most whose control groups another one may have: what is left of its files
-/// counts for that one. Ours: far below the least limit of a task.
+/// Bytes of peak memory up to which a task's cgroups are reused. Its remaining page cache is charged to the next task.
+/// Ours: far below the lowest memory limit of a task.
 pub const SPARE_MEMORY_BYTES: u64 = 4 * 1024 * 1024;
-/// How long after the start of a process without a network one is made for the next; and layers are stacked, after the
-/// request. Ours: those that start together do not wait for that, nor is the end of a short one told later.
+/// The delay before the keeper prepares a network namespace or a layer mount for the next task. Ours: the work then
+/// delays neither a burst of starts nor the exit report of a short task.
 pub const SPARE_AFTER: Duration = Duration::from_millis(20);
 
 const _: () = assert!(SPEC_BYTES < FRAME_BYTES);
 const _: () = assert!(FRAME_BYTES <= CLIENT_BACKLOG_BYTES);
-/// How often a process is looked at again whose program the kernel is still loading. Ours.
+/// Attempts to identify a process whose program the kernel is still loading. Ours.
 pub const BECOMING_TRIES: u32 = 50;
-/// The pause before each look. Ours.
+/// The pause between those attempts. Ours.
 pub const BECOMING_PAUSE: Duration = Duration::from_millis(2);

@@ -6,79 +6,81 @@ pub(crate) use shoal_host::limits::NODE_END;
 pub(crate) use shoal_http::limits::{HTTP_REQUEST, UNREAD};
 pub(crate) use shoal_peer::limits::{PEER_BATCH, PEER_HANDSHAKE, PEER_QUEUE};
 
-/// Requests that wait for an agent to open a connection. More: refused. Ours.
+/// Requests that wait for an agent to open a tunnel. More: refused. Ours.
 pub const TUNNELS: usize = 1024;
-/// How long they wait. Ours: an agent may be on its way to another master.
+/// How long a request waits for its tunnel. Ours: the agent may be reconnecting to another master.
 pub const TUNNEL_WAIT: Duration = Duration::from_secs(6);
-/// How soon the agent is told again.
+/// How often the request for a tunnel is resent to the agent.
 pub const TUNNEL_AGAIN: Duration = Duration::from_secs(1);
 
-/// Channels by which a master tells of jobs. More: refused. Ours.
+/// Channels for job notifications on one master. More: refused. Ours.
 pub const NOTIFY_CHANNELS: usize = 32;
-/// How often a leader looks whether there is something to tell. Ours.
+/// How often the leader checks for pending notifications. Ours.
 pub const NOTIFY_LOOK: Duration = Duration::from_secs(1);
-/// What is told in one round. More: it waits in the ledger. Ours.
+/// Notifications sent in one round. More: they wait in the ledger. Ours.
 pub const NOTIFY_AT_ONCE: usize = 100;
-/// How long one message may take. Longer: it is tried again. Ours.
+/// How long the delivery of one notification may take. Longer: it is retried. Ours.
 pub const NOTIFY_TRY: Duration = Duration::from_secs(10);
-/// How long mails to several owners may take together. Ours: they end before [`NOTIFY_TRY`] does, so that whoever
-/// has one gets no second one because of others.
+/// How long the emails to all owners of a job may take together. Ours: shorter than [`NOTIFY_TRY`], so that a slow
+/// recipient causes no duplicates for the others.
 pub const NOTIFY_MAILS: Duration = Duration::from_secs(8);
 const _: () = assert!(NOTIFY_MAILS.as_secs() < NOTIFY_TRY.as_secs());
-/// How long news of a run wait for the end of what it wrote. Ours.
+/// How long a notification waits for the end of the run's output. Longer: it is sent without it. Ours.
 pub const NOTIFY_OUTPUT: Duration = Duration::from_secs(10);
-/// How often a leader looks whether runs are over whose output is not known. Ours.
+/// How often the leader checks for ended runs whose output it has not fetched. Ours.
 pub const OUTPUT_LOOK: Duration = Duration::from_secs(1);
-/// Runs whose output is fetched in one round. More: they wait in the ledger. Ours: what all of them wrote fits in an
+/// Runs whose output is fetched in one round. More: they wait in the ledger. Ours: their combined output fits in one
 /// entry.
 pub const OUTPUTS_AT_ONCE: usize = 256;
-/// How long an agent may take to answer. Longer: it is asked again. Ours: a master gives up a little earlier.
+/// How long an agent may take to return a run's output. Longer: the request is retried. Ours: a master times out
+/// slightly earlier.
 pub const OUTPUT_TRY: Duration = Duration::from_secs(6);
-/// How long it is tried to fetch what a run wrote. Longer: it is only to be had of its agent. Ours.
+/// How long the leader tries to fetch a run's output. Longer: the output is available only from its agent. Ours.
 pub const OUTPUT_KEEP: Duration = Duration::from_secs(60);
-/// How long a channel that fails is let be at most. Ours.
+/// The longest backoff for a failing notification channel. Ours.
 pub const NOTIFY_WAIT_MOST: Duration = Duration::from_secs(60);
-/// How long something is tried to be told. Longer: it is given up, and the log says so. Ours.
+/// How long a notification is retried. Longer: it is dropped and the failure is logged. Ours.
 pub const NOTIFY_KEEP: Duration = Duration::from_secs(24 * 3600);
 
-/// Events of the ledger that a master keeps for its readers. The oldest make room. Ours.
+/// Ledger events that a master keeps for subscribers. More: the oldest are dropped. Ours.
 pub const EVENTS_KEPT: usize = 65_536;
-/// About how many bytes they may take. The oldest make room. Ours.
+/// Approximate size of the kept ledger events. More: the oldest are dropped. Ours.
 pub const EVENTS_KEPT_BYTES: usize = 16 * 1024 * 1024;
 
-/// Messages that wait for one agent. More wait only while it reads, as when it comes back and is told all that
-/// it should run; beyond the most its session is closed.
+/// Messages queued for one agent. The queue may exceed `patient` only while the agent keeps reading, such as after a
+/// reconnect. More than `most`: its session is closed.
 pub const AGENT_MESSAGES: Bound = Bound {
     patient: 8 * 1024,
     most: 262_144,
 };
-/// Room in which a message to an agent is encoded at first. Ours: a launch without much in it fits.
+/// The initial size of the buffer that encodes a message to an agent. Ours: a small launch fits.
 pub const PEER_MESSAGE_BYTES: usize = 256;
 
-/// Things that wait for the master's machine. Full: whoever brings more waits.
+/// Inputs queued for the master's state machine. Full: senders wait.
 pub const MACHINE_QUEUE: usize = 16 * 1024;
-/// Things that the machine takes at once, besides the replies of the disk.
+/// Inputs that the state machine processes in one batch, not counting disk replies.
 pub const MACHINE_BATCH: usize = 2048;
-/// Bytes of an entry that takes longer to apply than it takes to tell the other masters of its commit. Ours: about
-/// sixteen accepts.
+/// Bytes in an entry from which its commit is sent to the other masters before it is applied. Ours: about sixteen
+/// accepts, which take longer to apply than the commit takes to send.
 pub const LONG_ENTRY_BYTES: usize = 4 * 1024;
-/// Agents that a master has something for at one time, from which on it lets letters gather. Ours.
+/// Agents with pending messages at which a master starts to batch its messages to agents. Ours.
 pub const MANY_AGENTS: usize = 16;
-/// For how long after it wrote to so many. Ours: a few entries of a master that is busy.
+/// How long a master batches messages after it has written to [`MANY_AGENTS`] agents. Ours: a few entries of a busy
+/// master.
 pub const LETTERS_PAUSE: Duration = Duration::from_millis(20);
-/// Letters that gather; more go at once. Ours.
+/// Messages to agents in one batch. Full: the batch is sent immediately. Ours.
 pub const LETTERS_WAITING: usize = 1_024;
-/// How long the machine sleeps at most.
+/// The longest time that the state machine sleeps.
 pub const MACHINE_SLEEP: Duration = Duration::from_secs(1);
-/// Orders that wait for the disk. Full: the machine waits.
+/// Requests queued for the disk. Full: the state machine waits.
 pub const DISK_ORDERS: usize = 256;
-/// Those that forward commands without being masters. More: not answered.
+/// Peers that forward commands without being masters. More: they get no replies.
 pub const GUESTS: usize = 16;
 
-/// Broken links that wait to be told. Full: not told, the silence is noticed.
+/// Queued reports of broken connections between masters. Full: dropped, and a timeout detects the failure.
 pub const PEER_EVENTS: usize = 64;
 
-/// Words of founders that wait. Full: whoever brings more waits.
+/// Queued messages of masters that are bootstrapping a cluster. Full: senders wait.
 pub const BOOTSTRAP_MESSAGES: usize = 64;
 
 /// Voters that `auto_promote` creates. Further masters stay spares. Ours: five survive two failures.
@@ -90,15 +92,15 @@ pub const PROMOTE_CHECKS: u32 = 4;
 /// Entries by which a master may lag and still pass a check. Ours.
 pub const PROMOTE_LAG: u64 = 1_000;
 
-/// How often the machine's counters are exported.
+/// How often the state machine's counters are exported.
 pub const EXPORT: Duration = Duration::from_millis(500);
 
-/// How much may wait for the other side of a connection.
+/// The limits of a connection's outgoing queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Bound {
-    /// More than this only while the other side goes on taking: a burst is no fault of who reads.
+    /// The soft limit. The queue may exceed it while the peer keeps reading, because a burst is not the reader's fault.
     pub patient: usize,
-    /// More than this never.
+    /// The hard limit.
     pub most: usize,
 }
 /// The free space that a scheduled backup leaves on its disk, besides twice the size of the previous backup.

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-/// How long a program may take that makes a network. Ours: plugins may ask others for an address.
+/// How long a CNI plugin or another network tool may run. Ours: a plugin may request an address from a remote service.
 pub const TOOL_TIME: Duration = Duration::from_secs(60);
-/// How soon it is looked at whether anybody wants that still. Ours.
+/// How often the agent checks for cancellation while a network tool runs. Ours.
 pub const TOOL_LOOK: Duration = Duration::from_millis(500);
-/// Bytes of what it writes; the rest is nobody's. Ours.
+/// Bytes of a network tool's output that are read. The rest is ignored. Ours.
 pub const TOOL_BYTES: u64 = 1024 * 1024;
-/// How long the common part of addresses is at least that an agent takes for its bridge. Ours: 2045 tasks.
+/// The prefix length of the subnet that an agent takes from the address pool for its bridge. Ours: enough for 2045
+/// tasks.
 pub const BRIDGE_PREFIX: u8 = 21;
-/// Bridges of agents on one machine. Ours.
+/// Agent bridges on one machine. Ours.
 pub const BRIDGES: u32 = 256;
 /// How often the agent checks the firewall rules of its bridge, and restores missing ones. Ours.
 pub const FIREWALL_CHECK: Duration = Duration::from_secs(2);

@@ -17,8 +17,8 @@ pub const PEER_EVICTION_NOTICE: Duration = Duration::from_secs(2);
 pub const PEER_UNVERIFIED_FRAME_BYTES: usize = 32 * 1024;
 /// Bytes that a TLS connection between masters reads from the kernel at once.
 pub const PEER_TLS_READ_BYTES: usize = 64 * 1024;
-/// Connections that others may have open. More: refused and counted. Ours: every agent of a large
-/// cluster on one master, once the others are gone, with its session, its trust connection and its routes.
+/// Open incoming connections. More: refused and counted. Ours: the last surviving master of a large cluster can hold
+/// the session, trust and routes connections of every agent.
 pub const PEER_CONNECTIONS: usize = 32_000;
 /// How long a handshake may take. Longer: closed and counted.
 pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
@@ -26,21 +26,21 @@ pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
 pub const PEER_HANDSHAKE_BYTES: usize = 4 * 1024;
 /// Bytes in one frame. More: the connection is closed. Ours: a session's largest message fits.
 pub const PEER_FRAME_BYTES: usize = 17 * 1024 * 1024;
-/// Bytes read at once at most.
+/// Bytes in one read from a connection.
 pub const PEER_READ_BYTES: usize = 256 * 1024;
-/// Bytes that an idle connection keeps for writing.
+/// Bytes of write buffer that an idle connection keeps. More: the buffer is freed.
 pub const PEER_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Payloads that wait for one connection to another master. Full: dropped and counted.
+/// Payloads queued for one connection to another master. Full: dropped and counted.
 pub const PEER_QUEUE: usize = 8 * 1024;
 
-/// Payloads written at once.
+/// Payloads in one write.
 pub const PEER_BATCH: usize = 256;
-/// How soon a broken connection to a master is dialled again.
+/// The first pause before reconnecting to a master.
 pub const PEER_RETRY_MIN: Duration = Duration::from_millis(20);
-/// How late at most.
+/// The longest pause before reconnecting to a master.
 pub const PEER_RETRY_MAX: Duration = Duration::from_millis(500);
-/// How long what was sent to a peer may stay unread before the kernel closes the connection.
+/// How long data sent to a peer may stay unread. Longer: the kernel closes the connection.
 pub const PEER_UNREAD: Duration = Duration::from_secs(15);
 
 const _: () = assert!(PEER_FRAME_BYTES > shoal_api::limits::SESSION_MESSAGE_BYTES);

@@ -16,13 +16,13 @@ pub const JOIN_TOKENS: usize = 1_000;
 pub const JOIN_TOKEN_MASTERS: usize = 7;
 /// Bytes of a join token.
 pub const JOIN_TOKEN_BYTES: usize = 4 * 1024;
-/// Bytes of a node's application to join.
+/// Bytes in a node's join request.
 pub const APPLICATION_BYTES: usize = 16 * 1024;
 /// Nodes that have joined, including evicted ones. More: refused.
 pub const ENROLLED_NODES: usize = 100_000;
-/// How long a master waits for the request of a joining node, and for the node to take the answer.
+/// How long a master waits for the request of a joining node, and for the node to read the response.
 pub const ENROLL_MESSAGE: Duration = Duration::from_secs(10);
-/// Failing joins that a master examines in a burst. More: told to retry. A valid token is never throttled.
+/// Failing joins that a master examines in a burst. More: the node must retry. A valid token is never throttled.
 pub const ENROLL_FAILURE_BURST: u32 = 20;
 /// After that burst, the interval at which it examines one more.
 pub const ENROLL_FAILURE_INTERVAL: Duration = Duration::from_millis(500);

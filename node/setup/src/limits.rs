@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Bytes of a file that holds a join token.
 pub const TOKEN_FILE_BYTES: u64 = 16 * 1024;
-/// How long `join` waits for the answer of one master.
+/// How long `join` waits for the response of one master.
 pub const ENROLL_ATTEMPT: Duration = Duration::from_secs(20);
 /// How long a second `join` waits for a master to say whether the node was evicted. Longer: it assumes not.
 pub const EVICTION_CHECK: Duration = Duration::from_secs(2);

@@ -2,6 +2,6 @@
 
 pub(crate) use shoal_serve_core::limits::EVENTS_AT_ONCE;
 
-/// Bytes of all definitions of services that are changed at once. Ours: an entry of the quorum, in which each stands
-/// about twice, has 16 MiB at most.
+/// Bytes of all service definitions in one change. More: refused. Ours: a ledger entry holds 16 MiB and contains each
+/// definition about twice.
 pub const DEFINITIONS_BYTES: usize = 6 * 1024 * 1024;

@@ -8,24 +8,23 @@ pub(crate) use shoal_agent_shell::limits::{EXEC_COMMANDS, FORWARDED_CONNECTIONS}
 pub(crate) use shoal_http::limits::{HTTP_BODY, HTTP_STREAM_PIECES, UNREAD};
 pub(crate) use shoal_serve_core::limits::EVENTS_PIECES;
 
-/// Between the two looks by which the use of processors is measured. Ours: the kernel counts hundredths of a
-/// second.
+/// The time between the two samples that measure CPU usage. Ours: the kernel counts hundredths of a second.
 pub const USAGE_SPAN: Duration = Duration::from_millis(500);
 
-/// Bytes in one record of what a caller says to a container. More: refused. Ours: clients send a few thousand.
+/// Bytes in one record of a container's input stream. More: refused. Ours: clients send a few thousand.
 pub const CONTAINER_RECORD_BYTES: usize = 256 * 1024;
 
-/// Notices that wait for one framework. More wait only while it reads, as after a reconciliation of many
-/// tasks; beyond the most its stream is closed.
+/// Events queued for one framework. The queue may exceed `patient` only while the framework keeps reading, such as
+/// after a large reconciliation. More than `most`: its stream is closed.
 pub const STREAM_NOTICES: Bound = Bound {
     patient: 4096,
     most: 262_144,
 };
 
-/// The same of an operator's stream, whose records are longer and are one piece.
+/// Ledger entries whose events are sent as one chunk of an operator API stream. Ours: its records are long.
 pub const OPERATOR_ENTRIES_AT_ONCE: usize = 8;
 
-/// Bytes in one piece of the archive of a trash entry.
+/// Bytes in one chunk of the archive of a trash entry.
 pub const TRASH_PIECE_BYTES: usize = 64 * 1024;
 /// How long the transfer of a trash entry may make no progress. Longer: it fails, and the entry stays.
 pub const TRASH_STALL: Duration = Duration::from_secs(120);

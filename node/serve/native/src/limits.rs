@@ -14,53 +14,53 @@ pub const DRAIN_MARGIN: Duration = Duration::from_secs(3);
 /// Instances that the refusal of a safe drain names; the others are counted. Ours.
 pub const NAMED_BLOCKERS: usize = 20;
 
-/// How often a leader looks at services that scale themselves, at most. Ours.
+/// The shortest interval between two evaluations of an autoscaled service. Ours.
 pub const SCALE_LOOK: Duration = Duration::from_secs(1);
-/// How often at least: each look is an entry of the ledger. Ours.
+/// The longest interval between two evaluations of an autoscaled service. Ours: each evaluation is a ledger entry.
 pub const SCALE_LOOK_MOST: Duration = Duration::from_secs(15);
-/// How long Prometheus may take to answer what is asked of it at one time. Longer: it is not known. Ours.
+/// How long Prometheus may take for one round of queries. Longer: the values are unknown. Ours.
 pub const SCALE_ANSWER: Duration = Duration::from_secs(10);
-/// Expressions that are asked for at one time. More: they wait. Ours.
+/// Concurrent Prometheus queries. More: they wait. Ours.
 pub const SCALE_QUERIES: usize = 16;
-/// Services in one entry about what was measured. More: they make further entries. Ours.
+/// Services in one ledger entry of autoscaling measurements. More: they go into further entries. Ours.
 pub const SCALE_MEASURED_AT_ONCE: usize = 1_000;
-/// Bytes in an answer of Prometheus. More: it is not known. Ours: one number is needed.
+/// Bytes in a Prometheus response. More: the value is unknown. Ours: only one number is needed.
 pub const PROMETHEUS_BYTES: usize = 1024 * 1024;
 
-/// How long answers of those to join through are waited for. Ours: they are asked four times meanwhile.
+/// How long a join request waits for its seeds to respond. Ours: they are contacted four times in this time.
 pub const JOIN_ANSWERS: Duration = Duration::from_secs(5);
-/// How long answers to a query of the API count at most. More: refused. Ours: below
-/// `HTTP_REQUEST` and `CLIENT_READ`.
+/// The longest timeout of a gossip query through the API. Longer: refused. Ours: below `HTTP_REQUEST` and
+/// `CLIENT_READ`.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How often, and how many times, a transfer of leadership is looked for after it is done.
+/// The pause between checks for the new leader after a leadership transfer.
 pub const TRANSFER_LOOK: Duration = Duration::from_millis(20);
-/// See [`TRANSFER_LOOK`].
+/// Checks for the new leader after a leadership transfer.
 pub const TRANSFER_LOOKS: u32 = 100;
 
-/// Backups that may be taken of one master at a time; more are refused. Each holds an image of the ledger
-/// as long as its client reads.
+/// Concurrent backups of one master. More: refused. Each holds a snapshot view of the ledger until its client has read
+/// it.
 pub const BACKUPS: usize = 2;
 
-/// How long what DNS says may be kept, in seconds. Ours: instances move.
+/// The TTL of DNS records. Ours: instances move.
 pub const DNS_SECONDS: u32 = 5;
-/// How old what DNS says may be. Ours: a flood of questions asks the master so often.
+/// How long the DNS server caches the cluster's state. Ours: a flood of queries reads the master only this often.
 pub const DNS_AGE: Duration = Duration::from_secs(2);
-/// The longest answer by UDP to who says nothing of longer ones. Source: RFC 1035.
+/// Bytes in a UDP response to a client without EDNS. Source: RFC 1035.
 pub const DNS_PLAIN_BYTES: u16 = 512;
-/// The longest at all, and the longest question. Source: DNS Flag Day 2020: what no path splits.
+/// Bytes in a UDP response with EDNS, and in a query. Source: DNS Flag Day 2020, to avoid fragmentation.
 pub const DNS_DATAGRAM_BYTES: u16 = 1232;
 /// Records in a DNS query besides its question. More: FORMERR.
 pub const DNS_RECORDS: usize = 8;
-/// How long a master may take to say what it has. Longer: who asks is told that it cannot be known now. Ours.
+/// How long the DNS server waits for the master's state. Longer: SERVFAIL. Ours.
 pub const DNS_WAIT: Duration = Duration::from_secs(1);
-/// Questions by datagrams that are answered at once. More: dropped, as whoever asked asks again. Ours.
+/// Concurrent DNS queries over UDP. More: dropped, and the client retries. Ours.
 pub const DNS_QUESTIONS: usize = 256;
-/// Connections by which DNS is asked at once; others wait.
+/// Concurrent TCP connections to the DNS server. More: they wait.
 pub const DNS_STREAMS: usize = 64;
-/// How long one may last.
+/// How long a TCP connection to the DNS server may stay open.
 pub const DNS_STREAM: Duration = Duration::from_secs(10);
-/// After a connection that could not be taken.
+/// The pause after the DNS server fails to accept a connection.
 pub const DNS_REST: Duration = Duration::from_millis(100);
 
 /// How long an agent may take to list its trash. Longer: it is reported as unreachable.
