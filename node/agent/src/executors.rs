@@ -187,7 +187,7 @@ impl Agent {
         self.joins_broken(&host, group).then(|| {
             Minted::of(TaskState::Killed, Source::Agent, self.timestamp())
                 .because(Reason::TaskKilledDuringLaunch)
-                .saying("another task of its group ended before this one began")
+                .saying("another task of its group ended before this one started")
         })
     }
 

@@ -84,14 +84,14 @@ fn waits(job: &JobSpec, at: Option<Timestamp>, now: Timestamp) -> bool {
 }
 
 /// Why there is no run for a time that came during another one.
-const HELD: &str = "the run before it had not ended";
+const HELD: &str = "the previous run had not ended";
 
 /// Why there is none for one that came while nothing ran.
 fn why(result: LocalResult) -> &'static str {
     match result {
-        LocalResult::Missed => "the agent could not begin it in time",
+        LocalResult::Missed => "the agent could not start it in time",
         LocalResult::Skipped => {
-            "it was over when the agent could begin it, and the job does not make up for it"
+            "its time passed before the agent could start it, and the job does not catch up"
         }
         LocalResult::Succeeded | LocalResult::Failed | LocalResult::Killed => "",
     }
@@ -304,7 +304,7 @@ impl Agent {
             let (result, why) = match job.spec.catch_up {
                 _ if was_held => (result, "the agent did not trust its clock"),
                 _ if !runs => (result, why(result)),
-                CatchUp::All => (result, "the run before it took too long"),
+                CatchUp::All => (result, "the previous run took too long"),
                 CatchUp::None | CatchUp::Last => (LocalResult::Skipped, HELD),
             };
             self.leave_out(pin, job, times, result, why, progress);

@@ -442,7 +442,7 @@ impl Agent {
             self.dial_soon();
             return;
         }
-        let why = format!("it has {total}, and its tasks hold {held}");
+        let why = format!("it has {total}, but its tasks use {held}");
         let refusal = SessionRefusal::ResourcesShrunk(Arc::from(why));
         self.output(Output::Fatal(refusal));
     }

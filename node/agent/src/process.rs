@@ -236,7 +236,7 @@ impl Agent {
             return minted(
                 TaskState::Dropped,
                 Reason::ResourcesUnknown,
-                &format!("the agent holds {} tasks, no more fit", limits::TASKS),
+                &format!("the agent has reached its limit of {} tasks", limits::TASKS),
             );
         }
         let mut sum = self.allocated.clone();
@@ -248,10 +248,7 @@ impl Agent {
             return minted(
                 TaskState::Dropped,
                 Reason::ResourcesUnknown,
-                &format!(
-                    "the agent does not have {} beside what its tasks hold",
-                    spec.resources
-                ),
+                &format!("the agent does not have {} free", spec.resources),
             );
         }
         None
@@ -654,7 +651,7 @@ impl Agent {
             _ if self.book.tasks[task].preempted => {
                 let minted = Minted::of(TaskState::Gone, Source::Agent, at)
                     .because(Reason::ContainerPreempted)
-                    .saying("the agent needs the revocable resources that the task held");
+                    .saying("the agent reclaimed the task's revocable resources");
                 match end {
                     End::Exit(exit) | End::OutOfProcesses { exit, .. } => minted.exiting(*exit),
                     End::OutOfMemory { .. } | End::Unknown => minted,

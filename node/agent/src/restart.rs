@@ -99,7 +99,7 @@ impl Agent {
         self.timers.stop(&Timer::Kill(task.clone()));
         self.cancel_pre_stop(task);
         self.end_watch(task);
-        let message = format!("its process has ended: {}", end.message());
+        let message = format!("the task's process ended: {}", end.message());
         let told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());
         self.mint(task, told.saying(&message));
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
@@ -189,7 +189,7 @@ impl Agent {
             check: check.map(|check| check.probe.nothing()),
         });
         let minted = Minted::of(TaskState::Running, source, since);
-        let message = "its agent has started it again, as no master was reached";
+        let message = "the agent restarted the task because no master was reachable";
         self.mint(task, minted.saying(message));
     }
 }

@@ -76,7 +76,7 @@ impl Agent {
             && self.session.holder.as_ref().is_some_and(is_gone)
         {
             self.output(Output::Close { connection });
-            self.session_lost("the other members take the master for failed");
+            self.session_lost("other members report the master as failed");
             return;
         }
         self.dial_soon();
@@ -153,7 +153,7 @@ impl Agent {
         }
         if let Some(old) = self.session.open {
             self.output(Output::Close { connection: old });
-            self.session_closed("the agent moves to another master");
+            self.session_closed("the agent is switching to another master");
         }
         let (tasks, reported) = self.report();
         let reported_dead = self.reports_dead_tasks(&tasks);
@@ -301,7 +301,7 @@ impl Agent {
     pub(crate) fn master_silent(&mut self) {
         if let Some(connection) = self.session.open() {
             self.output(Output::Close { connection });
-            self.session_lost("the master has been silent for too long");
+            self.session_lost("the master did not respond in time");
         }
     }
 
@@ -317,7 +317,7 @@ impl Agent {
             }
             self.output(Output::Close { connection });
             self.output(Output::Session(SessionChange::Closed {
-                why: Arc::from("the agent stops"),
+                why: Arc::from("the agent is stopping"),
             }));
         }
         if let Some(attempt) = self.session.attempt.take() {

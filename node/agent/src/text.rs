@@ -26,7 +26,7 @@ pub(crate) fn out_of_memory(limit: u64, used: u64) -> String {
 /// The message of a task that failed after it was refused a process.
 pub(crate) fn out_of_processes(limit: u64, exit: Exit) -> String {
     let ended = describe(exit);
-    format!("{ended}, after it was refused a process or thread: it may have {limit}")
+    format!("{ended}, after reaching its limit of {limit} processes and threads")
 }
 
 /// Bytes in the unit of the resource `mem`.

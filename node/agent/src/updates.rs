@@ -325,8 +325,10 @@ impl Agent {
     pub(crate) fn no_room(&self) -> Option<Minted> {
         let why = match self.room {
             Room::Free => return None,
-            Room::Full => "the agent's disk is full: it starts no task until there is room",
-            Room::ReadOnly => "the agent may not write to its disk: it starts no task until it may",
+            Room::Full => "the agent's disk is full: it starts no tasks until space is freed",
+            Room::ReadOnly => {
+                "the agent's disk is not writable: it starts no tasks until that is fixed"
+            }
         };
         let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
             .because(Reason::ContainerLaunchFailed)

@@ -19,10 +19,10 @@ impl Accountant {
     pub fn new(files: Vec<String>) -> Result<Accountant, String> {
         if files.len() > limits::ACCOUNT_FILES {
             let most = limits::ACCOUNT_FILES;
-            return Err(format!("an account has at most {most} files"));
+            return Err(format!("task accounting reads at most {most} files"));
         }
         match files.iter().any(|file| file.contains('/')) {
-            true => Err("an account has files of a task's own groups only".to_owned()),
+            true => Err("task accounting reads only files in the task's own cgroups".to_owned()),
             false => Ok(Accountant { files }),
         }
     }

@@ -36,7 +36,9 @@ impl Blocking {
         };
         match client.ask(&Request::Hello { version: VERSION })? {
             Body::Hello { .. } => Ok(client),
-            other => Err(io::Error::other(format!("no hello but {other:?}"))),
+            other => Err(io::Error::other(format!(
+                "expected a hello from the keeper, got {other:?}"
+            ))),
         }
     }
 

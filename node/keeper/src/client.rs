@@ -71,7 +71,7 @@ impl Client {
             }
             Ok(None) => None,
             Err(error) => {
-                complain(format_args!("a client is dropped: {error}"));
+                complain(format_args!("disconnected a client: {error}"));
                 self.broken = true;
                 None
             }
@@ -85,11 +85,11 @@ impl Client {
                 self.out.extend(bytes);
             }
             Ok(_) => {
-                complain("a client is dropped: it does not read what it is told");
+                complain("disconnected a client that is not reading responses");
                 self.broken = true;
             }
             Err(error) => {
-                complain(format_args!("a client is dropped: {error}"));
+                complain(format_args!("disconnected a client: {error}"));
                 self.broken = true;
             }
         }

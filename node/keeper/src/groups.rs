@@ -91,10 +91,7 @@ impl Groups {
         let made = groups.iter().map(|group| {
             let door = are_there.then(|| self.door(group)).flatten();
             self.make_one(group, door).map_err(|(file, error)| {
-                format!(
-                    "the control group {} cannot be had: {error}",
-                    file.display()
-                )
+                format!("cannot set up cgroup {}: {error}", file.display())
             })
         });
         let made = made.collect::<Result<Vec<OwnedFd>, String>>()?;
@@ -359,7 +356,7 @@ fn kind(groups: &[Group]) -> Option<u64> {
 pub(crate) fn settle(groups: &[Group]) -> Result<(), String> {
     for group in groups {
         write_all(Path::new(&group.folder), &group.later).map_err(|(file, error)| {
-            format!("the control group lacks {}: {error}", file.display())
+            format!("cannot set {} in the cgroup: {error}", file.display())
         })?;
     }
     Ok(())
@@ -561,9 +558,9 @@ mod tests {
             later: Vec::new(),
         };
         let why = Groups::default().make("t", &[group("a")]).unwrap_err();
-        assert!(why.contains("/a/pids.max cannot be had"), "{why}");
+        assert!(why.contains("/a/pids.max: "), "{why}");
         let why = Groups::default().make("t", &[group("b/c/d")]).unwrap_err();
-        assert!(why.contains("/b/c cannot be had"), "{why}");
+        assert!(why.contains("/b/c: "), "{why}");
     }
 
     #[test]

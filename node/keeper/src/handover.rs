@@ -112,8 +112,8 @@ impl State {
     }
 
     fn decode(bytes: &[u8]) -> io::Result<State> {
-        let other = || io::Error::other("it is of another version");
-        let damaged = |error| io::Error::other(format!("it is damaged: {error}"));
+        let other = || io::Error::other("the state is from a different version");
+        let damaged = |error| io::Error::other(format!("the state is damaged: {error}"));
         let (relays, body) = match bytes.strip_prefix(MAGIC_RELAYS) {
             Some(rest) => postcard::take_from_bytes(rest).map_err(damaged)?,
             None => (Sources::new(), bytes.strip_prefix(MAGIC).ok_or_else(other)?),
@@ -149,7 +149,7 @@ pub(crate) fn go_on_as(
     table: &Table,
 ) -> io::Result<Infallible> {
     let file = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
-        .map_err(|error| io::Error::other(format!("it cannot be opened: {error}")))?;
+        .map_err(|error| io::Error::other(format!("cannot open the program: {error}")))?;
     // Whatever is at the path later, it is this one.
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
     // A copy is not marked to be closed, and goes with this function. The lock is held by any of them.
@@ -170,7 +170,7 @@ pub(crate) fn go_on_as(
     ask(&program, &number)?;
     if !fcntl_get_seals(&memory)?.contains(SIGN) {
         return Err(io::Error::other(
-            "it cannot go on from the state of this keeper",
+            "the program cannot resume from this keeper's state",
         ));
     }
     let words = env::args_os().map(text).collect::<io::Result<Vec<_>>>()?;
@@ -271,6 +271,6 @@ mod tests {
         let mut other = whole;
         other[MAGIC.len() - 1] += 1;
         let why = State::decode(&other).unwrap_err().to_string();
-        assert!(why.contains("another version"), "{why}");
+        assert!(why.contains("different version"), "{why}");
     }
 }

@@ -76,13 +76,13 @@ pub struct Options {
 #[derive(Debug, Error)]
 pub enum KeeperError {
     /// The folder has a keeper: nothing changed, talk to that one.
-    #[error("a keeper already runs for {0}")]
+    #[error("a keeper is already running for {0}")]
     AlreadyRuns(PathBuf),
     /// The arguments make no sense.
     #[error("the keeper's arguments are not valid: {0}")]
     Usage(String),
     /// Something that the keeper needs failed.
-    #[error("the keeper cannot work, {0} failed: {1}")]
+    #[error("the keeper cannot run: {0} failed: {1}")]
     Environment(&'static str, #[source] io::Error),
 }
 
@@ -98,7 +98,7 @@ impl Options {
             match name.as_str() {
                 "--dir" => dir = arguments.next().map(PathBuf::from),
                 "--lifeline" => lifeline = true,
-                other => return Err(KeeperError::Usage(format!("there is no '{other}'"))),
+                other => return Err(KeeperError::Usage(format!("unknown argument '{other}'"))),
             }
         }
         match dir {
@@ -115,7 +115,7 @@ impl Options {
 /// [`KeeperError`] if it could not start, or lost the ability to wait.
 pub fn run(options: &Options) -> Result<(), KeeperError> {
     let beginning = Beginning::find()
-        .map_err(|error| KeeperError::Environment("reading another program's state", error))?;
+        .map_err(|error| KeeperError::Environment("reading the previous keeper's state", error))?;
     let mut server = match beginning {
         Beginning::New => Server::start(options)?,
         Beginning::Again(state) => Server::resume(options, state)?,

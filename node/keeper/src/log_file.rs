@@ -95,9 +95,7 @@ impl LogFile {
 
 /// Opens a file for a task to append to; it never follows a link that a task may have left.
 pub(crate) fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
-    let failed = |error: rustix::io::Errno| {
-        Failure::Setup(format!("the file {path} cannot be opened: {error}"))
-    };
+    let failed = |error: rustix::io::Errno| Failure::Setup(format!("cannot open {path}: {error}"));
     let flags = OFlags::WRONLY
         | OFlags::APPEND
         | OFlags::CREATE

@@ -608,7 +608,7 @@ pub enum FrameError {
     #[error("a frame of {0} bytes is longer than the {limit} allowed", limit = limits::FRAME_BYTES)]
     TooLong(usize),
     /// Not a message.
-    #[error("a frame cannot be read: {0}")]
+    #[error("cannot decode a frame: {0}")]
     Malformed(postcard::Error),
 }
 

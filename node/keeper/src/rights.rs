@@ -69,21 +69,21 @@ impl Step {
     /// What failed, for people.
     pub fn what(self) -> &'static str {
         match self {
-            Step::Clone => "no process could be made",
-            Step::Group => "its control groups cannot be entered",
-            Step::Mount => "its own file systems cannot be mounted",
-            Step::Fixture => "one of its volumes cannot be mounted",
-            Step::Network => "its own network cannot be had",
-            Step::Output => "the output could not be redirected",
-            Step::Directory => "its folder cannot be entered",
-            Step::Limit => "a limit that it asks for cannot be set",
-            Step::User => "its user cannot be had",
-            Step::Capabilities => "its capabilities cannot be set",
-            Step::Privileges => "its privileges cannot be kept",
-            Step::Places => "it cannot be kept from writing elsewhere",
-            Step::Filter => "its system calls cannot be filtered",
-            Step::Exec => "its program cannot be executed",
-            Step::Root => "the files of its image cannot be put together",
+            Step::Clone => "cannot create the process",
+            Step::Group => "cannot enter the task's cgroups",
+            Step::Mount => "cannot mount the task's private file systems",
+            Step::Fixture => "cannot mount a volume",
+            Step::Network => "cannot set up the task's network namespace",
+            Step::Output => "cannot redirect the task's output",
+            Step::Directory => "cannot enter the working directory",
+            Step::Limit => "cannot set a resource limit",
+            Step::User => "cannot switch to the task's user",
+            Step::Capabilities => "cannot set the task's capabilities",
+            Step::Privileges => "cannot restrict the task's privileges",
+            Step::Places => "cannot restrict the paths that the task may write",
+            Step::Filter => "cannot install the seccomp filter",
+            Step::Exec => "cannot execute the program",
+            Step::Root => "cannot assemble the root file system from the image",
         }
     }
 }
@@ -234,7 +234,7 @@ pub fn give_up(
 ) -> Result<(), (&'static str, io::Error)> {
     if seclusion.users.is_some() != users.is_some() {
         // Its numbers would be somebody else's.
-        let why = "its user is not of the namespace that it enters";
+        let why = "the task's user does not belong to the user namespace";
         return Err((why, io::ErrorKind::NotFound.into()));
     }
     let rights = Rights::new(identity, no_new_privileges, seclusion, users)

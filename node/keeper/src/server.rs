@@ -84,7 +84,8 @@ impl Server {
 
     /// The keeper that this process was as another program. Its clients have to come again.
     pub fn resume(options: &Options, state: State) -> Result<Server, KeeperError> {
-        let failed = |error: io::Error| KeeperError::Environment("taking a keeper over", error);
+        let failed =
+            |error: io::Error| KeeperError::Environment("resuming from the previous keeper", error);
         let inherited = |number: i32| spawn::inherited(number).map_err(failed);
         let home = Home::held(&options.dir, inherited(state.lock)?);
         let signals = settle()?;
@@ -129,7 +130,7 @@ impl Server {
             }
             if ready.lifeline && lifeline_is_cut() {
                 self.lifeline = false;
-                complain("standard input was closed: ending all tasks");
+                complain("standard input was closed: stopping all tasks");
                 self.end(limits::ORPHANED_GRACE);
             }
             for key in ready.adopted {
@@ -160,7 +161,7 @@ impl Server {
             self.table.spare.tidy();
             self.table.ahead.tidy();
             if self.is_abandoned() {
-                complain("the agent's folder is gone or another's: ending all tasks");
+                complain("the agent's directory was removed or replaced: stopping all tasks");
                 self.end(limits::ORPHANED_GRACE);
             }
             if self.has_ended() || self.is_idle_for_long() {
@@ -297,7 +298,7 @@ impl Server {
             };
         }
         if !client.greeted {
-            return Body::Refused("say hello first".into());
+            return Body::Refused("the first request must be a hello".into());
         }
         let (open, plain) = (Seclusion::default(), Runtime::default());
         match request {
@@ -325,7 +326,7 @@ impl Server {
             } => self.spawn(&key, &spec, &confinement, &seclusion, &runtime),
             Request::Signal { key, signal } => match signal_of(signal) {
                 Some(signal) => done(self.table.signal(&key, signal)),
-                None => Body::Refused(format!("there is no signal {signal}")),
+                None => Body::Refused(format!("unknown signal {signal}")),
             },
             Request::Terminate { key, grace_ms } => {
                 done(self.table.terminate(&key, Duration::from_millis(grace_ms)))
@@ -337,7 +338,7 @@ impl Server {
             }
             Request::Forget { key } => match self.table.forget(&key) {
                 true => Body::Done,
-                false => Body::Refused(format!("task {key} runs")),
+                false => Body::Refused(format!("task {key} is still running")),
             },
             Request::Shutdown { grace_ms } => {
                 self.end(Duration::from_millis(grace_ms));
@@ -390,7 +391,7 @@ impl Server {
         }
         let Err(why) = handover::go_on_as(program, &self.home, &self.listener, &self.table);
         complain(format_args!(
-            "the keeper does not go on as {program}: {why}"
+            "cannot upgrade the keeper to {program}: {why}"
         ));
         Body::Refused(why.to_string())
     }
@@ -466,10 +467,9 @@ fn settle() -> Result<OwnedFd, KeeperError> {
     // A session of its own, unless it leads one already: no terminal's signals reach the tasks.
     let _ = rustix::process::setsid();
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid())).map_err(|error| {
-        KeeperError::Environment("becoming the parent of orphans", error.into())
-    })?;
-    spawn::signals().map_err(|error| KeeperError::Environment("taking signals", error))
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))
+        .map_err(|error| KeeperError::Environment("becoming a subreaper", error.into()))?;
+    spawn::signals().map_err(|error| KeeperError::Environment("setting up signal handling", error))
 }
 
 fn done(result: Result<(), NotRunning>) -> Body {

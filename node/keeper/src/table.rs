@@ -293,9 +293,12 @@ impl Table {
             return Ok(task);
         }
         if self.entries.len() >= limits::TASKS {
-            return Err(format!("the keeper knows {} tasks already", limits::TASKS));
+            return Err(format!(
+                "the keeper has reached its limit of {} tasks",
+                limits::TASKS
+            ));
         }
-        let journal = |error: io::Error| format!("the keeper's journal cannot be written: {error}");
+        let journal = |error: io::Error| format!("cannot write the keeper's journal: {error}");
         let intended = Record::Intended { key: key.into() };
         self.journal.append(&intended).map_err(journal)?;
         pass(Point::KeeperIntended);
@@ -334,7 +337,7 @@ impl Table {
         if let Err(error) = self.journal.append(&record) {
             // The intention is written; a later keeper finds the process by its mark.
             complain(format_args!(
-                "the journal lacks the start of task {key}: {error}"
+                "cannot record the start of task {key} in the journal: {error}"
             ));
         }
         pass(Point::KeeperStarted);
@@ -377,7 +380,7 @@ impl Table {
         }
         let users = seclusion.users.map(|first| self.users(first)).transpose();
         let users = users.map_err(|error| {
-            Failure::Setup(format!("its user namespace cannot be had: {error}"))
+            Failure::Setup(format!("cannot create the task's user namespace: {error}"))
         })?;
         let prepared = Prepared::new(key, spec, confinement, seclusion, users)
             .map_err(|_| Failure::Setup("the command or its environment has a NUL byte".into()))?;
@@ -615,7 +618,7 @@ impl Table {
             at,
         }) {
             complain(format_args!(
-                "the journal lacks the end of task {key}: {error}"
+                "cannot record the end of task {key} in the journal: {error}"
             ));
         }
         pass(Point::KeeperEnded);
@@ -646,7 +649,7 @@ impl Table {
         });
         if let Err(error) = shortened {
             complain(format_args!(
-                "the journal lacks that task {key} is forgotten: {error}"
+                "cannot record the removal of task {key} in the journal: {error}"
             ));
         }
         pass(Point::KeeperForgotten);
@@ -764,11 +767,11 @@ fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Failure {
             Failure::Exec(text)
         }
         Step::Directory => Failure::Setup(format!(
-            "the folder {} cannot be entered: {cause}",
+            "cannot enter directory {}: {cause}",
             spec.directory.escape_debug()
         )),
         Step::User => Failure::Setup(format!(
-            "the user could not be changed to {}: {cause}",
+            "cannot switch to user {}: {cause}",
             spec.identity.as_ref().map_or(0, |i| i.uid)
         )),
         Step::Clone

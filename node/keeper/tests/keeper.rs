@@ -511,9 +511,9 @@ fn what_cannot_go_on_as_the_keeper_does_not_become_it() {
     keeper.spawn(&mut client, "t", &shell(&keeper, "read x < gate; exit 3"));
     let descriptors = keeper.descriptors();
     for (program, why) in [
-        ("/no/such/binary", "cannot be opened"),
-        ("/bin/true", "cannot go on"),
-        ("/bin/false", "cannot go on"),
+        ("/no/such/binary", "cannot open"),
+        ("/bin/true", "cannot resume"),
+        ("/bin/false", "cannot resume"),
     ] {
         let said = keeper.upgrade(&mut client, program);
         assert!(

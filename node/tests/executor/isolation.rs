@@ -252,7 +252,9 @@ fn who_fails_for_want_of_processes_is_told_so_and_nobody_else() {
         life.launch(&mut session, &key("t", number), shell(line));
         let last = life.updates(&mut session, 3).remove(2);
         assert_eq!(last.state, TaskState::Failed);
-        let named = last.message.ends_with("a process or thread: it may have 8");
+        let named = last
+            .message
+            .ends_with("its limit of 8 processes and threads");
         assert_eq!(named, is_named, "{last:?}");
     }
 }

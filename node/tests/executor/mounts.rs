@@ -129,23 +129,27 @@ fn what_the_operator_does_not_allow_fails_the_task() {
         (
             1,
             mounted("a", true, host("closed")),
-            "not among the host_paths",
+            "not allowed by this agent's host_paths",
         ),
         (
             2,
             mounted("a", true, host("open/link")),
-            "not among the host_paths",
+            "not allowed by this agent's host_paths",
         ),
-        (3, mounted("a", false, host("read")), "may only read"),
+        (
+            3,
+            mounted("a", false, host("read")),
+            "is read-only for tasks",
+        ),
         (
             4,
             mounted("/none", true, host("read")),
-            "nothing on this machine",
+            "does not exist on this machine",
         ),
         (
             5,
             mounted("/etc/passwd", true, host("read")),
-            "cannot cover a file",
+            "a directory on a file",
         ),
     ] {
         let last = run(&mut life, &mut session, number, "true", &[mounted]);

@@ -183,7 +183,7 @@ fn an_agent_whose_disk_is_full_is_given_nothing() {
     let written = std::io::copy(&mut std::io::repeat(0), &mut file);
     written.expect_err("the disk is full in the end");
     drop(file);
-    node.until(&["the disk is full: the agent takes no task"]);
+    node.until(&["the disk is full; the agent accepts no tasks"]);
     assert_eq!(metric(&place.http(), "shoal_agent_disk_full "), "1");
     let shoal = |arguments: &[&str]| {
         let mut command = place.shoal(arguments);
@@ -199,7 +199,7 @@ fn an_agent_whose_disk_is_full_is_given_nothing() {
     let (_, out, _) = shoal(&["explain", &task]);
     assert!(out.contains("waits for"), "{out}");
     fs::remove_file(&filler).expect("it is there");
-    node.until(&["the agent takes tasks"]);
+    node.until(&["the agent accepts tasks"]);
     let (code, out, err) = shoal(&["run", "--", "echo", "there is room"]);
     assert_eq!((code, &*out), (Some(0), "there is room\n"), "{err}");
     let life = inner(&node).expect("the node runs");
@@ -232,7 +232,7 @@ fn an_agent_that_may_not_write_is_given_nothing() {
         assert!(status.success(), "{script}");
     };
     change("mount --bind \"$1\" \"$1\" && mount -o remount,bind,ro \"$1\"");
-    node.until(&["the agent may not write"]);
+    node.until(&["the directory is not writable"]);
     let deadline = Instant::now() + PATIENCE;
     while !shoal(&["agents"]).1.contains("connected, disk read-only") {
         assert!(Instant::now() < deadline, "the ledger is never told");
@@ -243,7 +243,7 @@ fn an_agent_that_may_not_write_is_given_nothing() {
     assert!(out.contains("the node cannot write to"), "{out}");
 
     change("umount -l \"$1\"");
-    node.until(&["the agent takes tasks"]);
+    node.until(&["the agent accepts tasks"]);
     let (code, out, err) = shoal(&["run", "--", "echo", "it may"]);
     assert_eq!((code, &*out), (Some(0), "it may\n"), "{err}");
     let life = inner(&node).expect("the node runs");

@@ -27,7 +27,7 @@ use crate::limits;
 /// What a terminal gets for the end of input: Ctrl-D.
 const END_OF_INPUT: &[u8] = b"\x04";
 /// What becomes of a command if nobody tells anything else.
-const WITH_ITS_TASK: &str = "the task ended, and the command with it";
+const WITH_ITS_TASK: &str = "the command ended because its task ended";
 
 /// Runs a command for the client at the other end of a stream, until one of them is gone. `program` is this one;
 /// `size` that of the terminal that the command gets, if it gets one.
@@ -60,7 +60,7 @@ where
         told = tell(writer, task, taken, written, results) => told.err(),
         error = listen(Frames::new(reader, &[]), input, orders) => Some(error),
     };
-    tracing::debug!(?gone, "a command in a task is over");
+    tracing::debug!(?gone, "an exec command ended");
     let _reaped = child.wait().await;
 }
 

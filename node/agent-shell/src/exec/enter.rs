@@ -87,7 +87,8 @@ pub fn supervise() {
 }
 
 fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
-    let (text, given) = receive(control).map_err(|error| format!("no order came: {error}"))?;
+    let (text, given) =
+        receive(control).map_err(|error| format!("cannot read the exec request: {error}"))?;
     let entry: Entry = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
     for group in &entry.groups {
         rest::join(group).map_err(|_| ENDED.to_owned())?;
@@ -100,7 +101,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
     // What the command leaves behind becomes this one's child, and so is found.
     let own = rustix::process::getpid();
-    rustix::process::set_child_subreaper(Some(own)).map_err(failed("cannot adopt"))?;
+    rustix::process::set_child_subreaper(Some(own)).map_err(failed("cannot become a subreaper"))?;
     // A terminal of the agent is none of the command's.
     let _leads_one = rustix::process::setsid();
     if let Some((space, _)) = space_of(entry.task, "pid") {
@@ -108,7 +109,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
             space.as_fd(),
             Some(LinkNameSpaceType::ProcessID),
         )
-        .map_err(failed("the task's processes cannot be joined"))?;
+        .map_err(failed("cannot enter the task's PID namespace"))?;
     }
     let [stdin, stdout, stderr] = given;
     // An argument has a bound.
@@ -128,7 +129,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         .stdout(Stdio::from(stdout))
         .stderr(Stdio::from(stderr))
         .spawn()
-        .map_err(|error| format!("no process can be started in the task: {error}"))?;
+        .map_err(|error| format!("cannot start a process in the task: {error}"))?;
     if entry.is_announced {
         let [a, b, c, d] = child.id().to_be_bytes();
         // An agent that is gone takes the command along, as is noticed next.
@@ -136,7 +137,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     }
     let holder = entry.ends_with.unwrap_or(entry.task);
     let term = wait(control, &child, holder);
-    let term = term.map_err(|error| format!("the command was lost: {error}"))?;
+    let term = term.map_err(|error| format!("cannot wait for the command: {error}"))?;
     if is_terminating(term.as_ref()) {
         rest::wait(child.id(), group.as_ref());
     }
@@ -329,10 +330,10 @@ fn own((name, value): (OsString, OsString)) -> Option<(OsString, OsString)> {
 /// Goes where the task is, and gives up what it does not have.
 fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     let failed = |what| move |error: rustix::io::Errno| (what, io::Error::from(error));
-    rustix::process::setsid().map_err(failed("no session can be had"))?;
+    rustix::process::setsid().map_err(failed("cannot create a session"))?;
     if entry.has_terminal {
         let terminal = rustix::process::ioctl_tiocsctty(rustix::stdio::stdin());
-        terminal.map_err(failed("the terminal cannot be had"))?;
+        terminal.map_err(failed("cannot set the controlling terminal"))?;
     }
     // They are found by a `/proc` that is gone once the last one is entered.
     let kinds = ["cgroup", "ipc", "uts", "net", "mnt"];
@@ -350,22 +351,22 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     }
     for (space, kind) in &spaces {
         rustix::thread::move_into_link_name_space(space.as_fd(), Some(*kind))
-            .map_err(failed("a namespace of the task cannot be entered"))?;
+            .map_err(failed("cannot enter a namespace of the task"))?;
     }
     if spaces
         .iter()
         .any(|(_, kind)| *kind == LinkNameSpaceType::Mount)
     {
-        let root = root.map_err(|error| ("the task's files cannot be found", error))?;
+        let root = root.map_err(|error| ("cannot open the task's root directory", error))?;
         rustix::process::fchdir(&root)
             .and_then(|()| rustix::process::chroot("."))
-            .map_err(failed("the task's files cannot be entered"))?;
+            .map_err(failed("cannot enter the task's root directory"))?;
     }
-    rustix::process::chdir(&entry.folder).map_err(failed("the sandbox cannot be entered"))?;
+    rustix::process::chdir(&entry.folder).map_err(failed("cannot enter the sandbox"))?;
     rustix::process::umask(Mode::from_raw_mode(0o022));
     do_not_spare();
     for limit in &entry.limits {
-        set_limit(limit).map_err(failed("a limit of the task cannot be set"))?;
+        set_limit(limit).map_err(failed("cannot set a resource limit of the task"))?;
     }
     let Entry {
         identity,
@@ -376,7 +377,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     shoal_keeper::give_up(identity.as_ref(), *no_new_privileges, seclusion, users)?;
     // After a change of the user, which takes this back. Whoever supervises it may be killed.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
-        .map_err(failed("the end of the agent would not be noticed"))
+        .map_err(failed("cannot set the parent-death signal"))
 }
 
 /// An agent may be spared when the machine has no memory left, and its children inherit that.

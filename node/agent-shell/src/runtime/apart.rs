@@ -19,12 +19,12 @@ pub fn set_apart(keeper: u32) {
         };
         match enter(&group, keeper) {
             Ok(()) => {
-                tracing::debug!(group = %group.display(), "the keeper has a group of its own")
+                tracing::debug!(group = %group.display(), "moved the keeper to its own cgroup")
             }
             Err(error) => tracing::info!(
                 group = %group.display(),
                 %error,
-                "the keeper stays in the group of its agent's unit, which has to have KillMode=process"
+                "the keeper stays in the cgroup of the agent's unit; the unit needs KillMode=process"
             ),
         }
     }

@@ -95,7 +95,11 @@ impl Hold {
             });
             thread.map(std::thread::ScopedJoinHandle::join)
         })?;
-        spawned.unwrap_or_else(|_| Err(io::Error::other("the thread that starts it panicked")))
+        spawned.unwrap_or_else(|_| {
+            Err(io::Error::other(
+                "the thread that starts the process panicked",
+            ))
+        })
     }
 
     /// Has a command enter where its task is, and begin.

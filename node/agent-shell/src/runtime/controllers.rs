@@ -125,13 +125,13 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
     };
     let Some(mount) = mounted.iter().find(has) else {
         return Err(format!(
-            "no control groups with the controller '{controller}' are mounted"
+            "the cgroup controller '{controller}' is not mounted"
         ));
     };
     // Not below the agent's own: a group with processes has none with limits below it.
     let enable = mount.place.join("cgroup.subtree_control");
     fs::write(&enable, format!("+{name}"))
-        .map_err(|error| format!("{} cannot be written: {error}", enable.display()))?;
+        .map_err(|error| format!("cannot write {}: {error}", enable.display()))?;
     Ok((mount.place.join(PARENT), true))
 }
 

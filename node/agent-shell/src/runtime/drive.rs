@@ -226,7 +226,7 @@ impl Driver {
         let tokens = &self.preparer.workshop.around.tokens;
         let known = tokens.know(framework, executor, container, caller.token.as_ref());
         if !known {
-            tracing::warn!(%framework, %executor, "a caller does not prove to be this executor");
+            tracing::warn!(%framework, %executor, "a caller failed to authenticate as this executor");
         }
         known
     }
@@ -501,7 +501,7 @@ impl Driver {
         // The bound is above what one agent's tasks can ask for; were it reached, what is lost is
         // asked again when the keeper is next listed.
         if self.preparer.workshop.orders.try_send(order).is_err() {
-            tracing::error!("the keeper does not take orders");
+            tracing::error!("cannot queue a request for the keeper");
         }
     }
 
@@ -509,7 +509,7 @@ impl Driver {
         pass(Point::AgentSpawn);
         for Spawn { task, .. } in spawns.iter().filter(|spawn| spawn.start == Start::Again) {
             let why = self.agent.last_message(task);
-            tracing::info!(%task, why, "starts a task again, as no master has heard of its end");
+            tracing::info!(%task, why, "restarting a task locally, because its exit was not reported to a master");
         }
         if let Some(life) = self.life {
             self.preparer.start(spawns, life);
@@ -525,7 +525,7 @@ impl Driver {
         let (sandboxes, terms) = (self.preparer.workshop.sandboxes.clone(), Arc::clone(terms));
         tokio::task::spawn_blocking(move || match sandboxes.remove_volume(&terms) {
             Ok(()) => tracing::info!(%terms, "removed a destroyed volume"),
-            Err(error) => tracing::error!(%terms, %error, "a destroyed volume cannot be removed"),
+            Err(error) => tracing::error!(%terms, %error, "cannot remove a destroyed volume"),
         });
     }
 
@@ -561,7 +561,7 @@ impl Driver {
             // A task that has just begun may not have its files; one that never ran never will.
             let piece = match piece {
                 Err(FileError::NoSuchTask(task)) if !complete => {
-                    tracing::debug!(%task, "a sandbox is asked for before it is made");
+                    tracing::debug!(%task, "a sandbox was requested before it was created");
                     Err(FileError::NoSuchFile(Arc::clone(&read.file)))
                 }
                 other => other,
@@ -612,8 +612,10 @@ impl Driver {
             let changed = *old != status;
             match (old.doubts_clock, status.doubts_clock) {
                 (false, true) => tracing::warn!(
-                    hint = "let chrony or systemd-timesyncd keep it; `shoal doctor` compares it with others",
-                    "the clock is before the last time that this agent knew, or far from those of other members"
+                    hint = "synchronize the clock with chrony or systemd-timesyncd; `shoal \
+                        doctor` compares it with other members",
+                    "the clock is behind the last time that this agent recorded, or far from the \
+                     clocks of other members"
                 ),
                 (true, false) => tracing::info!("the clock is trusted again"),
                 (true, true) | (false, false) => {}
@@ -659,7 +661,7 @@ fn report(change: &SessionChange) {
         }
         SessionChange::Closed { why } => tracing::info!(why = &**why, "the session is closed"),
         SessionChange::Refused(refusal) => {
-            tracing::info!(%refusal, "a master does not open a session");
+            tracing::info!(%refusal, "cannot open a session with a master");
         }
     }
 }

@@ -27,16 +27,16 @@ pub struct Files {
 #[derive(Debug, thiserror::Error)]
 pub enum FileFault {
     /// Nothing that may be shown is at that path.
-    #[error("there is no such file in a sandbox")]
+    #[error("no such file in the sandbox")]
     NotFound,
     /// It is a folder, a socket or something else.
-    #[error("it is not a plain file")]
+    #[error("not a regular file")]
     NotAFile,
     /// The folder has more than [`limits::BROWSED`] entries.
-    #[error("the folder has more than {} entries", limits::BROWSED)]
+    #[error("the directory has more than {} entries", limits::BROWSED)]
     TooMany,
     /// The disk's.
-    #[error("it cannot be read: {0}")]
+    #[error("cannot read the file: {0}")]
     Unreadable(#[from] io::Error),
 }
 

@@ -94,9 +94,9 @@ impl Forwarder {
         let was_lost = std::mem::replace(&mut self.is_lost, sent.is_err());
         match sent {
             Err(error) if !was_lost => {
-                tracing::warn!(log = %self.log, %error, "the output of tasks cannot be sent on");
+                tracing::warn!(log = %self.log, %error, "cannot forward task logs");
             }
-            Ok(()) if was_lost => tracing::info!(log = %self.log, "the output of tasks is sent on"),
+            Ok(()) if was_lost => tracing::info!(log = %self.log, "forwarding task logs"),
             Ok(()) | Err(_) => {}
         }
         self.forget(&run);
@@ -185,7 +185,7 @@ impl Forwarder {
             write()
         });
         if let Err(error) = written {
-            tracing::debug!(%error, "it is not written down how far output was sent on");
+            tracing::debug!(%error, "cannot save the log forwarding position");
         }
     }
 
@@ -205,7 +205,7 @@ impl Forwarder {
         if over > 0 {
             tracing::warn!(
                 tasks = over,
-                "the last output of tasks that have ended is in their files only"
+                "the last logs of ended tasks were not forwarded; they are only in the log files"
             );
         }
     }
@@ -243,7 +243,7 @@ impl Output {
         let begin = logs::begins(file, from).min(size);
         if begin > from {
             let cut = format!(
-                "({} bytes of this output were cut before they were sent on)",
+                "({} bytes of this log were truncated before they were forwarded)",
                 begin - from
             );
             way.say(&self.heads[stream], cut.as_bytes())?;

@@ -37,7 +37,9 @@ impl Isolation {
     /// One is not there, or this agent cannot keep tasks from it.
     pub fn equipping(mut self, gpus: &[Gpu]) -> Result<Isolation, String> {
         if !gpus.is_empty() && !has_right("SYS_ADMIN") {
-            return Err("gpu_devices: only an agent that is root gives GPUs to tasks".to_owned());
+            return Err(
+                "gpu_devices: the agent must run as root to assign GPUs to tasks".to_owned(),
+            );
         }
         for gpu in gpus {
             let devices = gpu.devices.iter().map(|path| device(path));
@@ -53,7 +55,7 @@ fn device(path: &str) -> Result<String, String> {
     let found = fs::canonicalize(path).and_then(|path| Ok((fs::metadata(&path)?, path)));
     match found {
         Ok((found, path)) if found.file_type().is_char_device() => Ok(path.display().to_string()),
-        Ok(_) => Err(format!("gpu_devices: {path} is no device")),
+        Ok(_) => Err(format!("gpu_devices: {path} is not a device")),
         Err(error) => Err(format!("gpu_devices: {path}: {error}")),
     }
 }
@@ -113,7 +115,7 @@ impl Gpus {
         let wanted = has.scalar("gpus");
         if wanted.0 % 1000 != 0 {
             return Err(format!(
-                "it asks for {wanted} gpus, and there are whole ones only"
+                "the task requests {wanted} gpus, but gpus must be a whole number"
             ));
         }
         let count = usize::try_from(wanted.0 / 1000).unwrap_or(0);
@@ -128,14 +130,14 @@ impl Gpus {
             .collect();
         if free.len() < missing {
             return Err(format!(
-                "it asks for {wanted} gpus, and only {} of this agent's are free",
+                "the task requests {wanted} gpus, but only {} are free on this agent",
                 free.len()
             ));
         }
         for at in free.into_iter().take(missing) {
             let written = super::private::folder(&self.notes, 0o700)
                 .and_then(|()| fs::write(note(&self.notes, &self.all[at]), &key));
-            written.map_err(|error| format!("it cannot be written down who has a GPU: {error}"))?;
+            written.map_err(|error| format!("cannot record the GPU assignment: {error}"))?;
             holders[at] = Some(key.clone());
         }
         Ok(())

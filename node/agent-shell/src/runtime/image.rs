@@ -97,20 +97,22 @@ pub fn provide(
     }
     if wanted.daemon != DaemonOptions::default() {
         return Err(
-            "it asks for a privileged container, or has parameters for Docker: only an agent with a Docker daemon \
-             (docker) runs that, and for tasks alone"
+            "privileged containers and Docker parameters need an agent with a Docker daemon \
+             (docker), and are supported only for standalone tasks"
                 .to_owned(),
         );
     }
     if !means.has(Isolator::Images) {
         return Err(
-            "it has an image, and this agent runs none: that takes root, and filesystem/linux where isolation is named"
+            "this agent cannot run images: it must run as root, and `isolation`, if set, must \
+             include filesystem/linux"
                 .to_owned(),
         );
     }
     if around.isolation.images.is_none() {
         return Err(
-            "it has an image, and this agent has none for tasks (image_providers)".to_owned(),
+            "the task has an image, but images are disabled on this agent (image_providers)"
+                .to_owned(),
         );
     }
     let root = (around.images).provide(wanted, spawn.container, means.users(), cancel);
@@ -175,7 +177,7 @@ pub fn enter(
     seclusion.writes = None;
     let mut parts = system(first);
     let names = image_files::name_files(view.sandbox, seclusion.network.is_some(), first);
-    let names = names.map_err(|error| format!("cannot create its /etc/hosts: {error}"))?;
+    let names = names.map_err(|error| format!("cannot create the task's /etc/hosts: {error}"))?;
     parts.extend(names.iter().map(|(target, source)| Part::Bind {
         source: source.clone(),
         target: target.clone(),
@@ -234,7 +236,7 @@ pub fn visit(
         return Ok(());
     }
     let root = around.images.root(task.container());
-    let root = root.ok_or("the files of its image are gone")?;
+    let root = root.ok_or("the files of the task's image are missing")?;
     let user = identity(own, task, around, Some(&root))?;
     let uid = user.as_ref().map_or(0, |user| user.uid);
     complete(&mut entry.environment, task, around, &root, uid);
@@ -403,7 +405,7 @@ pub(super) fn volumes(
     mut add: impl FnMut(Fixture),
 ) -> Result<(), String> {
     let (sandboxes, task) = (&workshop.sandboxes, &spawn.assignment);
-    let failed = |error: std::io::Error| format!("a volume cannot be had: {error}");
+    let failed = |error: std::io::Error| format!("cannot set up a volume: {error}");
     let mut wanted = Vec::new();
     for terms in (task.spec.resources.iter()).filter_map(|resource| resource.terms.as_ref()) {
         if let (Some(volume), Some(folder)) = (terms.volume(), sandboxes.volume(terms)) {
@@ -435,5 +437,5 @@ pub(super) fn volumes(
 
 fn text(path: &Path) -> Result<String, String> {
     let text = path.to_str().map(str::to_owned);
-    text.ok_or_else(|| format!("{} is not text", path.display()))
+    text.ok_or_else(|| format!("{} is not valid UTF-8", path.display()))
 }

@@ -77,7 +77,7 @@ impl IpcSpaces {
         if !has_right("SYS_ADMIN") {
             return Err("a private IPC namespace needs an agent that runs as root".to_owned());
         }
-        let failed = |error: io::Error| format!("cannot set up its shared memory: {error}");
+        let failed = |error: io::Error| format!("cannot set up the task's shared memory: {error}");
         let text = |path: &Path| path.display().to_string();
         let host = text(&fs::canonicalize("/dev/shm").map_err(failed)?);
         let target = task.spec.image().map_or(&*host, |_| "/dev/shm").to_owned();

@@ -172,8 +172,12 @@ impl Isolation {
             let used = isolation.take(*isolator, mounted);
             match (used, told) {
                 (Ok(()), _) => {}
-                (Err(why), Some(_)) => return Err(format!("isolation by {isolator}: {why}")),
-                (Err(why), None) => tracing::info!(%isolator, why, "tasks are not isolated by it"),
+                (Err(why), Some(_)) => {
+                    return Err(format!("cannot use isolator {isolator}: {why}"));
+                }
+                (Err(why), None) => {
+                    tracing::info!(%isolator, why, "an isolator is unavailable; tasks run without it")
+                }
             }
         }
         isolation.take_limits(mounted);
@@ -188,7 +192,7 @@ impl Isolation {
         if isolator == Isolator::Disks
             && let Some(why) = cgroups::uncounted(mounted)
         {
-            tracing::warn!(%isolator, why, "nothing is counted of what tasks do on disks");
+            tracing::warn!(%isolator, why, "disk I/O statistics of tasks are unavailable");
         }
         let weights: Vec<By>;
         let wanted: &[By] = match isolator {
@@ -247,7 +251,8 @@ impl Isolation {
             });
             if let Some(Ceiling::Amount(most)) = limit.filter(|_| !is_held) {
                 return Err(format!(
-                    "its limit of {most} {name} cannot be kept: this agent does not isolate by {isolator}"
+                    "cannot enforce the limit of {most} {name}: this agent does not use the \
+                     isolator {isolator}"
                 ));
             }
         }
@@ -288,9 +293,9 @@ impl Isolation {
             groups,
             no_new_privileges: means.has(Isolator::Privileges),
             limits: self.process_limits(spec)?,
-            private: private
-                .transpose()
-                .map_err(|error| format!("its own file systems cannot be prepared: {error}"))?,
+            private: private.transpose().map_err(|error| {
+                format!("cannot prepare the task's private file systems: {error}")
+            })?,
         })
     }
 
@@ -307,7 +312,7 @@ impl Isolation {
         match limits.iter().find(|limit| limit.resource == core) {
             Some(asked) if asked.soft.max(asked.hard) > most => {
                 return Err(format!(
-                    "it asks for core dumps that are larger than the {} which this agent allows (task_core_size)",
+                    "the task's core dump limit exceeds the {} that this agent allows (task_core_size)",
                     bytes::write(most)
                 ));
             }
@@ -395,7 +400,10 @@ mod tests {
         };
         let plain = Isolation::with(Some(&[Isolator::Posix]), &[]).unwrap();
         let why = plain.check_limits(limits(Ceiling::Amount(Amount(1500))));
-        assert!(why.unwrap_err().contains("1.5 cpus cannot be kept"));
+        assert!(
+            why.unwrap_err()
+                .contains("cannot enforce the limit of 1.5 cpus")
+        );
         assert_eq!(plain.check_limits(limits(Ceiling::Infinite)), Ok(()));
     }
 
@@ -431,10 +439,7 @@ mod tests {
             "{why}"
         );
         let why = Isolation::with(Some(&[Isolator::DiskWeights]), &[]).unwrap_err();
-        assert!(
-            why.contains("isolation by cgroups/blkio/weight: no "),
-            "{why}"
-        );
+        assert!(why.contains("isolator cgroups/blkio/weight: no "), "{why}");
     }
 
     #[test]

@@ -35,7 +35,7 @@ impl Isolation {
         let mut all = self.isolators().to_vec();
         let defaults = if self.is_default { all.len() } else { 0 };
         let mut ask = |isolator: Isolator| {
-            let refused = |why| format!("it asks for isolation by {isolator}: {why}");
+            let refused = |why| format!("cannot use the requested isolator {isolator}: {why}");
             possible(isolator).map_err(refused)?;
             all.push(isolator);
             Ok::<_, String>(())
@@ -48,13 +48,15 @@ impl Isolation {
         for word in own.iter().flat_map(|(_, words)| words.split(',')) {
             let isolator = Isolator::parse(word.trim())?;
             if !isolator.is_for_one() {
-                return Err(format!("{isolator} in {VARIABLE} is for agents to say"));
+                return Err(format!(
+                    "{isolator} can be set only on the agent, not in {VARIABLE}"
+                ));
             }
             ask(isolator)?;
         }
         if all.contains(&Isolator::NoNetwork) && !spec.networks().is_empty() {
             return Err(format!(
-                "it asks for a network of its own, and gets none at all ({})",
+                "the task requests a container network, but its networking is disabled ({})",
                 Isolator::NoNetwork
             ));
         }
@@ -109,7 +111,8 @@ impl Means {
         let outside = |id: u32| match id < USERS {
             true => Ok(first + id),
             false => Err(format!(
-                "its user or one of its groups has the number {id}, and a user namespace has those below {USERS}"
+                "the task's user or group id {id} is too high: a user namespace maps only ids \
+                 below {USERS}"
             )),
         };
         let root = Identity {
@@ -153,9 +156,7 @@ pub fn possible(isolator: Isolator) -> Result<(), String> {
             has_namespaces(&["user"])?;
             let most = fs::read_to_string("/proc/sys/user/max_user_namespaces");
             match most.is_ok_and(|most| most.trim() == "0") {
-                true => {
-                    Err("user namespaces are switched off (user.max_user_namespaces)".to_owned())
-                }
+                true => Err("user namespaces are disabled (user.max_user_namespaces)".to_owned()),
                 false => Ok(()),
             }
         }
@@ -175,7 +176,7 @@ fn has_namespaces(kinds: &[&str]) -> Result<(), String> {
     }
     let missing = |kind: &&&str| !Path::new("/proc/self/ns").join(kind).exists();
     match kinds.iter().find(missing) {
-        Some(kind) => Err(format!("the kernel has no namespaces of the kind '{kind}'")),
+        Some(kind) => Err(format!("the kernel does not support '{kind}' namespaces")),
         None => Ok(()),
     }
 }
@@ -200,7 +201,7 @@ fn has_filters() -> Result<(), String> {
     match actions.split_whitespace().any(|action| action == "errno") {
         true => Ok(()),
         false => {
-            Err("the kernel has no filters of system calls (CONFIG_SECCOMP_FILTER)".to_owned())
+            Err("the kernel does not support seccomp filters (CONFIG_SECCOMP_FILTER)".to_owned())
         }
     }
 }
@@ -230,8 +231,8 @@ mod tests {
         };
         assert!(asks("linux/nnp").unwrap().has(Isolator::Privileges));
         for (words, why) in [
-            ("linux/nnp,cgroups/mem", "is for agents"),
-            ("posix", "is for agents"),
+            ("linux/nnp,cgroups/mem", "only on the agent"),
+            ("posix", "only on the agent"),
             ("nonsense", "'nonsense'"),
         ] {
             let told = asks(words).unwrap_err();

@@ -45,8 +45,9 @@ pub struct KeeperProgram {
 }
 
 /// Why a task does not start under an old keeper: running it without its limits would be worse.
-const OLD: &str = "the keeper of this agent's tasks is of an older version, which cannot isolate them so: it is \
-                   replaced once none of them runs, or let the agent isolate nothing (isolation = \"posix\")";
+const OLD: &str = "this agent's keeper is an older version that does not support the requested \
+    isolation: wait until its tasks end and it is replaced, or disable isolation (isolation = \
+    \"posix\")";
 
 /// What is heard of the end of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,11 +130,9 @@ pub async fn run(
             Ok(Over::Orders) => return,
             Ok(Over::Keeper) => {
                 starter.replaced = true;
-                tracing::info!(
-                    "the keeper was of another build and had no task left: another one takes its place"
-                );
+                tracing::info!("replacing an idle keeper of a different build");
             }
-            Err(error) => tracing::warn!(%error, "the connection to the keeper broke"),
+            Err(error) => tracing::warn!(%error, "lost the connection to the keeper"),
         }
         let event = KeeperEvent::Lost;
         let lost = KeeperNews {
@@ -181,9 +180,9 @@ impl Starter {
                 let log = self.dir.join("keeper.log");
                 match started {
                     Ok(()) => {
-                        tracing::error!(%error, log = %log.display(), "the keeper cannot be reached");
+                        tracing::error!(%error, log = %log.display(), "cannot reach the keeper");
                     }
-                    Err(error) => tracing::error!(%error, "no keeper can be started"),
+                    Err(error) => tracing::error!(%error, "cannot start the keeper"),
                 }
             }
             tokio::time::sleep(wait).await;
@@ -211,14 +210,14 @@ impl Starter {
         if connected.version < UPGRADES {
             tracing::info!(
                 pid,
-                "the keeper is of an older build until none of its tasks runs"
+                "the keeper stays on an older build until its tasks end"
             );
             return Ok(connected);
         }
         match upgrade(connected.socket, &self.program.program).await {
-            Ok(()) => tracing::info!(pid, "the keeper goes on as the program of this agent"),
+            Ok(()) => tracing::info!(pid, "upgraded the keeper to the build of this agent"),
             Err(error) => {
-                tracing::warn!(%error, pid, "the keeper stays of another build until none of its tasks runs");
+                tracing::warn!(%error, pid, "the keeper stays on a different build until its tasks end");
             }
         }
         self.greet().await
@@ -230,7 +229,7 @@ impl Starter {
         let answer = ask(&mut socket, &Request::Hello { version: VERSION }).await?;
         match answer {
             Some(Body::Hello { stopping: true, .. }) => {
-                Err(io::Error::other("an earlier keeper is about to end"))
+                Err(io::Error::other("the previous keeper is exiting"))
             }
             Some(Body::Hello { version, pid, .. }) => {
                 tracing::debug!(version, pid, "connected to the keeper");
@@ -241,7 +240,9 @@ impl Starter {
                     is_outdated: false,
                 })
             }
-            Some(other) => Err(io::Error::other(format!("no hello but {other:?}"))),
+            Some(other) => Err(io::Error::other(format!(
+                "expected a hello from the keeper, got {other:?}"
+            ))),
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
@@ -263,7 +264,7 @@ impl Starter {
         if let Some(process) = &mut self.process {
             match process.try_wait()? {
                 None => return Ok(()),
-                Some(status) => tracing::debug!(%status, "a keeper that was started has ended"),
+                Some(status) => tracing::debug!(%status, "a keeper process exited"),
             }
         }
         let log = OpenOptions::new()
@@ -311,7 +312,9 @@ async fn upgrade(mut socket: UnixStream, program: &Path) -> io::Result<()> {
     match ask(&mut socket, &Request::Upgrade { program }).await? {
         None => Ok(()),
         Some(Body::Refused(why)) => Err(io::Error::other(why)),
-        Some(other) => Err(io::Error::other(format!("it says {other:?}"))),
+        Some(other) => Err(io::Error::other(format!(
+            "unexpected response from the keeper: {other:?}"
+        ))),
     }
 }
 
@@ -447,7 +450,7 @@ impl<'a> Link<'a> {
                 return Ok(());
             }
             // The keeper would hang up, on all tasks and each time that this one is tried again.
-            Err(error) => format!("what it is started with is too much: {error}"),
+            Err(error) => format!("the task's launch request is too large: {error}"),
         };
         self.tell(not_started(order.task, &why), Vec::new(), None)
             .await
@@ -480,9 +483,9 @@ impl<'a> Link<'a> {
         } else {
             self.asked += 1;
             if answer.request != self.asked {
-                return Err(io::Error::other("the keeper answers out of order"));
+                return Err(io::Error::other("the keeper responded out of order"));
             }
-            let unasked = || io::Error::other("the keeper answers what was not asked");
+            let unasked = || io::Error::other("the keeper sent an unexpected response");
             self.waiting.pop_front().ok_or_else(unasked)?
         };
         let mut running = Vec::new();
@@ -562,7 +565,7 @@ fn keeper_task(task: &protocol::Task) -> Option<KeeperTask> {
     let Some(key) = key_of(&task.key) else {
         tracing::warn!(
             key = task.key,
-            "the keeper knows a task that is none of ours"
+            "the keeper reported a task with an unrecognized key"
         );
         return None;
     };

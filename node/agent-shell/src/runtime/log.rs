@@ -34,14 +34,15 @@ pub enum LogError {
         error: io::Error,
     },
     /// It is not what this version writes.
-    #[error("{path} is not a checkpoint log of this version: it may be of a newer one")]
+    #[error("{path} is not a checkpoint log of this version; a newer version may have written it")]
     Unknown {
         /// The file.
         path: PathBuf,
     },
     /// Another agent writes it.
     #[error(
-        "another agent writes the checkpoint log {path}: stop it, or give this one a folder of its own"
+        "another agent is using the checkpoint log {path}: stop it, or give this agent its own \
+         data directory"
     )]
     Taken {
         /// The file.
@@ -49,8 +50,8 @@ pub enum LogError {
     },
     /// Something in the middle is not what was written.
     #[error(
-        "checkpoint log {path} is damaged at byte {offset}: the disk lost what was written there; \
-         move the agent's folder away to start as a new agent, its tasks are then lost"
+        "checkpoint log {path} is damaged at byte {offset}: the disk lost data; move the agent's \
+         directory away to start as a new agent, which loses its tasks"
     )]
     Damaged {
         /// The file.
@@ -122,7 +123,7 @@ impl Log {
             tracing::warn!(
                 path = %path.display(),
                 bytes = bytes.len() - length,
-                "the tail of the checkpoint log was torn by a crash and is cut"
+                "truncated an incomplete record that a crash left at the end of the checkpoint log"
             );
             file.set_len(length as u64).map_err(disk)?;
             file.sync_all().map_err(disk)?;

@@ -80,7 +80,7 @@ impl Logs {
                 .is_ok_and(|found| found.blocks() * 512 > most)
                 && let Err(error) = keep_newest(file, most)
             {
-                tracing::debug!(task = %task.key, %error, "cannot cut the open log of a task");
+                tracing::debug!(task = %task.key, %error, "cannot truncate the open log of a task");
             }
         }
     }
@@ -105,7 +105,7 @@ impl Logs {
                 let cut = most.map_or(Ok(()), |most| cut_at(&sandbox, &path, most));
                 let was_lost = std::mem::replace(&mut marks.is_lost, cut.is_err());
                 if let (Err(error), false) = (cut, was_lost) {
-                    tracing::warn!(file = %path.display(), %error, "the output of a task cannot be cut");
+                    tracing::warn!(file = %path.display(), %error, "cannot truncate the log of a task");
                 }
             }
         }
@@ -196,7 +196,7 @@ pub fn open(sandbox: &Path, path: &Path, options: &mut OpenOptions) -> io::Resul
     match found.is_file() && own {
         true => Ok(file),
         false => Err(io::Error::other(
-            "it is not the file that the task was given",
+            "it is not the log file that the task was given",
         )),
     }
 }

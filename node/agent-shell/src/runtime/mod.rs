@@ -147,7 +147,7 @@ pub struct Status {
 #[derive(Debug, Error)]
 pub enum ExecutorError {
     /// Its folder cannot be used.
-    #[error("the agent's folder {path} cannot be used: {error}")]
+    #[error("cannot use the agent's directory {path}: {error}")]
     Folder {
         /// Which.
         path: PathBuf,
@@ -158,10 +158,10 @@ pub enum ExecutorError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The disk failed while it ran.
-    #[error("the agent's checkpoint cannot be written any more: {0}")]
+    #[error("cannot write the agent's checkpoint: {0}")]
     Disk(io::Error),
     /// The cluster does not take it as it is.
-    #[error("the cluster does not take this agent: {0}")]
+    #[error("the cluster rejected this agent: {0}")]
     Refused(SessionRefusal),
     /// The loop ended by a bug.
     #[error("the agent's loop ended unexpectedly")]
@@ -305,7 +305,7 @@ fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
     match home.to_str() {
         Some(_) => Ok(home),
         None => Err(io::Error::other(
-            "its path is not text, and tasks are told of it",
+            "the path must be valid UTF-8, because it is passed to tasks",
         )),
     }
 }

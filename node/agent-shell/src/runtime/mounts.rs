@@ -54,11 +54,14 @@ impl Isolation {
             return Ok(mounts);
         }
         if !has_right("SYS_ADMIN") {
-            return Err("it has volumes, and only an agent that is root mounts any".to_owned());
+            return Err(
+                "the task has volumes, but the agent must run as root to mount them".to_owned(),
+            );
         }
         for (number, mounted) in spec.mounts().iter().enumerate() {
             let target = self.mount(spec, mounted, number, view, owner, &mut mounts.fixtures);
-            let target = target.map_err(|why| format!("its volume at '{}': {why}", mounted.at))?;
+            let target = target
+                .map_err(|why| format!("cannot mount the volume at '{}': {why}", mounted.at))?;
             if !mounted.read_only {
                 mounts.writes.push(match target.is_folder {
                     true => Place::Folder(text(&target.path)?),
@@ -135,20 +138,18 @@ impl Isolation {
         };
         let allowed: Vec<&HostPath> = self.host_paths.iter().filter(is_within).collect();
         if allowed.is_empty() {
-            return Err(format!(
-                "{path} is not among the host_paths that tasks of this agent may have"
-            ));
+            return Err(format!("{path} is not allowed by this agent's host_paths"));
         }
         match read_only || allowed.iter().any(|host| !host.read_only) {
             true => Ok(found),
-            false => Err(format!("tasks of this agent may only read {path}")),
+            false => Err(format!("{path} is read-only for tasks on this agent")),
         }
     }
 }
 
 fn text(path: &Path) -> Result<String, String> {
     let text = path.to_str().map(str::to_owned);
-    text.ok_or_else(|| format!("{} is not text", path.display()))
+    text.ok_or_else(|| format!("{} is not valid UTF-8", path.display()))
 }
 
 /// Over all links, so that the keeper has none to follow.
@@ -207,12 +208,13 @@ fn place(
         return Ok(Found { path, is_folder });
     }
     let found = find(Path::new(at)).map_err(|_| {
-        "there is nothing on this machine that it could cover; a relative path is made in the sandbox"
+        "the mount point does not exist on this machine; use a relative path, which is created in \
+         the sandbox"
             .to_owned()
     })?;
     match found.is_folder == is_folder {
         true => Ok(found),
-        false => Err("a folder cannot cover a file, nor a file a folder".to_owned()),
+        false => Err("cannot mount a directory on a file, or a file on a directory".to_owned()),
     }
 }
 
@@ -254,7 +256,7 @@ pub(super) fn make(
         }
         Ok(())
     };
-    made().map_err(|error| format!("there is no place for it in the sandbox: {error}"))
+    made().map_err(|error| format!("cannot create the mount point in the sandbox: {error}"))
 }
 
 fn own(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {

@@ -24,15 +24,15 @@ const LISTENS: &str = "0A";
 pub fn possible() -> Result<(), String> {
     match fs::metadata(TABLES[0]) {
         Ok(_) => Ok(()),
-        Err(error) => Err(format!("{} cannot be read: {error}", TABLES[0])),
+        Err(error) => Err(format!("cannot read {}: {error}", TABLES[0])),
     }
 }
 
 /// What a task is told that listens on such a port.
 pub fn why(port: u16) -> String {
     format!(
-        "The task listens on port {port}, which its agent offers and the task does not have: \
-         it needs that among its resources (ports)"
+        "The task listens on port {port}, which its agent offers but did not allocate to it: add \
+         the port to the task's resources (ports)"
     )
 }
 

@@ -394,7 +394,7 @@ impl Workshop {
             }
             Err(_) if cancel.is_superseded() => {}
             Err(why) => {
-                tracing::warn!(%task, why, "a task cannot be started");
+                tracing::warn!(%task, why, "cannot start a task");
                 let event = keeper::not_started(task, &why);
                 let _stopped = self.events.send(Input::Keeper(event)).await;
             }
@@ -422,7 +422,7 @@ impl Workshop {
         self.around.isolation.run_as.check(assignment)?;
         let root = image::provide(self, spawn, &means, cancel)?;
         if cancel.is_cancelled() {
-            return Err("nobody wants it any more".to_owned());
+            return Err("cancelled because the task was killed".to_owned());
         }
         let own = self.around.isolation.run_as.identity(assignment)?;
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
@@ -430,7 +430,7 @@ impl Workshop {
         let with = (&means, root.as_ref(), cancel);
         // Other processes of its user may run, or what its last one left behind: the sandbox is the agent's until all is
         // in place.
-        let failed = |error| format!("the sandbox cannot be made: {error}");
+        let failed = |error| format!("cannot create the sandbox: {error}");
         let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
         // Also a first start may have been prepared before, for a keeper that never heard of it.
         sandbox::take_back(&sandbox).map_err(failed)?;
@@ -455,13 +455,14 @@ impl Workshop {
         let (assignment, is_first) = (&spawn.assignment, spawn.start == Start::First);
         let make = || {
             let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container);
-            made.map_err(|error| format!("the sandbox cannot be made: {error}"))
+            made.map_err(|error| format!("cannot create the sandbox: {error}"))
         };
         (self.sandboxes)
             .link_host_volumes(assignment, &spawn.host_volumes, identity.as_ref())
-            .map_err(|error| format!("a volume of its executor cannot be had: {error}"))?;
+            .map_err(|error| format!("cannot set up a volume of the executor: {error}"))?;
         let shared = self.sandboxes.shared(assignment);
-        let shared = shared.map_err(|error| format!("no folder can be shared: {error}"))?;
+        let shared =
+            shared.map_err(|error| format!("cannot set up the shared directory: {error}"))?;
         let link = |sandbox: &Path| {
             if assignment.spec.image().is_some() {
                 // They are mounted: no link of the machine leads anywhere in an image.
@@ -470,11 +471,11 @@ impl Workshop {
             let (resources, owner) = (&assignment.spec.resources, identity.as_ref());
             (self.sandboxes)
                 .link_volumes(sandbox, resources, &shared, owner)
-                .map_err(|error| format!("a volume cannot be had: {error}"))
+                .map_err(|error| format!("cannot set up a volume: {error}"))
         };
         let uris = assignment.spec.uris();
         if is_first && !uris.is_empty() {
-            let failed = |error| format!("the sandbox cannot be made: {error}");
+            let failed = |error| format!("cannot create the sandbox: {error}");
             let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
             fetch::empty(&sandbox).map_err(failed)?;
             make()?;
@@ -559,8 +560,8 @@ impl Workshop {
             && agent.is_some_and(|ip| ip.is_loopback())
         {
             return Err(
-                "an executor with a network of its own does not reach this agent, which others find by a loopback \
-                 address: set advertise_agent_http"
+                "an executor with its own network cannot reach this agent, which advertises a \
+                 loopback address: set advertise_agent_http"
                     .to_owned(),
             );
         }
@@ -594,7 +595,9 @@ impl Workshop {
         mounts.writes.extend(gpus.writes);
         if let Some(place) = place {
             let names = name_files::fixtures(&place.files, view.sandbox);
-            let names = names.map_err(|error| format!("its network has no names: {error}"))?;
+            let names = names.map_err(|error| {
+                format!("cannot set up name resolution for the task's network: {error}")
+            })?;
             mounts.fixtures.extend(names);
         }
         let mut seclusion = isolation.seclusion(&task, view, mounts, means)?;

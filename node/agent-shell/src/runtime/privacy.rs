@@ -219,8 +219,8 @@ pub(super) fn admit(directory: &Path, uid: u32, grant: Grant) -> Result<(), Erro
                 set_mode(directory, found.mode() & 0o7777 | 0o011)
             }
             Err(Errno::OPNOTSUPP) => Err(io::Error::other(
-                "it has two users, and its file system has no POSIX ACLs: enable them, use one user, \
-                 or set `sandbox_access = \"everyone\"`",
+                "the task has two users, but the file system has no POSIX ACLs: enable them, use \
+                 one user, or set `sandbox_access = \"everyone\"`",
             )),
             written => Ok(written?),
         }

@@ -88,7 +88,8 @@ impl View<'_> {
         for source in sources.filter(|path| !self.shown().any(|shown| path.starts_with(shown))) {
             if let Some((hidden, _)) = temporary().find(|(hidden, _)| source.starts_with(hidden)) {
                 return Err(format!(
-                    "its volume {} is in {hidden}, and a task with namespaces has its own: take a path elsewhere",
+                    "volume {} is in {hidden}, which is private to each task with namespaces: use \
+                     a path outside it",
                     source.display()
                 ));
             }
@@ -120,7 +121,7 @@ pub(super) fn folder(path: &Path, mode: u32) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     match rustix::fs::open(path, flags, Mode::empty()) {
         Err(Errno::NOTDIR | Errno::LOOP) => {
-            let error = format!("{} is there and no folder", path.display());
+            let error = format!("{} exists and is not a directory", path.display());
             Err(io::Error::other(error))
         }
         found => Ok(rustix::fs::fchmod(found?, Mode::from_raw_mode(mode))?),
@@ -129,7 +130,7 @@ pub(super) fn folder(path: &Path, mode: u32) -> io::Result<()> {
 
 fn text(path: &Path) -> io::Result<&str> {
     path.to_str()
-        .ok_or_else(|| io::Error::other("the sandbox's path is not text"))
+        .ok_or_else(|| io::Error::other("the sandbox path is not valid UTF-8"))
 }
 
 fn mount(source: &str, target: &str, kind: &str, flags: u32, options: &str) -> Mount {

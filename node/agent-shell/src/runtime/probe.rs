@@ -136,7 +136,7 @@ pub async fn look(
             return Err(AgentFault("the agent stalled during the check".to_owned()));
         }
         Err(_) => {
-            let why = format!("it takes longer than {timeout:?}");
+            let why = format!("timed out after {timeout:?}");
             (probe.nothing(), why, None)
         }
     };
@@ -151,7 +151,7 @@ fn describe(found: Found) -> String {
     match found {
         _ if found.is_good() => String::new(),
         Found::Command(Some(code)) => format!("the command exited with status {code}"),
-        Found::Http(Some(status)) => format!("the answer has status {status}"),
+        Found::Http(Some(status)) => format!("the response has status {status}"),
         Found::Command(None) | Found::Http(None) | Found::Tcp(_) => String::new(),
     }
 }
@@ -204,7 +204,7 @@ async fn ask_server(
         && Found::Http(Some(second)).is_good()
     {
         found = Found::Http(Some(second));
-        fallback = Some(format!("{peer} answers with status {status}"));
+        fallback = Some(format!("{peer} responded with status {status}"));
     }
     Ok((found, fallback))
 }
@@ -244,7 +244,7 @@ async fn get(first: Connection, path: &str, scheme: Scheme, pid: Option<u32>) ->
         }
         stream = reach::connect(to, pid).await?.stream;
     }
-    Err(Miss::Task(format!("{to} points on and on")))
+    Err(Miss::Task(format!("{to} redirected too many times")))
 }
 
 /// The address of a listener, and the host name that led to it.
@@ -280,13 +280,14 @@ async fn get_once(
         .header(HOST, host)
         .header(USER_AGENT, "shoal")
         .body(Empty::<Bytes>::new())
-        .map_err(|error| format!("the path {path} cannot be asked for: {error}"))?;
+        .map_err(|error| format!("cannot request the path {path}: {error}"))?;
     match scheme {
         Scheme::Http => send(to, stream, request).await,
         Scheme::Https => {
             let connector = TlsConnector::from(tls::unverified());
             let stream = connector.connect(ServerName::from(to.ip()), stream).await;
-            let stream = stream.map_err(|error| format!("{to} does not speak TLS: {error}"))?;
+            let stream =
+                stream.map_err(|error| format!("the TLS handshake with {to} failed: {error}"))?;
             send(to, stream, request).await
         }
     }
@@ -297,7 +298,7 @@ async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Empty<Bytes>>,
 ) -> Result<Response<Incoming>, String> {
-    let bad = |error: hyper::Error| format!("{to} does not answer: {error}");
+    let bad = |error: hyper::Error| format!("{to} did not respond: {error}");
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(bad)?;
     let mut connection = std::pin::pin!(connection);
     let mut answer = std::pin::pin!(sender.send_request(request));
@@ -334,7 +335,7 @@ async fn run_inside(
 }
 
 fn cannot_run(error: impl Display) -> String {
-    format!("the command cannot be run: {error}")
+    format!("cannot run the command: {error}")
 }
 
 fn not_run(error: impl Display) -> Miss {
@@ -482,7 +483,7 @@ mod tests {
         );
         let (code, why) = found(shell(&line), Duration::from_millis(300)).await;
         assert_eq!(code, Found::Command(None));
-        assert!(why.contains("longer than 300ms"), "{why}");
+        assert!(why.contains("timed out after 300ms"), "{why}");
     }
 
     #[tokio::test]
@@ -612,7 +613,7 @@ mod tests {
         });
         let (status, why) = found(Probe::Https { to, path }, LONG).await;
         assert_eq!(status, Found::Http(None));
-        assert!(why.contains("does not speak TLS"), "{why}");
+        assert!(why.contains("TLS handshake"), "{why}");
     }
 
     #[tokio::test]

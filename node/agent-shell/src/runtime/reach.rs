@@ -148,7 +148,7 @@ pub async fn connect(to: SocketAddr, pid: Option<u32>) -> Result<Connection, Mis
         }
     })?;
     let stream = socket.connect(to).await.map_err(|error| {
-        let why = format!("{to} takes no connection: {error}");
+        let why = format!("cannot connect to {to}: {error}");
         // This error means that the local ports are exhausted, or that IPv6 is disabled.
         let lacks_port = Errno::from_io_error(&error) == Some(Errno::ADDRNOTAVAIL);
         match lacks_port && (to.is_ipv4() || is_routable(to)) {

@@ -157,7 +157,7 @@ impl Sandboxes {
         let metadata = file.metadata().map_err(unreadable)?;
         let owner = fs::metadata(&sandbox).map_err(unreadable)?.uid();
         if !metadata.is_file() || privacy::is_foreign_link(&metadata, owner) {
-            return Err(FileError::Unreadable(Arc::from("it is not a plain file")));
+            return Err(FileError::Unreadable(Arc::from("not a regular file")));
         }
         // What was cut off for its length is not there any more.
         let offset = logs::begins(&file, read.offset);
@@ -345,7 +345,7 @@ fn point(link: &Path, target: &str) -> io::Result<()> {
 /// not `.` or `..`, and no longer than a name may be.
 pub(super) fn component(id: &str) -> &str {
     let safe = !id.is_empty() && id != "." && id != ".." && !id.contains(['/', '\0']);
-    assert!(safe, "an id is not the name of a folder: {id:?}");
+    assert!(safe, "an id is not a valid directory name: {id:?}");
     id
 }
 

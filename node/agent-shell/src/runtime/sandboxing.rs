@@ -116,8 +116,7 @@ fn capabilities(
     };
     if !has_right("SETPCAP") {
         return Err(
-            "it asks for capabilities, and this agent may not change them: it needs to be root"
-                .to_owned(),
+            "the task requests capabilities, but the agent must run as root to set them".to_owned(),
         );
     }
     let last = std::fs::read_to_string("/proc/sys/kernel/cap_last_cap").unwrap_or_default();

@@ -200,11 +200,11 @@ impl Isolation {
         let opened = open(&folder.join(name));
         let (file, path) = opened.map_err(|error| error.to_string())?;
         if !path.starts_with(&folder) {
-            return Err("it is a link that leads out of secrets_dir".to_owned());
+            return Err("it is a symbolic link that points outside secrets_dir".to_owned());
         }
         let known = file.metadata().map_err(|error| error.to_string())?;
         if !known.is_file() {
-            return Err("it is no file".to_owned());
+            return Err("it is not a regular file".to_owned());
         }
         let may_have = |owner: &Identity| {
             let mut around = path.ancestors().skip(1).take_while(|one| *one != folder);

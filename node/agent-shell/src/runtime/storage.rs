@@ -287,7 +287,7 @@ impl Caretaker {
                     tracing::info!(removed, ?age, "removed old sandboxes");
                 }
                 if let Err(error) = own.images.prune(age, &BTreeSet::new()) {
-                    tracing::warn!(%error, "old images cannot be removed");
+                    tracing::warn!(%error, "cannot remove old images");
                 }
             }
             own.sweep_trash(age);

@@ -185,13 +185,13 @@ impl Lookout<'_> {
         let folder = self.folder.display();
         match room {
             Room::Free => {
-                tracing::info!(%folder, "the disk can be written again: the agent takes tasks");
+                tracing::info!(%folder, "the disk is writable again; the agent accepts tasks");
             }
             Room::Full => {
-                tracing::error!(%folder, "the disk is full: the agent takes no task until it has room");
+                tracing::error!(%folder, "the disk is full; the agent accepts no tasks until space is freed");
             }
             Room::ReadOnly => {
-                tracing::error!(%folder, "the agent may not write here, and takes no task until it may");
+                tracing::error!(%folder, "the directory is not writable; the agent accepts no tasks until it is");
             }
         }
         tell(self.events, StoreEvent::Room(room));

@@ -49,7 +49,7 @@ impl Tokens {
             Ok(key) if key.len() == KEY_BYTES => key,
             Ok(_) => {
                 return Err(io::Error::other(format!(
-                    "{FILE} in it is damaged: remove it, and start the executors that run anew"
+                    "its file {FILE} is damaged: remove the file and restart the running executors"
                 )));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => made(&file),
@@ -103,7 +103,8 @@ fn made(file: &Path) -> Vec<u8> {
         .concat();
     if let Err(error) = atomic_write_private(file, &key) {
         let file = file.display();
-        tracing::error!(%file, %error, "the key of executors' tokens cannot be kept: a restart makes strangers of them");
+        tracing::error!(%file, %error, "cannot save the key for executor tokens; running \
+            executors cannot authenticate after the agent restarts");
     }
     key
 }

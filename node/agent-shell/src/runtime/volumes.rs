@@ -108,7 +108,7 @@ impl Sandboxes {
             let at = inside(&volume.container_path)?;
             if let Some(around) = shared.iter().find(|path| is_within(&at, path)) {
                 return Err(io::Error::other(format!(
-                    "the task shares '{}', and a volume is within that: it has to share '{}' itself",
+                    "the task shares '{}', which contains a volume: share '{}' directly",
                     around.display(),
                     at.display()
                 )));
@@ -247,7 +247,7 @@ fn way(base: &Path, inside: &Path) -> io::Result<PathBuf> {
     let mut around = inside.ancestors().skip(1);
     if let Some(outer) = around.find(|part| base.join(part).is_symlink()) {
         let (inside, outer) = (inside.display(), outer.display());
-        let why = format!("'{inside}' is within '{outer}', which is a volume itself");
+        let why = format!("'{inside}' is inside '{outer}', which is also a volume");
         return Err(io::Error::other(why));
     }
     let link = base.join(inside);
@@ -259,7 +259,7 @@ fn way(base: &Path, inside: &Path) -> io::Result<PathBuf> {
 fn refuse_private(inside: &Path) -> io::Result<()> {
     match inside.starts_with(private::FOLDER) {
         true => {
-            let why = format!("'{}' is the agent's own", private::FOLDER);
+            let why = format!("'{}' is reserved for the agent", private::FOLDER);
             Err(io::Error::other(why))
         }
         false => Ok(()),
@@ -283,7 +283,7 @@ fn own(sandbox: &Path, inside: &Path) -> io::Result<PathBuf> {
     let mut below = ways.iter().filter(|part| part.iter().count() > trusted);
     match below.any(|part| base.join(part).is_symlink()) {
         true => Err(io::Error::other(format!(
-            "a task has put a link into the way of '{}'",
+            "a task has placed a symbolic link in the path '{}'",
             inside.display()
         ))),
         false => Ok(base.join(inside)),
@@ -298,7 +298,7 @@ pub(super) fn inside(path: &str) -> io::Result<PathBuf> {
             Component::Normal(name) => inside.push(name),
             Component::CurDir => {}
             Component::Prefix(_) | Component::RootDir | Component::ParentDir => {
-                let why = format!("'{path}' is no path in a sandbox");
+                let why = format!("'{path}' is not a path inside the sandbox");
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
             }
         }

@@ -167,7 +167,7 @@ impl Window {
         let kept: BTreeSet<String> = kept.iter().filter_map(name).collect();
         let pruned = tokio::task::spawn_blocking(move || images.prune(Duration::ZERO, &kept)).await;
         let pruned = pruned.map_err(|error| error.to_string())?;
-        pruned.map_err(|error| format!("the images cannot be removed: {error}"))
+        pruned.map_err(|error| format!("cannot remove the images: {error}"))
     }
 
     /// How a command enters a task with this first process. It looks up the user, so it may block.

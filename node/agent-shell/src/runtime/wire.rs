@@ -83,7 +83,7 @@ impl Wires {
     /// Opens a connection by which a master asks something, and hands it to who answers.
     pub fn open_tunnel(&mut self, tunnel: Tunnel, answers: &mpsc::Sender<Stream>) {
         let Ok(place) = answers.clone().try_reserve_owned() else {
-            tracing::warn!("a master's wish is refused: too many are being answered");
+            tracing::warn!("refused a request from a master: too many requests are in progress");
             return;
         };
         let me = self.me.clone();
@@ -91,7 +91,7 @@ impl Wires {
         tokio::spawn(async move {
             match tunnel::dial(&me, &tunnel).await {
                 Ok(stream) => drop(place.send(stream)),
-                Err(error) => tracing::debug!(%error, "a tunnel to a master cannot be opened"),
+                Err(error) => tracing::debug!(%error, "cannot open a tunnel to a master"),
             }
         });
     }
@@ -115,11 +115,11 @@ impl Wires {
         } else {
             match writer.queue.try_send((message.protocol(), bytes)) {
                 Ok(()) => return None,
-                Err(_) => "the master does not read what it is told".to_owned(),
+                Err(_) => "the master is not reading messages".to_owned(),
             }
         };
         self.close(connection);
-        tracing::error!(why, "a session is given up");
+        tracing::error!(why, "closing the session with a master");
         Some(Input::Disconnected {
             connection,
             why: Arc::from(why),
@@ -166,7 +166,7 @@ fn complain(to: &HostPort, error: &DialError, refusals: &Refusals) {
                 tracing::warn!(
                     master = %to,
                     why,
-                    "a master refuses this agent; `shoal doctor` on this node looks for the cause"
+                    "a master rejected this agent; run `shoal doctor` on this node to find the cause"
                 );
                 told.insert(to.clone(), why);
             }
@@ -233,7 +233,7 @@ async fn read(
                 };
                 tell(events, input).await;
             }
-            Err(error) => return Arc::from(format!("the master says what is no message: {error}")),
+            Err(error) => return Arc::from(format!("the master sent an invalid message: {error}")),
         }
     }
 }

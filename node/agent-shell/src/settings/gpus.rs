@@ -11,7 +11,7 @@ impl Gpu {
     pub fn parse(text: &str) -> Result<Gpu, String> {
         let devices: Vec<String> = text.split('+').map(str::to_owned).collect();
         match devices.iter().find(|device| !device.starts_with("/dev/")) {
-            Some(device) => Err(format!("'{device}' is no path in /dev")),
+            Some(device) => Err(format!("'{device}' is not a path in /dev")),
             None => Ok(Gpu { devices }),
         }
     }

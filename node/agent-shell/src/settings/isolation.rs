@@ -181,26 +181,25 @@ impl Isolator {
             // Mesos has two, and needs both.
             "filesystem/linux" | "docker/runtime" => Isolator::Images,
             _ => {
-                return Err(format!(
-                    "'{text}' is no way to isolate tasks that is known here"
-                ));
+                return Err(format!("'{text}' is not a known isolator"));
             }
         };
         match (found, number) {
             (found, None) => Ok(found),
             (Isolator::Pids(_), Some(number)) => match number.parse() {
                 Ok(most) if most > 0 => Ok(Isolator::Pids(most)),
-                Ok(_) | Err(_) => Err(format!("'{number}' is no number of processes from 1 on")),
+                Ok(_) | Err(_) => Err(format!("'{number}' is not a process count of 1 or more")),
             },
             (Isolator::Users(_), Some(number)) => match number.parse() {
                 Ok(first) if (USERS..=u32::MAX - USERS).contains(&first) => {
                     Ok(Isolator::Users(first))
                 }
                 Ok(_) | Err(_) => Err(format!(
-                    "'{number}' is no number of a user from {USERS} on, with as many after it"
+                    "'{number}' is not a valid first user id: it must be at least {USERS}, with \
+                     that many ids above it"
                 )),
             },
-            (_, Some(_)) => Err(format!("'{word}' takes no number")),
+            (_, Some(_)) => Err(format!("'{word}' does not take a number")),
         }
     }
 }

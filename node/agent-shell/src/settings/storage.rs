@@ -72,7 +72,7 @@ impl Fraction {
     pub fn parse(text: &str) -> Result<Fraction, String> {
         let part: Option<f64> = text.parse().ok();
         let part = part.filter(|part| (0.0..=1.0).contains(part));
-        let part = part.ok_or_else(|| format!("'{text}' is no number from 0 to 1"))?;
+        let part = part.ok_or_else(|| format!("'{text}' is not a number from 0 to 1"))?;
         // It is at most 1000 by now.
         Ok(Fraction((part * 1000.0).round() as u16))
     }
@@ -133,7 +133,7 @@ impl MachineLog {
                 kind,
                 socket: PathBuf::from(path),
             }),
-            path => Err(format!("'{path}' is no absolute path of a socket")),
+            path => Err(format!("'{path}' is not an absolute socket path")),
         }
     }
 }

@@ -67,9 +67,7 @@ impl Document {
             (None, Some(config), Some(layers)) => {
                 let (count, most) = (layers.len(), limits::IMAGE_LAYERS);
                 if count > most {
-                    return Err(format!(
-                        "it has {count} layers, and at most {most} are taken"
-                    ));
+                    return Err(format!("it has {count} layers, but the limit is {most}"));
                 }
                 let mut kinds = layers.iter().filter_map(|one| one.media_type.as_deref());
                 if kinds.any(|kind| kind.ends_with("+encrypted")) {
@@ -77,11 +75,10 @@ impl Document {
                 }
                 Ok(Parts::Image(config, layers))
             }
-            (None, _, _) if self.schema_version == Some(1) => Err(
-                "its manifest is of schema 1, which nobody writes any more: push it again"
-                    .to_owned(),
-            ),
-            (_, _, _) => Err("its manifest is neither an image nor a list of them".to_owned()),
+            (None, _, _) if self.schema_version == Some(1) => {
+                Err("its manifest uses the obsolete schema 1: push the image again".to_owned())
+            }
+            (_, _, _) => Err("its manifest is neither an image nor an image index".to_owned()),
         }
     }
 }
@@ -119,7 +116,7 @@ pub fn of_platform(list: Vec<Descriptor>, architecture: &str) -> Result<Descript
     let best = best.min_by_key(|(rank, _)| *rank);
     best.map(|(_, one)| one).ok_or_else(|| {
         let known = known.join(", ");
-        format!("it is not for this machine, linux/{wanted}, but for: {known}")
+        format!("it does not support this machine's platform, linux/{wanted}; available: {known}")
     })
 }
 
@@ -186,7 +183,7 @@ impl Config {
         match own.len() == count {
             true => Ok(own),
             false => Err(format!(
-                "its configuration has {} layers, and its manifest {count}",
+                "its configuration has {} layers, but its manifest has {count}",
                 own.len()
             )),
         }

@@ -29,7 +29,7 @@ impl Digest {
     pub fn parse(text: &str) -> Result<Digest, String> {
         let digits = text.strip_prefix("sha256:").ok_or_else(|| {
             let shown: String = text.chars().take(80).collect();
-            format!("'{shown}' is no digest by SHA-256, and there are no others here")
+            format!("'{shown}' is not a SHA-256 digest; other algorithms are not supported")
         })?;
         Digest::of_hexadecimal(digits)
     }
@@ -42,7 +42,7 @@ impl Digest {
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         match digits.len() == 64 && digits.bytes().all(is_digit) {
             true => Ok(Digest(digits.to_owned())),
-            false => Err("a digest by SHA-256 has 64 digits, from 0 to 9 and a to f".to_owned()),
+            false => Err("a SHA-256 digest has 64 hexadecimal digits (0-9, a-f)".to_owned()),
         }
     }
 
@@ -100,10 +100,13 @@ impl ImageName {
     pub fn parse(text: &str) -> Result<ImageName, String> {
         let wrong = |why: &str| {
             let shown: String = text.chars().take(100).collect();
-            format!("'{}' is no name of an image: {why}", shown.escape_debug())
+            format!(
+                "'{}' is not a valid image name: {why}",
+                shown.escape_debug()
+            )
         };
         if text.is_empty() || text.len() > NAME_BYTES {
-            return Err(wrong("it has 1 to 512 bytes"));
+            return Err(wrong("it must have 1 to 512 bytes"));
         }
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) => (
@@ -118,7 +121,7 @@ impl ImageName {
             Some(_) | None => (None, rest),
         };
         if host.is_some_and(|host| !is_good_host(host)) {
-            return Err(wrong("its registry is no HOST or HOST:PORT"));
+            return Err(wrong("the registry must be HOST or HOST:PORT"));
         }
         let (repository, tag) = match path.rsplit_once(':') {
             Some((repository, tag)) => (repository, tag),
@@ -126,12 +129,12 @@ impl ImageName {
         };
         if !is_good_tag(tag) {
             return Err(wrong(
-                "a tag has letters, digits, '_', '.' and '-', at most 128",
+                "a tag has at most 128 letters, digits, '_', '.' and '-'",
             ));
         }
         if !repository.split('/').all(is_good_part) {
             return Err(wrong(
-                "lower-case letters and digits make one, with '.', '_' or '-' between them, and '/'",
+                "a repository has lower-case letters and digits, separated by '.', '_', '-' or '/'",
             ));
         }
         Ok(ImageName {

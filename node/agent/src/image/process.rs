@@ -45,7 +45,7 @@ impl Process {
             (true, Rules::Mesos) => own.into_iter().take(1).chain(given).collect(),
             (true, Rules::Docker) => given.collect(),
         };
-        let nothing = || "the image has no command of its own: name one".to_owned();
+        let nothing = || "the image has no default command: specify one".to_owned();
         // A program without a name is none, either.
         let is_something = words.first().is_some_and(|program| !program.is_empty());
         match (is_something, rules, self.has_program()) {

@@ -121,13 +121,14 @@ impl Client {
         let mut command = Command::new(&self.program);
         command.args(&self.ahead).args(words);
         let output = finish_within(&mut command, input.as_bytes(), time, cancel);
-        let output =
-            output.map_err(|error| format!("'{}' cannot be run: {error}", self.program))?;
+        let output = output.map_err(|error| format!("cannot run '{}': {error}", self.program))?;
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
             Some(_) => Err(complaint(&String::from_utf8_lossy(&output.stderr))),
-            None if cancel.is_cancelled() => Err("nobody wants it any more".to_owned()),
-            None => Err(format!("the daemon takes longer than {time:?}")),
+            None if cancel.is_cancelled() => {
+                Err("cancelled because the task was killed".to_owned())
+            }
+            None => Err(format!("the Docker daemon timed out after {time:?}")),
         }
     }
 
@@ -144,7 +145,7 @@ impl Client {
         }
         let pull = ["pull", "--quiet", &*image.name];
         let pulled = self.tell(&pull, "", limits::FETCH_TIME, cancel);
-        let failed = |why| format!("its image '{}' cannot be had: {why}", image.name);
+        let failed = |why| format!("cannot pull image '{}': {why}", image.name);
         pulled.map(drop).map_err(failed)
     }
 
@@ -325,7 +326,7 @@ fn complaint(text: &str) -> String {
     const HEAD: &str = "Error response from daemon: ";
     let lines = text.lines().map(str::trim);
     let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with("WARNING:"));
-    let first = lines.clone().next().unwrap_or("it does not say why");
+    let first = lines.clone().next().unwrap_or("no error message");
     let told = lines.find_map(|line| line.split_once(HEAD));
     let why = told.map_or(first, |(_, why)| why);
     why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)].to_owned()
@@ -380,7 +381,7 @@ mod tests {
             complaint("\nunknown flag: --x\nSee it"),
             "unknown flag: --x"
         );
-        assert_eq!(complaint(""), "it does not say why");
+        assert_eq!(complaint(""), "no error message");
     }
 
     #[test]

@@ -35,14 +35,14 @@ pub fn provide(
     let is_kept = isolation.grants.bounding.is_some() || means.has(Isolator::Landlock);
     if is_kept && image.daemon != DaemonOptions::default() {
         return Err(
-            "it asks for a privileged container, or has parameters for Docker, and this agent keeps tasks from what \
-             they could do with that (bounding_capabilities, linux/landlock)"
+            "privileged containers and Docker parameters are not allowed, because they could \
+             bypass this agent's restrictions (bounding_capabilities, linux/landlock)"
                 .to_owned(),
         );
     }
     if means.users().is_some() {
         return Err(format!(
-            "it is to have users of its own ({}), and the Docker daemon gives it none: {BY_AGENT}",
+            "the task needs a user namespace ({}), which the Docker daemon does not provide: {BY_AGENT}",
             Isolator::Users(0).as_str()
         ));
     }
@@ -81,7 +81,7 @@ pub fn request(
     let (spec, image) = (&assignment.spec, image_of(&assignment.spec));
     if identity.is_some() && image.daemon != DaemonOptions::default() {
         return Err(
-            "it asks for a privileged container, or has parameters for Docker: only tasks of the user root may"
+            "privileged containers and Docker parameters are allowed only for tasks that run as root"
                 .to_owned(),
         );
     }
@@ -114,9 +114,9 @@ pub fn request(
     let command = spec.command.as_ref().expect("it has a command");
     let words = options.finish(image, &init::wrap_command(spec, command)?);
     let noted = docker.note(spawn.container, &spawn.task);
-    noted.map_err(|error| format!("its container cannot be noted: {error}"))?;
+    noted.map_err(|error| format!("cannot record the container: {error}"))?;
     let made = docker.client.create(&name, &words, &variables, cancel);
-    made.map_err(|why| format!("its container cannot be made: {why}"))?;
+    made.map_err(|why| format!("cannot create the container: {why}"))?;
     Ok(Request::Spawn {
         key: keeper::key_text(&spawn.task),
         spec: Box::new(docker.client.attach(&name, view.sandbox)),

@@ -233,7 +233,7 @@ impl Docker {
         let all = match self.client.all() {
             Ok(all) => all,
             Err(why) => {
-                return tracing::warn!(why, "the Docker daemon does not tell of its containers");
+                return tracing::warn!(why, "cannot list the containers of the Docker daemon");
             }
         };
         let node = self.node.to_string();
@@ -251,13 +251,13 @@ impl Docker {
         let left = match abandoned(others.map(|one| one.name).collect()) {
             Ok(left) => left,
             Err(error) => {
-                return tracing::warn!(%error, "whether other agents left containers behind cannot be seen");
+                return tracing::warn!(%error, "cannot check for containers that other agents left behind");
             }
         };
         for name in left {
             tracing::info!(
                 container = name,
-                "ends a container that another agent left behind"
+                "stopping a container that another agent left behind"
             );
             self.remove(&name);
         }
@@ -267,7 +267,7 @@ impl Docker {
         match self.client.remove(name) {
             Ok(()) => tracing::debug!(container = name, "removed a container"),
             // The daemon may be about to remove it by itself.
-            Err(why) => tracing::debug!(container = name, why, "a container is not removed"),
+            Err(why) => tracing::debug!(container = name, why, "cannot remove a container"),
         }
     }
 

@@ -140,7 +140,9 @@ impl Driver {
                         let _stopped = orders.blocking_send(end);
                     }
                 }
-                Err(why) => tracing::warn!(container = name, why, "a container is not told to end"),
+                Err(why) => {
+                    tracing::warn!(container = name, why, "cannot signal a container to stop")
+                }
             }
             if is_kill {
                 docker.set_killed(&name, false);

@@ -18,7 +18,7 @@ use crate::runtime::controllers::{MEBIBYTE, PERIOD, thousandths};
 use crate::runtime::image::SANDBOX;
 
 /// What a container of type MESOS can have, and one of Docker's not.
-pub const BY_AGENT: &str = "a container of type MESOS can have it, which the agent runs itself";
+pub const BY_AGENT: &str = "use the container type MESOS, which the agent runs itself";
 /// Parameters by which a task could get away from its agent.
 const FOR_AGENTS: [&str; 4] = ["cidfile", "name", "restart", "rm"];
 /// What Docker calls the limits of the kernel, by their numbers.
@@ -80,9 +80,9 @@ impl Options {
         for limit in all {
             let known = LIMITS.iter();
             let mut known = known.filter(|(resource, _)| *resource as u32 == limit.resource);
-            let (_, name) = known.next().ok_or_else(|| {
-                format!("it asks for a limit of its address space, which Docker does not set: {BY_AGENT}")
-            })?;
+            let (_, name) = known
+                .next()
+                .ok_or_else(|| format!("Docker cannot limit the address space: {BY_AGENT}"))?;
             let (soft, hard) = (number(limit.soft), number(limit.hard));
             self.add("ulimit", format!("{name}={soft}:{hard}"));
         }
@@ -105,14 +105,17 @@ impl Options {
             }
             [one] => one,
             [_, _, ..] => {
-                return Err(format!("it asks for several networks: {BY_AGENT}"));
+                return Err(format!("the task requests several networks: {BY_AGENT}"));
             }
         };
         let name = network.name.as_deref().unwrap_or("bridge");
         // Other words are no names to Docker, but options, or the network of another container.
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if name.is_empty() || !name.chars().all(plain) {
-            return Err(format!("'{}' names no network", name.escape_debug()));
+            return Err(format!(
+                "'{}' is not a valid network name",
+                name.escape_debug()
+            ));
         }
         self.add("network", name);
         for port in &network.ports {
@@ -194,7 +197,7 @@ impl Options {
                 let target = seen(target);
                 if target.contains(':') {
                     return Err(format!(
-                        "a volume in memory cannot be at '{target}': {BY_AGENT}"
+                        "Docker cannot mount an in-memory volume at '{target}': {BY_AGENT}"
                     ));
                 }
                 let options = options
@@ -204,7 +207,9 @@ impl Options {
                 self.add("tmpfs", format!("{target}:{}", options.join(",")));
                 Ok(())
             }
-            Fixture::File { .. } => Err(format!("it asks for a secret as a file: {BY_AGENT}")),
+            Fixture::File { .. } => {
+                Err(format!("the task requests a secret as a file: {BY_AGENT}"))
+            }
         }
     }
 
@@ -221,11 +226,11 @@ impl Options {
             if name.is_empty() || name.starts_with('-') || !name.chars().all(plain) {
                 let name = name.escape_debug();
                 return Err(format!(
-                    "its parameter '{name}' is no option of `docker run`"
+                    "parameter '{name}' is not an option of `docker run`"
                 ));
             }
             if FOR_AGENTS.contains(&&**name) {
-                return Err(format!("its parameter '{name}' is for its agent to say"));
+                return Err(format!("parameter '{name}' is reserved for the agent"));
             }
             self.add(name, value);
         }
@@ -277,7 +282,7 @@ pub fn variables(
             file.push_str(&format!("{name}={value}\n"));
         } else if is_secret(name) {
             return Err(format!(
-                "its secret variable {name} has several lines, or is too long for Docker: {BY_AGENT}"
+                "secret variable {name} has several lines or is too long for Docker: {BY_AGENT}"
             ));
         } else {
             options.add("env", format!("{name}={value}"));

@@ -97,7 +97,7 @@ pub fn all(folder: &Path) -> Vec<(PathBuf, Kept)> {
 /// Nobody asks for it any more.
 pub fn forget(place: &Path) {
     if let Err(error) = fs::remove_dir_all(place) {
-        tracing::debug!(%error, place = %place.display(), "what is kept of a container stays");
+        tracing::debug!(%error, place = %place.display(), "cannot remove the saved state of a nested container");
     }
 }
 

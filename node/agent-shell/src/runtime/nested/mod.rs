@@ -79,16 +79,16 @@ pub struct Container {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LaunchFault {
     /// It runs.
-    #[error("it runs already")]
+    #[error("the container is already running")]
     Runs,
     /// It ran, and is remembered.
-    #[error("a container of that name has ended: remove it first")]
+    #[error("a container with that name has ended: remove it first")]
     Ended,
     /// Nothing runs that it could be in.
     #[error("Parent container {0} does not exist")]
     NoParent(ContainerPath),
     /// There is no room.
-    #[error("too many containers run in tasks of this agent")]
+    #[error("too many nested containers are running on this agent")]
     Full,
     /// Something failed; for people.
     #[error("{0}")]
