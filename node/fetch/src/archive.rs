@@ -125,7 +125,7 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
         let mode = entry.header().mode()?;
         let target = || -> io::Result<PathBuf> {
             let target = entry.link_name()?;
-            let target = target.ok_or_else(|| io::Error::other("a link points nowhere"))?;
+            let target = target.ok_or_else(|| io::Error::other("a link has no target"))?;
             Ok(target.into_owned())
         };
         let kind = entry.header().entry_type();

@@ -137,7 +137,7 @@ impl Place<'_> {
             let _older = from.set_modified(SystemTime::now());
             return Ok(true);
         }
-        tracing::warn!(file = %self.path().display(), "a kept file has changed on the disk");
+        tracing::warn!(file = %self.path().display(), "a cached file has changed on disk");
         self.forget();
         budget.take_back(to)?;
         Ok(false)
@@ -152,7 +152,7 @@ impl Place<'_> {
     /// Keeps a file that was fetched. One that does not fit is not kept.
     pub fn keep(&self, file: &Path, version: &Version) {
         if let Err(error) = self.try_keep(file, version) {
-            tracing::warn!(%error, "a file that was fetched cannot be kept for later tasks");
+            tracing::warn!(%error, "cannot cache a fetched file for later tasks");
             self.forget();
         }
     }

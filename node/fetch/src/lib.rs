@@ -63,13 +63,13 @@ impl Budget {
     /// Takes these bytes, or says why not.
     fn take(&mut self, bytes: u64) -> io::Result<()> {
         let why = if self.cancel.is_cancelled() {
-            "nobody wants it any more".to_owned()
+            "cancelled because the task was killed".to_owned()
         } else if Instant::now() >= self.until {
-            format!("it takes longer than {:?}", limits::FETCH_TIME)
+            format!("timed out after {:?}", limits::FETCH_TIME)
         } else if bytes > self.bytes {
             match self.quota.map(shoal_mesos::bytes::write) {
-                Some(quota) => format!("it exceeds the task's quota ({quota}): ask for more disk"),
-                None => format!("it is more than {} bytes", limits::FETCHED_BYTES),
+                Some(quota) => format!("it exceeds the task's quota ({quota}): request more disk"),
+                None => format!("it is larger than {} bytes", limits::FETCHED_BYTES),
             }
         } else {
             self.bytes -= bytes;
@@ -165,7 +165,7 @@ fn fetch_one(uri: &Uri, tree: &Tree<'_>, order: Order<'_>, budget: &mut Budget) 
         return Ok(());
     }
     archive::extract(&path, name, tree, budget)
-        .map_err(|error| io::Error::new(error.kind(), format!("it cannot be extracted: {error}")))
+        .map_err(|error| io::Error::new(error.kind(), format!("cannot extract it: {error}")))
 }
 
 /// Parts a URI from the digest that stands at its end, if one does.
@@ -177,7 +177,7 @@ fn digest(uri: &str) -> io::Result<(&str, Option<String>)> {
     match is_digest {
         true => Ok((from, Some(digest.to_lowercase()))),
         false => Err(io::Error::other(
-            "sha256 in it has not 64 hexadecimal digits",
+            "its sha256 value must have 64 hexadecimal digits",
         )),
     }
 }
@@ -219,7 +219,7 @@ fn bring(
     }
     let Fetched::Whole(mut version) = fetched else {
         return Err(io::Error::other(
-            "the server says that it has not changed, and nobody asked",
+            "the server responded with 304 Not Modified to an unconditional request",
         ));
     };
     if digest.is_some() || place.is_some() {

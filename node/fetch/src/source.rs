@@ -141,7 +141,7 @@ async fn download(
         };
         // What nobody wants any more is not fetched again.
         budget.take(0)?;
-        tracing::info!(%error, tries, "a file for a task did not come, and is fetched again");
+        tracing::info!(%error, tries, "retrying a failed download for a task");
         tokio::time::sleep(pause).await;
         pause *= 2;
         tries += 1;
@@ -176,7 +176,7 @@ async fn download_once(
         return Ok(Fetched::Unchanged);
     }
     if status != StatusCode::OK {
-        let error = io::Error::other(format!("the server answers {status}"));
+        let error = io::Error::other(format!("the server responded with {status}"));
         return Err(match status.is_server_error() {
             true => Fault::Broken(error),
             false => Fault::Final(error),

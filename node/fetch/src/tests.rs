@@ -165,7 +165,7 @@ fn xz_is_decompressed_by_its_program() {
     assert_eq!((result, &*read(&sandbox, "a/b")), (Ok(()), "text"));
     let (_, result) = fetched("x.txz", &packed.stdout[..packed.stdout.len() - 4]);
     let why = result.unwrap_err();
-    assert!(why.contains("it cannot be extracted: xz: "), "{why}");
+    assert!(why.contains("cannot extract it: xz: "), "{why}");
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn no_archive_leaves_the_sandbox() {
         let (sandbox, result) = fetched("x.tar", &tar_of(&entries));
         let why = result.expect_err("it is refused");
         assert!(
-            why.contains("x.tar': it cannot be extracted: "),
+            why.contains("x.tar': cannot extract it: "),
             "{entries:?}: {why}"
         );
         assert!(!sandbox.path().parent().unwrap().join("evil").exists());
@@ -271,13 +271,13 @@ fn no_archive_leaves_the_sandbox() {
     // The agent makes folders there, and has them mounted.
     let entries = [(EntryType::Symlink, "./.private/agent", "/")];
     let (_sandbox, result) = fetched("x.tar", &tar_of(&entries));
-    assert!(result.unwrap_err().contains("is the agent's own"));
+    assert!(result.unwrap_err().contains("is reserved for the agent"));
 
     let mut zip = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
     zip.start_file("../evil", SimpleFileOptions::default())
         .unwrap();
     let (_sandbox, result) = fetched("x.zip", &zip.finish().unwrap().into_inner());
-    assert!(result.unwrap_err().contains("leads out of the sandbox"));
+    assert!(result.unwrap_err().contains("points outside the sandbox"));
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn what_is_too_much_or_too_late_ends() {
         archive::extract(path, name, &tree, budget).map_err(|error| error.to_string())
     };
     let why = unpack(&bomb, &mut budget(1_000_000, 9)).unwrap_err();
-    assert!(why.starts_with("it is more than"), "{why}");
+    assert!(why.starts_with("it is larger than"), "{why}");
     assert!(fs::metadata(sandbox.path().join("bomb")).unwrap().len() <= 1_000_000);
 
     let many = sandbox.path().join("many.tar");
@@ -308,18 +308,14 @@ fn what_is_too_much_or_too_late_ends() {
 
     let mut late = budget(u64::MAX, 9);
     late.until = Instant::now();
-    assert!(
-        unpack(&bomb, &mut late)
-            .unwrap_err()
-            .contains("longer than")
-    );
+    assert!(unpack(&bomb, &mut late).unwrap_err().contains("timed out"));
     let unwanted = budget(u64::MAX, 9);
     unwanted.cancel.cancel();
     let mut unwanted = unwanted;
     assert!(
         unpack(&bomb, &mut unwanted)
             .unwrap_err()
-            .contains("nobody wants")
+            .contains("cancelled")
     );
 }
 
@@ -348,7 +344,7 @@ async fn http_is_followed_and_its_errors_are_named() {
     for (answers, expected) in [
         (vec![ok.clone()], Ok(())),
         (vec![found("../there"), ok.clone()], Ok(())),
-        (vec![none], Err("the server answers 404 Not Found")),
+        (vec![none], Err("the server responded with 404 Not Found")),
         (vec![found("ftp://127.0.0.1/")], Err("only HTTP and HTTPS")),
         // What breaks is fetched again, and what was there of it is gone.
         (vec![cut.clone(), busy, ok], Ok(())),

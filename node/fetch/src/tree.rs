@@ -114,7 +114,10 @@ impl<'a> Tree<'a> {
         let path = self.path(name)?;
         match fs::symlink_metadata(&path) {
             Ok(there) if there.is_dir() => {
-                return Err(io::Error::other(format!("{} is a folder", name.display())));
+                return Err(io::Error::other(format!(
+                    "{} is a directory",
+                    name.display()
+                )));
             }
             Ok(_) => fs::remove_file(&path)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -128,7 +131,7 @@ impl<'a> Tree<'a> {
             Ok(there) if there.is_dir() => return Ok(()),
             Ok(_) => {
                 let path = path.strip_prefix(self.root).unwrap_or(path).display();
-                return Err(io::Error::other(format!("{path} is no folder")));
+                return Err(io::Error::other(format!("{path} is not a directory")));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -153,14 +156,16 @@ fn parts(name: &Path) -> io::Result<Vec<&OsStr>> {
     for part in name.components() {
         match part {
             Component::Normal(part) if parts.is_empty() && part == PRIVATE_DIRECTORY => {
-                let why = format!("'{PRIVATE_DIRECTORY}' is the agent's own");
+                let why = format!("'{PRIVATE_DIRECTORY}' is reserved for the agent");
                 return Err(io::Error::other(why));
             }
             Component::Normal(part) => parts.push(part),
             Component::CurDir => {}
             Component::Prefix(_) | Component::RootDir | Component::ParentDir => {
                 let name = name.display();
-                return Err(io::Error::other(format!("{name} leads out of the sandbox")));
+                return Err(io::Error::other(format!(
+                    "{name} points outside the sandbox"
+                )));
             }
         }
     }

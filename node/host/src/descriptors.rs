@@ -21,7 +21,7 @@ pub fn raise() {
         Ok(()) => {
             let _raised_before = STARTED_WITH.set(before);
         }
-        Err(error) => tracing::warn!(%error, "the limit of open files cannot be raised"),
+        Err(error) => tracing::warn!(%error, "cannot raise the open file limit"),
     }
     tracing::debug!(limit = limit(), "open files");
 }
@@ -41,6 +41,6 @@ pub fn restore(child: u32) {
         return;
     };
     if let Err(error) = prlimit(Some(pid), Resource::Nofile, *before) {
-        tracing::warn!(%error, "a child keeps a raised limit of open files");
+        tracing::warn!(%error, "a child process keeps the raised open file limit");
     }
 }

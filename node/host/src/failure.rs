@@ -74,7 +74,7 @@ impl From<DirectoryError> for Failure {
         if let DirectoryError::Io { error: cause, .. } = &error
             && shoal_disk::is_full(cause)
         {
-            let hint = "make room on that disk and start again; nothing is lost";
+            let hint = "free space on that disk and start again; no data is lost";
             return Failure::new(Exit::Failed, error.to_string(), hint);
         }
         Failure::new(Exit::Failed, error.to_string(), "")

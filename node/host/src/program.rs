@@ -33,9 +33,11 @@ fn complain(error: &io::Error) {
     match error.kind() {
         // Such an agent runs no images; all its tasks see the machine's own files.
         ErrorKind::PermissionDenied | ErrorKind::Unsupported => {
-            tracing::debug!(%error, "the program has no mount of its own");
+            tracing::debug!(%error, "the shoal binary is not on a private read-only mount");
         }
-        _ => tracing::warn!(%error, "who is root in an image can write to this program"),
+        _ => {
+            tracing::warn!(%error, "cannot protect the shoal binary: a task that runs as root in an image can overwrite it")
+        }
     }
 }
 

@@ -61,7 +61,7 @@ impl Reserve {
         let Some(mut spare) = free.checked_sub(least.saturating_add(wanted)) else {
             let (free, least) = (bytes::write(free), bytes::write(least));
             return Err(io::Error::other(format!(
-                "the disk has {free} left, and {least} stay free for others: remove something, or prune images"
+                "the disk has {free} free, and {least} is reserved: remove files, or prune images"
             )));
         };
         // File systems without a table of files count none.
@@ -69,7 +69,7 @@ impl Reserve {
             let least = (disk.f_files / limits::RESERVE_PART).min(limits::RESERVE_FILES);
             let files = disk.f_favail.checked_sub(least).ok_or_else(|| {
                 io::Error::other(format!(
-                    "the disk can take less than {least} more files, which stay free for others: remove some"
+                    "the disk has fewer than the reserved {least} inodes free: remove files"
                 ))
             })?;
             spare = spare.min(files.saturating_mul(limits::RESERVE_FILE_BYTES));
@@ -92,6 +92,6 @@ mod tests {
         reserve.take(1).unwrap();
         assert!(reserve.unseen.get() <= limits::RESERVE_LOOK_BYTES);
         let why = reserve.take(disk.f_bavail * disk.f_frsize).unwrap_err();
-        assert!(why.to_string().contains("stay free for others"), "{why}");
+        assert!(why.to_string().contains("is reserved"), "{why}");
     }
 }

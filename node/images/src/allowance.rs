@@ -49,14 +49,14 @@ impl Allowance {
     pub fn take(&self, bytes: u64) -> io::Result<()> {
         let refused = |why: String| Err(io::Error::other(why));
         if self.cancel.is_cancelled() {
-            return refused("nobody wants it any more".to_owned());
+            return refused("cancelled because the task was killed".to_owned());
         }
         if Instant::now() >= self.until {
-            return refused(format!("it takes longer than {:?}", limits::PULL_TIME));
+            return refused(format!("timed out after {:?}", limits::PULL_TIME));
         }
         let Some(left) = self.bytes.get().checked_sub(bytes) else {
             return refused(format!(
-                "it has more than {} bytes, packed and unpacked",
+                "it is larger than {} bytes, compressed and extracted",
                 limits::IMAGE_BYTES
             ));
         };

@@ -43,7 +43,7 @@ impl<R: Read> Read for Gate<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.inner.read(buffer)?;
         let left = self.left.get().checked_sub(length as u64);
-        let left = left.ok_or_else(|| io::Error::other("the name of a file is too long"))?;
+        let left = left.ok_or_else(|| io::Error::other("a file name is too long"))?;
         self.left.set(left);
         Ok(length)
     }

@@ -177,7 +177,7 @@ impl Layers {
         if place.is_dir() {
             return Ok(());
         }
-        let failed = |error: io::Error| format!("a layer cannot be written: {error}");
+        let failed = |error: io::Error| format!("cannot write a layer: {error}");
         let new = self.new_path();
         DirBuilder::new().mode(0o755).create(&new).map_err(failed)?;
         let made = unpack(&new).and_then(|()| self.put(&new, &place).map_err(failed));

@@ -201,7 +201,7 @@ impl Layout {
                 }
             }
         }
-        Err("its manifest stands in too many lists".to_owned())
+        Err("its image indexes are nested too deeply".to_owned())
     }
 
     fn of_docker(
@@ -257,7 +257,7 @@ fn read(part: Take<File>) -> Result<Vec<u8>, String> {
         .read_to_end(&mut bytes);
     match length.map_err(|error| error.to_string())? as u64 {
         length if length > limits::DOCUMENT_BYTES => Err(format!(
-            "a document of it has more than {} bytes",
+            "a metadata file is larger than {} bytes",
             limits::DOCUMENT_BYTES
         )),
         _ => Ok(bytes),
@@ -269,8 +269,7 @@ fn read(part: Take<File>) -> Result<Vec<u8>, String> {
 /// # Errors
 /// For people.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(bytes)
-        .map_err(|error| format!("a document of it cannot be read: {error}"))
+    serde_json::from_slice(bytes).map_err(|error| format!("cannot parse a metadata file: {error}"))
 }
 
 /// Looks whether something is what it should be.
@@ -280,13 +279,14 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 pub fn check(bytes: &[u8], wanted: &Digest) -> Result<(), String> {
     match digest_of(bytes) {
         came if came == *wanted => Ok(()),
-        came => Err(format!("{wanted} is wanted, and {came} came")),
+        came => Err(format!("digest mismatch: expected {wanted}, got {came}")),
     }
 }
 
 /// Where the files of an archive begin, and how long they are. Some of Docker's link layers to others that are alike.
 fn index(file: &File) -> io::Result<BTreeMap<String, (u64, u64)>> {
-    let packed = || io::Error::other("it is no archive by tar; a packed one has to be unpacked");
+    let packed =
+        || io::Error::other("it is not a tar archive; decompress it first if it is compressed");
     let (mut parts, mut links) = (BTreeMap::new(), Vec::new());
     let (gate, keeper) = Gate::new(BufReader::new(file));
     let mut archive = tar::Archive::new(gate);

@@ -148,7 +148,7 @@ impl Images {
         let failed = |why: String| {
             // Some of it may be what a stranger wrote, at any length.
             let why = &why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)];
-            format!("its image '{}' cannot be had: {why}", wanted.name)
+            format!("cannot pull image '{}': {why}", wanted.name)
         };
         let disk = |error: io::Error| failed(error.to_string());
         let name = ImageName::parse(&wanted.name)?;
@@ -223,7 +223,7 @@ impl Images {
             None => (None, Some(aside)),
         };
         if let Some(Err(error)) = unneeded.as_deref().map(remove_tree) {
-            tracing::warn!(%container, %error, "the files of a task cannot be removed, which is tried again");
+            tracing::warn!(%container, %error, "cannot remove a task's root file system; will retry");
         }
         kept
     }
@@ -236,7 +236,7 @@ impl Images {
         }
         let gone = root::sweep(&self.home, &self.layers, known);
         if gone > 0 {
-            tracing::debug!(gone, "removed the files of tasks that are over");
+            tracing::debug!(gone, "removed the root file systems of ended tasks");
         }
     }
 
@@ -257,13 +257,13 @@ impl Images {
             for name in &unneeded.images {
                 if let Ok(name) = ImageName::parse(name) {
                     let _gone = fs::remove_file(self.record_path(&name));
-                    tracing::info!(image = %name, "removed an image that no task wants");
+                    tracing::info!(image = %name, "removed an unused image");
                 }
             }
             unneeded.layers
         })?;
         if gone > 0 {
-            tracing::info!(layers = gone, "removed layers that no image needs");
+            tracing::info!(layers = gone, "removed unused image layers");
         }
         Ok(())
     }

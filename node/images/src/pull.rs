@@ -38,7 +38,7 @@ impl Images {
         first: Option<u32>,
         allowance: &Allowance,
     ) -> Result<Pulled<'a>, String> {
-        tracing::info!(image = %name, "pulls an image");
+        tracing::info!(image = %name, "pulling an image");
         let mut why = Vec::new();
         let mut note = |place: String, found: Result<Option<Pulled<'a>>, String>| {
             match found {
@@ -71,7 +71,7 @@ impl Images {
             }
         }
         match why.is_empty() {
-            true => Err("this agent has no docker_registry to look in".to_owned()),
+            true => Err("docker_registry is not set on this agent".to_owned()),
             false => Err(why.join("; ")),
         }
     }

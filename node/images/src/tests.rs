@@ -140,10 +140,10 @@ fn only_what_was_promised_is_taken() {
     let length = right.len() as u64;
     assert_eq!(take(&right, Some((&digest, length)), &digest), "");
     let why = take(&right, None, &other);
-    assert!(why.contains("the image's configuration says"), "{why}");
+    assert!(why.contains("not match the image configuration"), "{why}");
     for packed in [(&other, length), (&digest, length + 1)] {
         let why = take(&right, Some(packed), &digest);
-        assert!(why.contains("the manifest says"), "{why}");
+        assert!(why.contains("not match the manifest"), "{why}");
     }
     assert!(!take(&right[..700], None, &digest).is_empty());
 }
@@ -167,7 +167,7 @@ fn what_is_not_in_the_archive_counts_too() {
         plain: &digest,
     };
     let why = unpacked(home.path(), header.as_bytes(), expected).unwrap_err();
-    assert!(why.contains("it has more than"), "{why}");
+    assert!(why.contains("it is larger than"), "{why}");
 }
 
 #[test]

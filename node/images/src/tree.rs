@@ -168,7 +168,7 @@ impl Tree {
         })?;
         let target = self.place(to.as_os_str().as_bytes())?;
         let (Some((from, old)), Some((folder, name))) = (target, self.place(path)?) else {
-            return Err(io::Error::other("a link has no name, or points nowhere"));
+            return Err(io::Error::other("a link has no name or no target"));
         };
         if !source.starts_with(&self.path) {
             let about = fs::symlink_metadata(&source)?;
@@ -260,7 +260,7 @@ impl Tree {
             return Ok(None);
         };
         if name == b".." || name.contains(&0) {
-            return Err(io::Error::other("it has a name that no file can have"));
+            return Err(io::Error::other("it has an invalid file name"));
         }
         let folder = parts.join(&b'/');
         Ok(Some((self.open(folder)?, name.to_owned())))
@@ -353,7 +353,7 @@ impl Tree {
     /// Makes room for something that is no folder.
     fn clear(&self, folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
         match self.clear_for_folder(folder, name)? {
-            Was::Folder => Err(io::Error::other("a folder stands there already")),
+            Was::Folder => Err(io::Error::other("a directory already exists at that path")),
             Was::Nothing | Was::Gone => Ok(()),
         }
     }

@@ -52,12 +52,13 @@ pub fn unpack(
         && (digest != *wanted || length != size)
     {
         return Err(io::Error::other(format!(
-            "a layer is not what the manifest says: {wanted} with {size} bytes is wanted, {digest} with {length} came"
+            "a layer does not match the manifest: expected {wanted} with {size} bytes, got \
+             {digest} with {length}"
         )));
     }
     if plain != *expected.plain {
         return Err(io::Error::other(format!(
-            "a layer is not what the image's configuration says: {} is wanted, {plain} came",
+            "a layer does not match the image configuration: expected {}, got {plain}",
             expected.plain
         )));
     }
@@ -127,7 +128,7 @@ fn add(
     };
     let target = || {
         let target = entry.link_name_bytes().map(std::borrow::Cow::into_owned);
-        target.ok_or_else(|| io::Error::other("it is a link that points nowhere"))
+        target.ok_or_else(|| io::Error::other("it is a link without a target"))
     };
     match header.entry_type() {
         EntryType::Directory => tree.folder(path, about),

@@ -59,18 +59,18 @@ impl Bridge {
         let mut turn = File::options();
         let turn = turn.create(true).truncate(false).write(true).mode(0o600);
         let turn = turn.open(TURN);
-        let turn = turn.map_err(|error| format!("{TURN} cannot be opened: {error}"))?;
+        let turn = turn.map_err(|error| format!("cannot open {TURN}: {error}"))?;
         // Another agent of this machine may be looking for its own.
         rustix::fs::flock(&turn, FlockOperation::LockExclusive)
-            .map_err(|error| format!("{TURN} cannot be locked: {error}"))?;
+            .map_err(|error| format!("cannot lock {TURN}: {error}"))?;
         let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
         let taken = subnets(&routes);
         let mut parts = pool.parts(limits::BRIDGE_PREFIX);
         let free = parts.find(|part| !taken.iter().any(|route| route.overlaps(*part)));
         let free = free.ok_or_else(|| {
             format!(
-                "the machine has routes into all of {pool}, so that tasks get no addresses there: choose another \
-                 network_bridge_subnet"
+                "the machine's routes overlap every subnet of {pool}, so tasks cannot get \
+                 addresses there: choose another network_bridge_subnet"
             )
         })?;
         let gateway = free.address(1).expect("a subnet has addresses");
@@ -80,7 +80,7 @@ impl Bridge {
             (!is_device(&device)).then_some(device)
         });
         let bridge = Bridge {
-            device: device.ok_or("this machine has too many bridges of agents")?,
+            device: device.ok_or("this machine has too many agent bridges")?,
             hardware: hardware.to_owned(),
             gateway,
             prefix: free.prefix(),
@@ -119,19 +119,21 @@ impl Bridge {
     pub fn enable_routing(&self) -> Result<bool, String> {
         let (device, mut changed) = (&self.device, false);
         for (file, why) in [
-            ("ip_forward".to_owned(), "packets of tasks go nowhere"),
+            (
+                "ip_forward".to_owned(),
+                "packets from tasks are not forwarded",
+            ),
             (
                 format!("conf/{device}/route_localnet"),
-                "tasks are not found by 127.0.0.1",
+                "tasks are not reachable through 127.0.0.1",
             ),
         ] {
             let path = Path::new("/proc/sys/net/ipv4").join(file);
             if fs::read_to_string(&path).is_ok_and(|value| value.trim() == "1") {
                 continue;
             }
-            fs::write(&path, "1").map_err(|error| {
-                format!("{} cannot be set, so that {why}: {error}", path.display())
-            })?;
+            fs::write(&path, "1")
+                .map_err(|error| format!("cannot set {}, so {why}: {error}", path.display()))?;
             changed = true;
         }
         Ok(changed)
@@ -173,7 +175,7 @@ impl Bridge {
             done.push(run("ip", &["link", "delete", device], "").map(drop));
         }
         for why in done.into_iter().filter_map(Result::err) {
-            tracing::warn!(why, "the bridge of tasks is not removed as a whole");
+            tracing::warn!(why, "cannot fully remove the task bridge");
         }
     }
 
@@ -300,8 +302,8 @@ pub fn check_free(ports: &[PortMapping]) -> Result<(), String> {
         };
         if bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
             return Err(format!(
-                "port {} ({kind}) of the machine is in use by a program outside: end that, or take the port out of \
-                 the agent's resources",
+                "host port {} ({kind}) is in use by another program: stop that program, or remove \
+                 the port from the agent's resources",
                 port.host
             ));
         }

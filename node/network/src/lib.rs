@@ -146,7 +146,8 @@ impl Networks {
         ] {
             if !capabilities(None).is_ok_and(|own| own.effective.contains(bit)) {
                 return Err(format!(
-                    "it asks for a network of its own, which only an agent that is root can make (CAP_{right})"
+                    "the task requests a container network, but the agent must run as root to \
+                     create one (CAP_{right})"
                 ));
             }
         }
@@ -175,9 +176,9 @@ impl Networks {
         };
         if let Err(why) = self.make(&mut lease, wanted) {
             if let Err(left) = self.leases.remove(&lease) {
-                tracing::warn!(%container, why = left, "a network is not removed as a whole, which is tried again");
+                tracing::warn!(%container, why = left, "cannot fully remove a network; will retry");
             }
-            return Err(format!("its network cannot be made: {why}"));
+            return Err(format!("cannot create the task's network: {why}"));
         }
         Ok(Some(lease.place(self.leases.forwarder())))
     }
@@ -193,7 +194,7 @@ impl Networks {
             } else {
                 let joined = self.join_other(lease, network, &interface);
                 let name = name.unwrap_or_default();
-                joined.map_err(|why| format!("the network '{name}': {why}"))?;
+                joined.map_err(|why| format!("network '{name}': {why}"))?;
             }
         }
         lease.is_whole = true;
@@ -310,7 +311,7 @@ impl Networks {
                 false => self.leases.keep(&lease),
             };
             if let Err(why) = done {
-                tracing::warn!(%task, why, "a network is not removed as a whole, which is tried again");
+                tracing::warn!(%task, why, "cannot fully remove a network; will retry");
             }
         }
         drop(held);
@@ -345,7 +346,7 @@ impl Networks {
                 continue;
             };
             if let Err(why) = self.leases.remove(&lease) {
-                tracing::warn!(%container, why, "a network is not removed as a whole");
+                tracing::warn!(%container, why, "cannot fully remove a network");
             }
         }
     }
@@ -392,14 +393,14 @@ pub fn clean_up(data: &Path) {
     let leases = match Leases::read(&folder(data)) {
         Ok(leases) => leases,
         Err(error) => {
-            tracing::warn!(%error, "networks of tasks cannot be looked for");
+            tracing::warn!(%error, "cannot list task networks");
             return;
         }
     };
     let all: Vec<Lease> = lock(&leases.all).values().cloned().collect();
     for lease in &all {
         if let Err(why) = leases.remove(lease) {
-            tracing::warn!(container = %lease.container, why, "a network of a task is not removed as a whole");
+            tracing::warn!(container = %lease.container, why, "cannot fully remove a task's network");
         }
     }
     leases.settle();
@@ -435,7 +436,9 @@ impl Leases {
             }
             match parse::<Lease>(&path) {
                 Ok(lease) => drop(all.insert(lease.container, lease)),
-                Err(error) => tracing::error!(%error, "nobody knows what to remove of a network"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot read the record of a network, so it cannot be cleaned up")
+                }
             }
         }
         // One of before the machine was switched off is gone.
@@ -487,7 +490,7 @@ impl Leases {
         let text = serde_json::to_vec(what).map_err(|error| error.to_string())?;
         fs::create_dir_all(&self.folder)
             .and_then(|()| atomic_write(file, &text))
-            .map_err(|error| format!("{} cannot be written: {error}", file.display()))
+            .map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
 
     /// All addresses of the bridge that are in use.
@@ -602,7 +605,7 @@ impl Leases {
         let file = self.folder.join(format!("{container}.json"));
         match fs::remove_file(&file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(format!("{} cannot be removed: {error}", file.display()))
+                Err(format!("cannot remove {}: {error}", file.display()))
             }
             Ok(()) | Err(_) => Ok(()),
         }
@@ -621,7 +624,7 @@ impl Leases {
         }
         drop(held);
         if let Err(why) = self.lead() {
-            tracing::warn!(why, "ports of the machine do not lead to tasks");
+            tracing::warn!(why, "cannot forward host ports to tasks");
         }
     }
 }

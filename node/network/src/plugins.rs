@@ -53,8 +53,7 @@ impl Plan {
     /// For people: there is none, or it cannot be used.
     pub fn find(configs: &Path, folders: &[PathBuf], wanted: &Network) -> Result<Plan, String> {
         let name = wanted.name.as_deref().unwrap_or_default();
-        let unreadable =
-            |error: io::Error| format!("{} cannot be read: {error}", configs.display());
+        let unreadable = |error: io::Error| format!("cannot read {}: {error}", configs.display());
         let mut files: Vec<PathBuf> = fs::read_dir(configs)
             .and_then(|entries| {
                 entries
@@ -68,7 +67,7 @@ impl Plan {
             let text = shoal_host::text::to_utf8(&text);
             // One that is broken is only in the way of who wants it.
             let Ok(config) = serde_json::from_slice::<Map<String, Value>>(&text) else {
-                tracing::warn!(file = %file.display(), "the configuration of a network is no JSON object");
+                tracing::warn!(file = %file.display(), "a network configuration is not a JSON object");
                 continue;
             };
             if config.get("name").and_then(Value::as_str) == Some(name) {
@@ -76,7 +75,10 @@ impl Plan {
                 return plan.map_err(|why| format!("{}: {why}", file.display()));
             }
         }
-        Err(format!("no file in {} has that name", configs.display()))
+        Err(format!(
+            "no file in {} defines a network with that name",
+            configs.display()
+        ))
     }
 
     fn of(
@@ -88,16 +90,16 @@ impl Plan {
         let version = config.get("cniVersion").and_then(text).unwrap_or_default();
         if !VERSIONS.contains(&version.as_str()) {
             return Err(format!(
-                "its cniVersion is '{version}', and {} are supported",
+                "cniVersion '{version}' is not supported; supported versions: {}",
                 VERSIONS.join(", ")
             ));
         }
         let plugins = match config.remove("plugins") {
             Some(Value::Array(list)) => list.into_iter().map(|plugin| match plugin {
                 Value::Object(plugin) => Ok(plugin),
-                _ => Err("one of its plugins is no object".to_owned()),
+                _ => Err("an entry of `plugins` is not an object".to_owned()),
             }),
-            Some(_) => return Err("its plugins are no list".to_owned()),
+            Some(_) => return Err("`plugins` is not a list".to_owned()),
             None => return Plan::with(vec![config], version, folders, wanted),
         };
         let plugins = plugins.collect::<Result<Vec<_>, _>>()?;
@@ -112,8 +114,7 @@ impl Plan {
     ) -> Result<Plan, String> {
         if !plugins.iter().any(takes_ports) && !wanted.ports.is_empty() {
             return Err(
-                "no plugin of it leads ports of the machine to tasks (the capability portMappings): \
-                 leave the ports of the machine out"
+                "none of its plugins can map host ports (capability portMappings): remove the host ports"
                     .to_owned(),
             );
         }
@@ -141,7 +142,7 @@ impl Plan {
         }
         match addresses(&result).is_empty() {
             true => Err(format!(
-                "the network '{}' gave the task no address",
+                "network '{}' assigned no address to the task",
                 self.name
             )),
             false => Ok(result),
@@ -178,7 +179,7 @@ impl Plan {
             .get("type")
             .and_then(Value::as_str)
             .unwrap_or_default();
-        let about = format!("the plugin '{kind}' of the network '{}'", self.name);
+        let about = format!("plugin '{kind}' of network '{}'", self.name);
         let plain = |kind: &str| !kind.is_empty() && !kind.contains(['/', '\0']);
         let mut places = self.folders.iter().map(|folder| folder.join(kind));
         let program = places.find(|program| plain(kind) && program.is_file());
@@ -188,7 +189,7 @@ impl Plan {
                 .iter()
                 .map(|f| f.display().to_string())
                 .collect();
-            format!("{about} is in none of {}", folders.join(", "))
+            format!("{about} was not found in {}", folders.join(", "))
         })?;
         let folders = std::env::join_paths(&self.folders).unwrap_or_default();
         let mut command = Command::new(program);
@@ -200,7 +201,7 @@ impl Plan {
             .env("CNI_PATH", folders);
         let config = self.config(plugin, before).to_string();
         let output = tools::finish(&mut command, config.as_bytes())
-            .map_err(|error| format!("{about} cannot be run: {error}"))?;
+            .map_err(|error| format!("cannot run {about}: {error}"))?;
         let said = serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default();
         if output.status.success() {
             return Ok(said);
@@ -422,7 +423,7 @@ exit 0
             transport: Transport::Tcp,
         };
         let find = |ports: Vec<PortMapping>| Plan::find(path, &[path.to_owned()], &network(ports));
-        assert!(find(Vec::new()).unwrap_err().contains("has that name"));
+        assert!(find(Vec::new()).unwrap_err().contains("with that name"));
         config(path, &json!({ "name": "far", "type": "x" }));
         assert!(find(Vec::new()).unwrap_err().contains("cniVersion"));
         config(
@@ -432,7 +433,7 @@ exit 0
         assert!(find(vec![port]).unwrap_err().contains("portMappings"));
         let why = find(Vec::new()).unwrap().add(END).unwrap_err();
         assert!(
-            why.contains("'x'") && why.contains("is in none of"),
+            why.contains("'x'") && why.contains("was not found in"),
             "{why}"
         );
     }

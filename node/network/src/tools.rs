@@ -50,9 +50,9 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, Str
         let known = PACKAGES.iter().find(|(name, _)| *name == program);
         match (error.kind(), known) {
             (io::ErrorKind::NotFound, Some((_, package))) => format!(
-                "the program '{program}' is missing, without which no task has a network of its own: install {package}"
+                "container networks need the program '{program}', which is missing: install {package}"
             ),
-            _ => format!("'{program}' cannot be run: {error}"),
+            _ => format!("cannot run '{program}': {error}"),
         }
     })?;
     match output.status.success() {
@@ -60,7 +60,7 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, Str
         false => {
             let said = String::from_utf8_lossy(&output.stderr);
             let line = said.lines().find(|line| !line.trim().is_empty());
-            let why = line.unwrap_or("it does not say why").trim();
+            let why = line.unwrap_or("no error message").trim();
             Err(format!("'{program} {}' failed: {why}", arguments.join(" ")))
         }
     }
@@ -147,7 +147,7 @@ mod tests {
         let told = run("sh", &["-c", "echo; echo why >&2; sleep 1000 & exit 3"], "");
         assert!(told.unwrap_err().ends_with("failed: why"));
         let told = run("no-such-program", &[], "").unwrap_err();
-        assert!(told.contains("cannot be run"), "{told}");
+        assert!(told.contains("cannot run"), "{told}");
     }
 
     #[test]

@@ -32,8 +32,9 @@ impl Sharing {
         ways.retain(|way| !way.disks(mounted, Path::new(DISKS)).is_empty());
         match ways.is_empty() {
             true => Err(format!(
-                "no disk of this machine is shared by weights: none has the scheduler bfq \
-                 ({DISKS}/DISK/queue/scheduler), and none is enabled in io.cost.qos of the highest control group"
+                "no disk on this machine supports I/O weights: none uses the bfq scheduler \
+                 ({DISKS}/DISK/queue/scheduler), and none is enabled in io.cost.qos of the root \
+                 cgroup"
             )),
             false => Ok(ways),
         }
@@ -77,8 +78,8 @@ pub fn uncounted(mounted: &[Hierarchy]) -> Option<&'static str> {
         || counts_always(&release.release().to_string_lossy())
         || names_disk(&told.unwrap_or_default());
     (!counts).then_some(
-        "this kernel counts with control groups of version 1 only for disks with the scheduler bfq \
-         (/sys/block/DISK/queue/scheduler), and there is none",
+        "with cgroups v1, this kernel reports I/O only for disks that use the bfq scheduler \
+         (/sys/block/DISK/queue/scheduler), and no disk does",
     )
 }
 

@@ -84,7 +84,7 @@ impl<'a> Registry<'a> {
                 }
             }
         }
-        Err("its manifest stands in too many lists".to_owned().into())
+        Err("its image indexes are nested too deeply".to_owned().into())
     }
 
     /// Writes a layer to an empty file. A broken transfer is resumed.
@@ -129,7 +129,9 @@ impl<'a> Registry<'a> {
         while let Some(bytes) = client::chunk(&mut response).await? {
             length += bytes.len() as u64;
             if length > layer.size {
-                return Err(format!("{} is longer than its manifest says", layer.digest).into());
+                return Err(
+                    format!("{} is larger than the size in its manifest", layer.digest).into(),
+                );
             }
             allowance.take(bytes.len() as u64).map_err(disk)?;
             file.write_all(&bytes).map_err(disk)?;

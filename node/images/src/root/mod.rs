@@ -206,7 +206,7 @@ pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usiz
         match remove_tree(&set_aside(&path, store)) {
             Ok(()) => gone += 1,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "the files of a task cannot be removed");
+                tracing::warn!(path = %path.display(), %error, "cannot remove a task's root file system");
             }
         }
     }
@@ -252,7 +252,7 @@ fn can_stack(home: &Path) -> bool {
     match tried(true).or_else(|_| tried(false)) {
         Ok(()) => true,
         Err(error) => {
-            tracing::info!(%error, "no overlayfs on this disk: the files of images are copied for each task");
+            tracing::info!(%error, "overlayfs is unavailable on this disk; image files are copied for each task");
             false
         }
     }
