@@ -201,7 +201,7 @@ async fn of_master(
 fn no_foreign_master(endpoint: &Endpoint) -> Reply {
     let (status, why) = (
         StatusCode::SERVICE_UNAVAILABLE,
-        "This node is no master of a running cluster",
+        "This node is not a master of a running cluster",
     );
     if matches!(endpoint, Endpoint::Marathon(_) | Endpoint::Chronos(_)) {
         return reply::json(status, &json!({ "message": why, "unchanged": true }));
@@ -211,8 +211,8 @@ fn no_foreign_master(endpoint: &Endpoint) -> Reply {
 
 fn no_master() -> Reply {
     reply::unchanged(
-        "this node is no master of a running cluster",
-        "ask a master: /shoal/v1/members lists them with their roles and addresses",
+        "this node is not a master of a running cluster",
+        "send the request to a master: /shoal/v1/members lists their roles and addresses",
     )
 }
 
@@ -228,7 +228,7 @@ fn unreadable(path: &str) -> Reply {
 fn not_found(path: &str) -> Reply {
     let (path, status): (String, _) = (path.chars().take(200).collect(), StatusCode::NOT_FOUND);
     match path.split('/').nth(1) {
-        Some("shoal") => reply::problem(status, format!("nothing is at {path}"), "", ""),
+        Some("shoal") => reply::problem(status, format!("no route matches {path}"), "", ""),
         // Source: Marathon, whose clients read each answer as JSON.
         Some("v2") => reply::json(status, &json!({ "message": "URI not found" })),
         Some(_) | None => reply::text(status, "404 Not Found."),

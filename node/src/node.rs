@@ -321,7 +321,7 @@ impl Node {
             stopper.stop();
             let ended = tokio::time::timeout(limits::NODE_END, agent.ended()).await;
             if !matches!(ended, Ok(Ok(()))) {
-                tracing::warn!(?ended, "the agent did not end in good order");
+                tracing::warn!(?ended, "the agent did not shut down cleanly");
             }
         }
         master_stopper.stop();
@@ -532,18 +532,18 @@ impl Node {
             stopper.stop();
             let kept = tokio::time::timeout(limits::NODE_END, remembering).await;
             if kept.is_err() {
-                tracing::warn!("what is known of the gossip was not kept in time");
+                tracing::warn!("timed out saving the gossip state");
             }
         }
         if tokio::time::timeout(limits::NODE_END, self.gossip.leave())
             .await
             .is_err()
         {
-            tracing::warn!("the gossip did not end in good order");
+            tracing::warn!("gossip did not shut down cleanly");
         }
         if self.leaving.is_wanted() {
             memory::leave(self.config.data.clone()).await;
-            tracing::info!("left the cluster for good");
+            tracing::info!("left the cluster permanently");
         }
         self.listeners.stop();
         let flushed = tokio::task::spawn_blocking(shoal_audit::flush);
@@ -565,7 +565,7 @@ async fn ended(
     if is_master && let Err(error @ ExecutorError::Refused(_)) = &result {
         *agent = None;
         let hint = agent_ended(error).hint;
-        tracing::error!(%error, hint, "the agent has ended; the master here goes on");
+        tracing::error!(%error, hint, "the agent has stopped; the master on this node keeps running");
         return std::future::pending().await;
     }
     result
@@ -612,7 +612,9 @@ fn introduce(
 fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
     let mut addresses = config.join.clone();
     if memory.left && !config.rejoin_after_leave {
-        tracing::info!("this node left for good: it joins nobody that it knew before");
+        tracing::info!(
+            "this node left the cluster permanently; not rejoining previously known members"
+        );
         return addresses;
     }
     addresses.extend(memory.addresses());
@@ -664,10 +666,10 @@ fn gossip_config(
     gossip.tuning = config.gossip_tuning;
     gossip.keep_failed = config.gossip_keep_failed;
     gossip.keep_left = config.gossip_keep_left;
-    let own = tags.map_err(|error| usage("the tags", &error))?;
+    let own = tags.map_err(|error| usage("invalid tags", &error))?;
     let mut all = config.tags.clone();
     all.extend(own.get().clone());
-    NodeTags::new(all).map_err(|error| usage("the tags", &error))?;
+    NodeTags::new(all).map_err(|error| usage("invalid tags", &error))?;
     gossip.tags = own;
     gossip.replay_events = config.replay_events;
     Ok(gossip)
@@ -678,7 +680,9 @@ fn policy(config: &NodeConfig) -> Policy {
         // Certificates and tokens decide who may call, not the caller's address.
         _ if config.tls => Reach::Insecure,
         true => {
-            tracing::warn!("listening without authentication: whoever reaches this node rules it");
+            tracing::warn!(
+                "listening without authentication: any client that can reach this node has full control of it"
+            );
             Reach::Insecure
         }
         false => Reach::Loopback,

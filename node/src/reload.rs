@@ -100,7 +100,7 @@ impl Reloader {
                     tracing::info!(
                         joined,
                         log_level = %self.current.log_level,
-                        "configuration read again"
+                        "configuration reloaded"
                     );
                     if !change.waiting.is_empty() {
                         let keys = change.waiting.join(", ");
@@ -124,7 +124,7 @@ impl Reloader {
         let change = difference(&self.current, new);
         if let Some(tags) = change.tags {
             let fit = gossip.bears_tags(tags.get().clone());
-            fit.map_err(|error| Failure::new(Exit::Usage, format!("the tags: {error}"), ""))?;
+            fit.map_err(|error| Failure::new(Exit::Usage, format!("invalid tags: {error}"), ""))?;
         }
         let settings = new.clone();
         let reading = tokio::task::spawn_blocking(move || https::read_certificate(&settings));
@@ -140,7 +140,7 @@ impl Reloader {
             tracing::error!(
                 place = %problem.origin,
                 hint = problem.hint,
-                "the configuration stays as it was: {}",
+                "the configuration was not reloaded: {}",
                 problem.error
             );
         }
@@ -150,7 +150,7 @@ impl Reloader {
         self.refused.increment(1);
         tracing::error!(
             hint = failure.hint,
-            "the configuration stays as it was: {}",
+            "the configuration was not reloaded: {}",
             failure.error
         );
     }

@@ -49,11 +49,11 @@ pub async fn gossip_over(
                 );
             }
             Standing::Ended(End::Left | End::Abandoned) => {
-                return Failure::new(Exit::Failed, "the gossip ended", "");
+                return Failure::new(Exit::Failed, "gossip stopped", "");
             }
         }
         if standing.changed().await.is_err() {
-            return Failure::new(Exit::Failed, "the gossip ended", "");
+            return Failure::new(Exit::Failed, "gossip stopped", "");
         }
     }
 }

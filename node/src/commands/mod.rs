@@ -78,8 +78,8 @@ fn speak(flags: &Flags) -> Result<(), Failure> {
     // A variable that is set to nothing says nothing.
     if let Some(file) = flags.credential.as_ref().filter(|file| !file.is_empty()) {
         if matches!(flags.command, Command::Node(_)) && is_named("--credential") {
-            let why = "--credential says as whom a command calls, which a node does not";
-            let hint = "--credentials names the file of those that it lets in";
+            let why = "--credential authenticates a client command and does not apply to a node";
+            let hint = "use --credentials for the file of credentials that the node accepts";
             return Err(Failure::new(Exit::Usage, why, hint));
         }
         let credential = Credential::read(Path::new(file))

@@ -93,7 +93,7 @@ fn hold_lifeline() -> Result<OwnedFd, Failure> {
     let failed = |error| {
         Failure::new(
             Exit::Failed,
-            format!("cannot hold the lifeline: {error}"),
+            format!("cannot watch the lifeline: {error}"),
             "",
         )
     };

@@ -303,12 +303,12 @@ fn quorum(
     findings.push(match away.is_empty() {
         true => ok(
             "quorum",
-            format!("{leads} leads, all {count} voters are alive"),
+            format!("{leads} is the leader, all {count} voters are alive"),
         ),
         false => wrong(
             "quorum",
             format!(
-                "{leads} leads; of {count} voters, these are absent: {}",
+                "{leads} is the leader; of {count} voters, these are absent: {}",
                 some(&away)
             ),
             "restart them, or remove a permanently lost one with `shoal quorum remove`",

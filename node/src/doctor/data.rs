@@ -68,9 +68,7 @@ pub fn sandbox_access(data: &Path) -> Option<Finding> {
     let closed = closed.display();
     Some(note(
         "data access",
-        format!(
-            "tasks of other users than root cannot use $MESOS_SANDBOX: they cannot enter {closed}"
-        ),
+        format!("non-root tasks cannot use $MESOS_SANDBOX: they cannot enter {closed}"),
         format!("chmod o+x {closed}, or move the data directory"),
     ))
 }

@@ -143,7 +143,7 @@ fn a_running_node_reads_its_file_again() {
     );
     place.write(&format!("{}{more}", place.standard("n")));
     node.signal(Signal::HUP);
-    node.until(&["configuration read again", "joined=1", "warn,config=info"]);
+    node.until(&["configuration reloaded", "joined=1", "warn,config=info"]);
     node.until(&["cluster", "keep their old values until a restart"]);
     there.until(&["member joined"]);
     assert_eq!(metric(&place.http(), applied), "1");
@@ -152,7 +152,7 @@ fn a_running_node_reads_its_file_again() {
     place.write(&format!("{}log_levle = \"trace\"\n", place.standard("n")));
     node.signal(Signal::HUP);
     node.until(&[
-        "stays as it was",
+        "was not reloaded",
         "log_levle",
         "did you mean log_level?",
         ":7:1",
@@ -162,7 +162,7 @@ fn a_running_node_reads_its_file_again() {
 
     place.write(&place.standard("n"));
     node.signal(Signal::HUP);
-    node.until(&["configuration read again", "log_level=info"]);
+    node.until(&["configuration reloaded", "log_level=info"]);
     assert_eq!(metric(&place.http(), waiting), "0");
     node.end();
     there.end();
@@ -205,7 +205,7 @@ fn every_line_of_a_json_log_is_one_object() {
 
     place.write("nonsense = 1\n");
     node.signal(Signal::HUP);
-    node.until(&["stays as it was"]);
+    node.until(&["was not reloaded"]);
     node.end();
     let lines = parse(&node);
     assert!(

@@ -97,7 +97,7 @@ fn a_node_that_is_well_is_called_so() {
     );
     is(&found, "data", "ok", &["generation 1"]);
     is(&found, "node", "ok", &["process"]);
-    is(&found, "quorum", "ok", &["n leads, all 1 voters"]);
+    is(&found, "quorum", "ok", &["n is the leader, all 1 voters"]);
     for check in [
         "api",
         "name",

@@ -103,12 +103,12 @@ fn a_key_that_comes_into_the_file_is_read_on_hup() {
 
     write(&[KEY, "nonsense"]);
     node.signal(Signal::HUP);
-    node.until(&["stays as it was", "gossip-key", "key 2"]);
+    node.until(&["was not reloaded", "gossip-key", "key 2"]);
     assert_eq!(keys(&place), before);
 
     write(&[KEY, OTHER_KEY]);
     node.signal(Signal::HUP);
-    node.until(&["configuration read again"]);
+    node.until(&["configuration reloaded"]);
     let both = keys(&place);
     let ids = both["keys"].as_array().expect("a list");
     assert_eq!(ids.len(), 2, "{both}");

@@ -180,7 +180,7 @@ fn come_back(one: &Member, two: &Member, process: &mut crate::process::Node) {
     assert!(process.ended().success());
     one.sees("two", "left");
     *process = two.place.start();
-    process.until(&["left for good"]);
+    process.until(&["left the cluster permanently; not rejoining"]);
     process.until(&["node started"]);
     two.refused(&["join", "127.0.0.1:1"], "no join address responded");
     let said = two.shoal(&["join", &one.gossip(), "127.0.0.1:1"]);
