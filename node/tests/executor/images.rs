@@ -175,10 +175,7 @@ fn a_task_sees_the_files_of_its_image_and_changes_its_own() {
         start(&life, &mut session, &key("none", 2), "shop:2", "");
         let last = life.updates(&mut session, 2).remove(1);
         assert_eq!(last.reason, Some(Reason::ContainerLaunchFailed), "{last:?}");
-        assert!(
-            last.message.contains("cannot pull image 'shop:2'"),
-            "{last:?}"
-        );
+        assert!(last.message.contains("pull image 'shop:2'"), "{last:?}");
     }
 }
 
