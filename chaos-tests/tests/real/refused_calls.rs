@@ -253,7 +253,7 @@ fn values(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
         (
             grace(r#"1,"nanoseconds":2"#),
             400,
-            "Failed to convert JSON into Call protobuf: The key 'nanoseconds' stands twice",
+            "Failed to convert JSON into Call protobuf: The key 'nanoseconds' appears twice",
         ),
         (grace("9223372036854775807"), 202, ""),
         (

@@ -17,13 +17,13 @@ pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let unknown = given.keys().filter(|key| !schema.has_key(key));
     found.extend(unknown.map(|key| format!("{key} is not a known key")));
     if is_said("untrustedClock") && !text(given, "delivery").eq_ignore_ascii_case("local") {
-        found.push("untrustedClock is for jobs whose delivery is 'local'".to_owned());
+        found.push("untrustedClock has no effect unless delivery is 'local'".to_owned());
     }
     let container = given.get("container").filter(|value| value.is_object());
     let has_secrets = secret::volumes(given).iter().any(secret::is_secret);
     let is_bare = |container: &Value| container["image"].as_str().unwrap_or_default() == "";
     if container.is_some_and(is_bare) && !has_secrets {
-        found.push("container does nothing without an image".to_owned());
+        found.push("container has no effect without an image".to_owned());
     }
     if container
         .and_then(Value::as_object)
@@ -34,20 +34,20 @@ pub fn idle(given: &Map<String, Value>) -> Vec<String> {
         found.push(why.to_owned());
     }
     if flag(given, "shell", true) && !list(given, "arguments").is_empty() {
-        let why = "arguments do nothing where a shell runs the command: they belong into command";
+        let why = "arguments have no effect when shell is true; add them to command";
         found.push(why.to_owned());
     }
     for key in ["executorFlags", "taskInfoData"] {
         if is_said(key) && !is_said("executor") {
-            found.push(format!("{key} does nothing without an executor"));
+            found.push(format!("{key} has no effect without an executor"));
         }
     }
     let zone = text(given, "scheduleTimeZone");
     if !has_parents && calendar::zone(&zone).is_none() {
-        found.push(format!("zone '{zone}' is not known, and GMT is taken"));
+        found.push(format!("unknown time zone '{zone}'; using GMT"));
     }
     if has_parents && is_said("schedule") {
-        found.push("schedule does nothing beside parents".to_owned());
+        found.push("schedule has no effect on a job with parents".to_owned());
     }
     found
 }

@@ -21,9 +21,7 @@ pub fn image(given: &Map<String, Value>) -> Result<Option<Image>, String> {
         "" | "DOCKER" => Rules::Docker,
         "MESOS" => Rules::Mesos,
         other => {
-            return Err(format!(
-                "container has the type '{other}', and not DOCKER or MESOS"
-            ));
+            return Err(format!("container type '{other}' must be DOCKER or MESOS"));
         }
     };
     if rules == Rules::Mesos && !list(container, "parameters").is_empty() {

@@ -65,7 +65,7 @@ pub fn parse(text: &str, zone: &str, clocks: Clocks, now: Timestamp) -> Result<S
             .map(Schedule::written_start)
             .ok_or_else(|| match is_far(start) {
                 true => {
-                    format!("the start of '{text}' is after 2261, which no clock here can tell")
+                    format!("the start of '{text}' is after 2261, the last supported year")
                 }
                 false => format!("{}: '{start}' is not an ISO 8601 date or time", wrong()),
             })?,

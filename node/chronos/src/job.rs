@@ -265,7 +265,10 @@ fn one_of<T: Copy>(
     let words = || known.iter().map(|(own, _)| *own).collect::<Vec<_>>();
     match found {
         Some((_, value)) => Ok(Some(*value)),
-        None => Err(format!("{key} '{word}' is none of {}", words().join(", "))),
+        None => Err(format!(
+            "{key} '{word}' must be one of {}",
+            words().join(", ")
+        )),
     }
 }
 
@@ -280,13 +283,13 @@ fn news(given: &Map<String, Value>) -> Result<Vec<News>, String> {
         Some(Value::Array(words)) if words.iter().all(Value::is_string) => {
             words.iter().filter_map(Value::as_str).collect()
         }
-        Some(other) => return Err(format!("notify {other} is no list of words")),
+        Some(other) => return Err(format!("notify {other} must be a list of strings")),
     };
     let read = words.into_iter().map(|word| {
         let found = News::ALL.into_iter().find(|news| news.as_str() == word);
         found.ok_or_else(|| {
             let all = News::ALL.map(News::as_str).join(", ");
-            format!("notify '{word}' is none of {all}")
+            format!("notify '{word}' must be one of {all}")
         })
     });
     read.collect()
@@ -308,7 +311,7 @@ fn duration(given: &Map<String, Value>, key: &str) -> Result<Option<Duration>, S
             let days = Duration::from_secs(u64::from(days) * 86_400);
             Ok(Some(Duration::from_nanos(nanos) + days))
         }
-        (_, Some(_) | None) => Err(format!("{key} '{text}' is no period such as PT1M")),
+        (_, Some(_) | None) => Err(format!("{key} '{text}' must be a period such as PT1M")),
     }
 }
 
@@ -374,17 +377,16 @@ fn check_texts(command: &Command, variables: &[(Arc<str>, Arc<str>)]) -> Result<
     if let Some(long) = texts.iter().find(|text| text.len() >= ARGUMENT_BYTES) {
         let (have, most) = (long.len(), ARGUMENT_BYTES - 1);
         return Err(format!(
-            "the command has {have} bytes, and the kernel takes {most} at most: fetch a script by `fetch`, and run that"
+            "the command has {have} bytes, and the kernel's limit is {most}; download a script with `fetch` and run \
+             that"
         ));
     }
     if texts.iter().any(|text| text.contains('\0')) {
-        return Err("there is a NUL in the command, which no program can be given".to_owned());
+        return Err("the command must not contain a NUL character".to_owned());
     }
     for (name, value) in variables {
         if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
-            return Err(format!(
-                "no program can be given an environment variable '{name}'"
-            ));
+            return Err(format!("environment variable '{name}' is invalid"));
         }
         if name.len() + value.len() + 2 > ARGUMENT_BYTES {
             let most = ARGUMENT_BYTES - 2;
@@ -476,7 +478,7 @@ fn uris(given: &Map<String, Value>, name: &JobName, dialect: Dialect) -> Result<
     let old = old.map(|uri| object(&json!({ "uri": uri, "extract": true })));
     let all: Vec<Map<String, Value>> = old.chain(new.iter().map(object)).collect();
     if all.iter().any(|one| text(one, "uri").is_empty()) {
-        return Err("what is to be fetched has no uri".to_owned());
+        return Err("each fetch entry must have a uri".to_owned());
     }
     let uris = all.into_iter().map(|one| {
         let (value, file) = (text(&one, "uri"), text(&one, "output_file"));
@@ -511,7 +513,7 @@ fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
         let words = value.as_array().map(Vec::as_slice).unwrap_or_default();
         let words: Vec<String> = words.iter().map(as_text).collect();
         let [field, operator, value] = &words[..] else {
-            return Err("a constraint is [attribute, operator, value]".to_owned());
+            return Err("a constraint must be [attribute, operator, value]".to_owned());
         };
         let rule = match operator.to_ascii_uppercase().as_str() {
             "EQUALS" => Rule::Is(Arc::from(value.as_str())),

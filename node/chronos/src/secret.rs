@@ -48,7 +48,7 @@ pub fn secrets(given: &Map<String, Value>) -> Result<Vec<Secret>, String> {
     for one in volumes.iter().filter(|one| is_secret(one)) {
         let place = SecretPlace::File(path(one)?);
         if secrets.iter().any(|secret| secret.place == place) {
-            return Err("each volume must have another containerPath".to_owned());
+            return Err("each volume must have a unique containerPath".to_owned());
         }
         secrets.push(Secret {
             name: source(one)?,
@@ -80,9 +80,7 @@ fn sources(given: &Map<String, Value>) -> Result<BTreeMap<&str, Arc<str>>, Strin
 fn variable(one: &Value) -> Result<Arc<str>, String> {
     let name = one["name"].as_str().unwrap_or_default();
     if name.is_empty() || name.contains(['=', '\0']) {
-        return Err(format!(
-            "no program can be given an environment variable '{name}'"
-        ));
+        return Err(format!("environment variable '{name}' is invalid"));
     }
     if one
         .as_object()
@@ -198,7 +196,7 @@ mod tests {
                 "both",
             ),
             ("container", files(&[file("../a")]), "without"),
-            ("container", files(&[file("a"), file("a/")]), "another"),
+            ("container", files(&[file("a"), file("a/")]), "unique"),
         ] {
             let mut given = given();
             given[key] = value;

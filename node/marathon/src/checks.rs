@@ -155,7 +155,8 @@ impl Reader<'_> {
             .get("readinessChecks")
             .is_some_and(|all| *all != json!([]))
         {
-            let why = "cannot be beside readinessChecks, as an agent makes one of both: healthChecks are others";
+            let why = "cannot be combined with readinessChecks, because an agent runs only one of the two; \
+                       healthChecks are allowed";
             self.mistakes.of_rule(&path, why);
         }
         let kinds = ["http", "tcp", "exec"];

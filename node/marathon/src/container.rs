@@ -122,7 +122,7 @@ impl Reader<'_> {
             number: 0,
         };
         if let Err(why) = any.container_task(self.id, name) {
-            let why = format!("is too long beside the pod's id: {why}");
+            let why = format!("is too long in combination with the pod's id: {why}");
             self.mistakes.of_rule(&self.fields.at("name"), why);
         }
         self.put("name", json!(name));
@@ -284,10 +284,10 @@ impl Reader<'_> {
             };
             let why = match volume {
                 Volume::Shared if at.starts_with('/') && !has_image => {
-                    "must be relative without an image: what is shared is a folder in the sandbox of each container"
+                    "must be relative without an image: a shared volume is a directory in each container's sandbox"
                 }
                 Volume::Shared if read_only => {
-                    "cannot be read only: all containers may write to what they share"
+                    "cannot be read only: every container can write to a shared volume"
                 }
                 Volume::Shared => {
                     let (path, at) = (Arc::clone(name), Arc::from(at));

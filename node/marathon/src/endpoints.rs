@@ -53,7 +53,7 @@ impl Reader<'_> {
             self.mistakes.of_rule(&fields.at("containerPort"), why);
         }
         if !fields.list("networkNames", self.mistakes).is_empty() {
-            let why = "must be empty: its network is that of its agent";
+            let why = "must be empty when using host-mode networking";
             self.mistakes.of_rule(&fields.at("networkNames"), why);
         }
         let port = self.host_port(fields).unwrap_or(0);
@@ -80,7 +80,7 @@ impl Reader<'_> {
                 Some("is required when using container-mode networking")
             }
             Some(0) if host.is_none() => {
-                Some("must not be 0, which is the number of the hostPort, without one")
+                Some("can be 0 (the same as hostPort) only if hostPort is set")
             }
             Some(_) | None => None,
         };
@@ -243,7 +243,7 @@ mod tests {
             (
                 &far,
                 json!({ "name": "a", "containerPort": 0 }),
-                "must not be 0",
+                "only if hostPort is set",
             ),
             (
                 &bridge,

@@ -146,7 +146,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         const MOST: f64 = 3_155_760_000.0;
         let number = self.number(name, mistakes)?;
         if !(0.0..=MOST).contains(&number) {
-            mistakes.of_rule(&self.at(name), "must be a number of seconds from 0 on");
+            mistakes.of_rule(&self.at(name), "must be a number of seconds, 0 or more");
             return None;
         }
         Some(Duration::from_secs_f64(number))

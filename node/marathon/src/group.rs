@@ -176,7 +176,7 @@ fn members<'a>(
         let id = child(path, &outline, &at)?;
         let id = resolve("", &id).map_err(|why| rule(&format!("{at}/id"), why))?;
         if !named.insert(id.clone()) {
-            let why = format!("'{id}' stands there twice");
+            let why = format!("'{id}' is defined twice");
             return Err(rule(&format!("{at}/id"), why));
         }
         members.push(GroupApp { id, given, at });

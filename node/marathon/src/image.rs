@@ -56,7 +56,7 @@ impl Reader<'_> {
                 return None;
             }
         };
-        let others = "is for containers of type DOCKER, by agents with a Docker daemon";
+        let others = "requires the container type DOCKER and an agent with a Docker daemon";
         let others = FOR_DAEMONS.map(|name| (name, others)).into_iter();
         let others = others.filter(|_| rules == Rules::Mesos);
         for (name, why) in REFUSED.into_iter().chain(others) {

@@ -219,12 +219,12 @@ impl Reader<'_> {
             known.any(|own| own == **name)
         };
         if let Some(wrong) = names.iter().find(|name| !is_known(name)) {
-            let why = format!("'{wrong}' is none of its networks");
+            let why = format!("'{wrong}' is not listed in networks");
             self.mistakes.of_rule(&at, why);
         }
         let is_open = names.len() > 1 || (names.is_empty() && networks.len() > 1);
         if has_outside && is_open {
-            let why = "must have one element: a port of the machine leads to one network";
+            let why = "must have one element: a host port maps to a single network";
             self.mistakes.of_rule(&at, why);
         }
         names.first().map(|name| Arc::from(*name))

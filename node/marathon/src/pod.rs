@@ -29,7 +29,7 @@ const EXECUTOR: [(&str, f64, f64); 3] =
 /// What a pod cannot ask for.
 const REFUSED: [(&str, &str); 1] = [(
     "legacySharedCgroups",
-    "is not supported: each container has control groups of its own",
+    "is not supported: each container has its own cgroups",
 )];
 
 /// How the instances of a pod are placed, replaced and kept.
@@ -599,7 +599,7 @@ mod tests {
                 "at most one of",
             ),
             ("/networks", json!([{ "name": "x" }]), "is required when"),
-            ("/role", json!("a b"), "is no role"),
+            ("/role", json!("a b"), "is not a valid role"),
             (
                 "/scheduling/placement/acceptedResourceRoles",
                 json!(["one", "other"]),

@@ -108,7 +108,7 @@ impl Reader<'_> {
         for (name, keys) in OBJECTS {
             if self.fields.get(name).is_some() {
                 let keys: Vec<&str> = keys.iter().map(|(key, _)| *key).collect();
-                let why = format!("is an object with some of {}", keys.join(", "));
+                let why = format!("must be an object with any of the keys {}", keys.join(", "));
                 self.mistakes.of_rule(&self.fields.at(name), why);
             }
         }
@@ -122,19 +122,19 @@ impl Reader<'_> {
                         kind = ServiceKind::Everywhere;
                         Ok(())
                     }
-                    _ => Err("is 'counted' or 'everywhere'"),
+                    _ => Err("must be 'counted' or 'everywhere'"),
                 },
                 "SHOAL_UPDATE_FAILURES" => {
                     let count = value.parse().map(|count| trial.failures = Some(count));
-                    count.map_err(|_| "is how many instances may fail, from 0 on")
+                    count.map_err(|_| "must be a number of instances, 0 or more")
                 }
                 "SHOAL_UPDATE_LIMIT_SECONDS" => {
                     let limit = seconds(value).map(|limit| trial.limit = Some(limit));
-                    limit.ok_or("is a number of seconds")
+                    limit.ok_or("must be a number of seconds")
                 }
                 WATCH => {
                     let watch = seconds(value).map(|watch| trial.watch = watch);
-                    watch.ok_or("is a number of seconds")
+                    watch.ok_or("must be a number of seconds")
                 }
                 "SHOAL_UPDATE_WHEN_FAILED" => match value {
                     "rollback" => Ok(()),
@@ -142,19 +142,19 @@ impl Reader<'_> {
                         trial.verdict = Verdict::Pause;
                         Ok(())
                     }
-                    _ => Err("is 'rollback' or 'pause'"),
+                    _ => Err("must be 'rollback' or 'pause'"),
                 },
                 "SHOAL_UPDATE_STOPS" => {
                     let stops = stops(value).map(|stops| trial.stops = stops);
-                    stops.ok_or("is a list such as 1,25%, at most 20 of them, with no zero in it")
+                    stops.ok_or("must be a list such as 1,25% of at most 20 nonzero steps")
                 }
                 "SHOAL_UPDATE_BATCH" => {
                     let batch = share(value).map(|batch| trial.batch = Some(batch));
-                    batch.ok_or("is a number of instances, or a part of them such as 25%")
+                    batch.ok_or("must be a number of instances or a percentage such as 25%")
                 }
                 AUTO_ROLLBACK if matches!(value, "true" | "false") => Ok(()),
                 AUTO_ROLLBACK => Err("must be true or false"),
-                _ => Err("is no label that Shoal knows, and SHOAL_ begins its own only"),
+                _ => Err("is not a known label; the prefix SHOAL_ is reserved"),
             };
             if let Err(why) = read {
                 let at = format!("{}/{label}", self.fields.at("labels"));
@@ -165,7 +165,7 @@ impl Reader<'_> {
         if let Some(scaling) = self.scaling(labels) {
             if kind == ServiceKind::Everywhere {
                 let at = format!("{}/{KIND}", self.fields.at("labels"));
-                let why = "a service that is on every agent cannot scale itself";
+                let why = "a system service cannot use autoscaling";
                 self.mistakes.of_rule(&at, why);
             }
             kind = ServiceKind::Scaled(Arc::new(scaling));

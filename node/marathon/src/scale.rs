@@ -63,7 +63,7 @@ impl Labels<'_, '_, '_> {
         let read = text.parse().ok();
         let read = read.filter(|number| (least..=most).contains(number));
         if read.is_none() {
-            self.refuse(label, &format!("is a number from {least} to {most}"));
+            self.refuse(label, &format!("must be a number from {least} to {most}"));
         }
         read
     }
@@ -72,7 +72,7 @@ impl Labels<'_, '_, '_> {
     fn count(&mut self, label: &str) -> Option<u32> {
         let number = self.number(label, 1.0, INSTANCES as f64)?;
         if number.fract() != 0.0 {
-            self.refuse(label, "is a number of instances, without decimals");
+            self.refuse(label, "must be a whole number of instances");
         }
         Some(number as u32)
     }
@@ -89,7 +89,7 @@ impl Labels<'_, '_, '_> {
         let text = self.text(QUERY).map(Arc::<str>::from);
         match (text, each) {
             (Some(text), _) if text.is_empty() || text.len() > QUERY_BYTES => {
-                let why = format!("is an expression of Prometheus of at most {QUERY_BYTES} bytes");
+                let why = format!("must be a PromQL expression of at most {QUERY_BYTES} bytes");
                 self.refuse(QUERY, &why);
             }
             (Some(text), Some(each)) => {
@@ -97,7 +97,7 @@ impl Labels<'_, '_, '_> {
                 measures.push(Measure::Query { text, each });
             }
             (Some(_), None) if self.text(EACH).is_none() => {
-                let why = "needs SHOAL_SCALE_PER_INSTANCE (`perInstance`): so much of its value is for one instance";
+                let why = "needs SHOAL_SCALE_PER_INSTANCE (`perInstance`): the query's target value per instance";
                 self.refuse(QUERY, why);
             }
             (None, Some(_)) => self.refuse(EACH, "needs SHOAL_SCALE_QUERY (`query`)"),
@@ -121,18 +121,18 @@ impl Reader<'_> {
         };
         for label in &own {
             if !SCALE.iter().any(|(_, known)| **known == **label) {
-                let why = "is no label that Shoal knows, and SHOAL_ begins its own only";
+                let why = "is not a known label; the prefix SHOAL_ is reserved";
                 labels.refuse(label, why);
             }
         }
         let least = labels.count(MIN).unwrap_or(1);
         if labels.text(MAX).is_none() {
-            let why = "is missing: a service that scales itself needs a ceiling (`max` of `scale`)";
+            let why = "is missing: autoscaling needs a maximum (`max` of `scale`)";
             labels.refuse(MAX, why);
         }
         let most = labels.count(MAX);
         if most.is_some_and(|most| most < least) {
-            labels.refuse(MAX, "is less than the floor, SHOAL_SCALE_MIN");
+            labels.refuse(MAX, "is less than the minimum, SHOAL_SCALE_MIN");
         }
         if most.is_some_and(|most| most > 1) && labels.text(LABEL) == Some("true") {
             labels.refuse(MAX, "is more than a single instance app may have");
@@ -140,8 +140,8 @@ impl Reader<'_> {
         let measures = labels.measures();
         let names = [CPU, MEMORY, QUERY, EACH];
         if names.iter().all(|name| labels.text(name).is_none()) {
-            let why = "nothing says how many instances are needed: give SHOAL_SCALE_CPU_PERCENT (`cpuPercent`), \
-                       SHOAL_SCALE_MEMORY_PERCENT (`memoryPercent`) or SHOAL_SCALE_QUERY (`query`)";
+            let why = "autoscaling needs a target: set SHOAL_SCALE_CPU_PERCENT (`cpuPercent`), \
+                SHOAL_SCALE_MEMORY_PERCENT (`memoryPercent`) or SHOAL_SCALE_QUERY (`query`)";
             labels.refuse(MAX, why);
         }
         let window = labels.number(WINDOW, 0.0, 86_400.0).unwrap_or(60.0);
@@ -205,9 +205,9 @@ mod tests {
         for (scale, place) in [
             (json!({ "cpuPercent": 60 }), "/labels/SHOAL_SCALE_MAX"),
             (json!({ "max": 9 }), "cpuPercent"),
-            (json!({ "max": 9, "min": 10, "cpuPercent": 60 }), "floor"),
+            (json!({ "max": 9, "min": 10, "cpuPercent": 60 }), "minimum"),
             (json!({ "max": 0, "cpuPercent": 60 }), "SHOAL_SCALE_MAX"),
-            (json!({ "max": 1.5, "cpuPercent": 60 }), "without decimals"),
+            (json!({ "max": 1.5, "cpuPercent": 60 }), "whole number"),
             (json!({ "max": 9, "cpuPercent": 0 }), "CPU_PERCENT"),
             (json!({ "max": 9, "query": "x" }), "perInstance"),
             (json!({ "max": 9, "perInstance": 4 }), "SHOAL_SCALE_QUERY"),

@@ -26,7 +26,7 @@ impl Selector {
         let tests = tests.filter(|tests| !tests.is_empty());
         tests
             .map(Selector)
-            .ok_or_else(|| format!("Can not parse label selector. '{text}' makes no sense"))
+            .ok_or_else(|| format!("Can not parse label selector. '{text}' is invalid"))
     }
 
     /// Whether labels pass.

@@ -60,17 +60,17 @@ impl Reader<'_> {
     /// Reads the labels that say who makes room for whom.
     pub(crate) fn priority(&mut self, labels: &[(Arc<str>, Arc<str>)]) -> Option<Priority> {
         let is_level = |level: &i16| (-Priority::MOST..=Priority::MOST).contains(level);
-        let why = "is a whole number from -1000 to 1000";
+        let why = "must be a whole number from -1000 to 1000";
         let level = self.label(labels, LEVEL, why, |text| {
             text.parse().ok().filter(is_level)
         });
-        let why = "is a number of instances, or a part of them such as 50%";
+        let why = "must be a number of instances or a percentage such as 50%";
         let keep = self.label(labels, KEEP, why, |text| match text {
             "0" | "0%" => Some(Share::Count(0)),
             text => share(text),
         });
         if keep.is_some() && !labels.iter().any(|(name, _)| &**name == LEVEL) {
-            let why = "needs SHOAL_PRIORITY (`level` of `priority`): without one no instance ends for others";
+            let why = "needs SHOAL_PRIORITY (`level` of `priority`): a service without one is never preempted";
             self.refuse_label(KEEP, why);
         }
         level.map(|level| Priority {
@@ -85,7 +85,7 @@ impl Reader<'_> {
         labels: &[(Arc<str>, Arc<str>)],
         kind: &ServiceKind,
     ) -> Restarts {
-        let why = "is 'again' or 'done'";
+        let why = "must be 'again' or 'done'";
         let finished = self.label(labels, FINISHED, why, |text| match text {
             "again" => Some(Finished::Again),
             "done" => Some(Finished::Done),
@@ -93,15 +93,15 @@ impl Reader<'_> {
         });
         let finished = finished.unwrap_or_default();
         if finished == Finished::Done && *kind != ServiceKind::Counted {
-            let why = "cannot be 'done' for a service that is on every agent or scales itself: nobody says how many \
-                       instances it has";
+            let why = "cannot be 'done' for a system service or with autoscaling: the number of instances is not \
+                fixed";
             self.refuse_label(FINISHED, why);
         }
-        let why = "is after how many failures nothing is started any more, from 1 on";
+        let why = "must be a number of failures, 1 or more";
         let failures = self.label(labels, FAILURES, why, |text| {
             text.parse().ok().filter(|count| *count > 0)
         });
-        let why = "is a number of seconds, more than 0";
+        let why = "must be a number of seconds, more than 0";
         let within = self.label(labels, WITHIN, why, |text| {
             seconds(text).filter(|within| !within.is_zero())
         });
@@ -113,7 +113,7 @@ impl Reader<'_> {
             failures,
             within: within.unwrap_or(STANDARD_WITHIN),
         });
-        let why = "is 'keep', 'restart' or 'wait'";
+        let why = "must be 'keep', 'restart' or 'wait'";
         let offline = self.label(labels, OFFLINE, why, |text| match text {
             "keep" => Some(Offline::Keep),
             "restart" => Some(Offline::Restart),

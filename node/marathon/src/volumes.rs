@@ -75,7 +75,7 @@ impl Reader<'_> {
         }
         paths.sort_unstable();
         if paths.windows(2).any(|pair| pair[0] == pair[1]) {
-            let why = "must have another containerPath each";
+            let why = "must each have a unique containerPath";
             self.mistakes.of_rule(&outer.at("volumes"), why);
         }
         if !shown.is_empty() {
@@ -126,7 +126,7 @@ impl Reader<'_> {
 
     fn kept_volume(&mut self, outer: Fields<'_, '_>, at: &str) -> Option<Persistent> {
         if at.contains('/') {
-            let why = "must not contain \"/\": a persistent volume is a folder in the sandbox";
+            let why = "must not contain \"/\": a persistent volume is a directory in the sandbox";
             self.mistakes.of_rule(&outer.at("containerPath"), why);
         }
         if outer.text("mode", self.mistakes).unwrap_or("RW") != "RW" {
@@ -159,7 +159,7 @@ impl Reader<'_> {
         let whole = self.fields.at("");
         let whole = whole.trim_end_matches('/');
         if !volumes.is_empty() && *kind == ServiceKind::Everywhere {
-            let why = "a service that is on every agent cannot have persistent volumes";
+            let why = "a system service cannot have persistent volumes";
             self.mistakes.of_rule(whole, why);
         }
         let named = self.fields.text("role", self.mistakes);
@@ -171,8 +171,10 @@ impl Reader<'_> {
             name => name,
         };
         let role = Role::new(name).unwrap_or_else(|why| {
-            self.mistakes
-                .of_rule(&self.fields.at("role"), format!("is no role: {why}"));
+            self.mistakes.of_rule(
+                &self.fields.at("role"),
+                format!("is not a valid role: {why}"),
+            );
             Role::any()
         });
         if role != Role::any() {
@@ -211,7 +213,7 @@ impl Reader<'_> {
             (true, true) | (false, false) => Accepts::Both,
         };
         if !volumes.is_empty() && accepts == Accepts::Reserved {
-            let why = "must have \"*\" for persistent volumes: they are made of what is reserved for nobody";
+            let why = "must have \"*\" for persistent volumes: they are created from unreserved resources";
             let at = self.fields.at("acceptedResourceRoles");
             self.mistakes.of_rule(&at, why);
         }
@@ -396,11 +398,11 @@ mod tests {
                 "without '..'",
             ),
             (kept(json!({ "hostPath": "/a" })), "must have one of"),
-            (twice, "another containerPath"),
-            (reserved, "reserved for nobody"),
-            (everywhere, "on every agent"),
+            (twice, "unique containerPath"),
+            (reserved, "unreserved"),
+            (everywhere, "system service"),
             (json!({ "acceptedResourceRoles": ["a", "b"] }), "own role"),
-            (json!({ "role": "a b" }), "is no role"),
+            (json!({ "role": "a b" }), "not a valid role"),
             (
                 json!({ "role": "a", "acceptedResourceRoles": ["b"] }),
                 "own role",

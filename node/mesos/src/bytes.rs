@@ -21,7 +21,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     });
     let shown: String = text.chars().take(64).collect();
     read.next().ok_or_else(|| {
-        format!("'{shown}' is no amount of bytes: expected a whole number and B, KB, MB, GB or TB")
+        format!("'{shown}' is not a valid size: expected a whole number and B, KB, MB, GB or TB")
     })
 }
 

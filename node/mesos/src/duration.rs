@@ -23,7 +23,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     let shown: String = text.chars().take(64).collect();
     let unknown = || {
         format!(
-            "'{shown}' is no duration: expected a number and ns, us, ms, s, secs, mins, hrs, days or weeks"
+            "'{shown}' is not a valid duration: expected a number and ns, us, ms, s, secs, mins, hrs, days or weeks"
         )
     };
     let (number, unit) = UNITS

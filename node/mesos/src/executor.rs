@@ -164,8 +164,8 @@ fn update(sent: wire::call::Update, executor: &str) -> Result<ExecutorUpdate, Re
     let raw = Bytes::from(status.encode_to_vec());
     if raw.len() > EXECUTOR_UPDATE_BYTES {
         return Err(invalid(format!(
-            "The status of task '{task}' has more than {EXECUTOR_UPDATE_BYTES} bytes: write what is long into \
-             a file, or send it by MESSAGE"
+            "The status of task '{task}' has more than {EXECUTOR_UPDATE_BYTES} bytes: write large data to a file, \
+             or send it in a MESSAGE call"
         )));
     }
     Ok(ExecutorUpdate {

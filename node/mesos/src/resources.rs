@@ -162,8 +162,8 @@ pub fn parse(text: &str) -> Result<Resources, String> {
     };
     if let Some(bad) = resources.iter().find(may_not) {
         return Err(format!(
-            "resource '{bad}' is dynamically reserved, a volume or revocable: only operations make \
-             such resources, not an agent's configuration"
+            "resource '{bad}' is dynamically reserved, a volume or revocable: such resources can only be created by \
+             operations, not in an agent's configuration"
         ));
     }
     Ok(resources)

@@ -350,7 +350,7 @@ fn read_volume(info: &DiskInfo) -> Result<Option<Volume>, String> {
     let path = volume.container_path();
     if path.starts_with('/') || path.split('/').any(|part| part == "..") {
         return Err(format!(
-            "'container_path' of a persistent volume is a path within the sandbox, '{path}' is none"
+            "'container_path' of a persistent volume must be a path within the sandbox, not '{path}'"
         ));
     }
     Ok(Some(Volume {

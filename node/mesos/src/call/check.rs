@@ -213,7 +213,7 @@ fn listener(port: u32, protocol: Protocol) -> Result<SocketAddr, String> {
     };
     match u16::try_from(port) {
         Ok(port) if port > 0 => Ok(SocketAddr::new(ip, port)),
-        Ok(_) | Err(_) => Err(format!("There is no port {port}")),
+        Ok(_) | Err(_) => Err(format!("Port {port} is out of range")),
     }
 }
 

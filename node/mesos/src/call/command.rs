@@ -77,7 +77,7 @@ pub fn environment(info: &v1::CommandInfo) -> Result<(), String> {
                 );
             }
             Type::Value if name.is_empty() || name.contains(['=', '\0']) => {
-                return fail("does not have a name that an environment can hold");
+                return fail("has an invalid name");
             }
             Type::Value if variable.value().contains('\0') => {
                 return fail("contains a null byte, which is not allowed");
@@ -144,7 +144,7 @@ fn can_be_fetched(uri: &v1::command_info::Uri) -> bool {
 pub fn unsupported(info: &v1::CommandInfo) -> Vec<&'static str> {
     let mut found = Vec::new();
     if !info.uris.iter().all(can_be_fetched) {
-        found.push("URIs by other ways than HTTP and files");
+        found.push("URIs other than HTTP and local files");
     }
     if has_secrets(info) {
         found.push("secrets");

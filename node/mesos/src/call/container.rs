@@ -285,11 +285,13 @@ pub fn take_shared(info: &mut v1::ContainerInfo) -> Result<Vec<SharedFolder>, St
         };
         let plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
         if !path.split('/').all(plain) {
-            return Err(format!("'{path}' is no path of a folder to share"));
+            return Err(format!(
+                "'{path}' is not a valid path for a shared directory"
+            ));
         }
         if !volume.container_path().split('/').all(plain) {
             let path = volume.container_path();
-            return Err(format!("volume '{path}' is no path within a sandbox"));
+            return Err(format!("volume '{path}' is not a path within the sandbox"));
         }
         shared.push(SharedFolder {
             path: Arc::from(path),
@@ -312,7 +314,7 @@ pub fn unsupported(info: &v1::ContainerInfo) -> Vec<&'static str> {
             info.linux_info
                 .as_ref()
                 .is_some_and(v1::LinuxInfo::share_pid_namespace),
-            "the processes of its agent",
+            "access to the agent's PID namespace",
         ),
     ];
     asked

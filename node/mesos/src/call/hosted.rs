@@ -205,7 +205,7 @@ fn check_folders(member: &TaskSpec, held: &Resources) -> Result<(), String> {
     let mut paths = member.shared().iter().map(|shared| &*shared.path);
     match paths.find(|&path| path.contains('/') && !is_volume(path)) {
         Some(path) => Err(format!(
-            "'{path}' is neither the name of a folder to share nor a volume of the executor"
+            "'{path}' is neither the name of a shared directory nor a volume of the executor"
         )),
         None => Ok(()),
     }

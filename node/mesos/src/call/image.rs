@@ -103,11 +103,11 @@ pub fn unsupported(info: &v1::ContainerInfo) -> Vec<&'static str> {
     let asked = [
         (
             image.is_some_and(|image| image.r#type() == Kind::Appc),
-            "an image of appc",
+            "an appc image",
         ),
         (
             login.is_some_and(|login| login.value.is_none()),
-            "a login by reference",
+            "registry credentials by reference",
         ),
     ];
     let asked = asked.into_iter().filter(|(asked, _)| *asked);

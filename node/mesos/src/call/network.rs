@@ -32,7 +32,7 @@ pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
             Mode::None => return Ok(vec![Demand::NoNetwork]),
             Mode::Bridge => networks = vec![Network::default()],
             Mode::User if networks.is_empty() => {
-                return Err("a network of USER is named by 'network_infos'".to_owned());
+                return Err("a USER network requires a name in 'network_infos'".to_owned());
             }
             Mode::User => {}
         }
@@ -62,13 +62,13 @@ pub fn unsupported(info: &v1::ContainerInfo) -> Option<&'static str> {
         addresses.any(|one| one.ip_address.is_some() || one.protocol() == Protocol::IPv6)
     };
     if named(info).any(|info| !info.groups.is_empty()) {
-        Some("groups of a network")
+        Some("network groups")
     } else if named(info).any(chooses) {
-        Some("addresses of its own choice, or by IPv6")
+        Some("static IP addresses or IPv6")
     } else if info.hostname.is_some()
         && matches!(demands(info).as_deref(), Ok([] | [Demand::NoNetwork]))
     {
-        Some("a hostname of its own without a network of its own")
+        Some("a custom hostname without a container network")
     } else {
         None
     }
@@ -107,15 +107,15 @@ fn network(info: &v1::NetworkInfo) -> Result<Network, String> {
 fn ports(host: u32, container: u32, protocols: Option<&str>) -> Result<Vec<PortMapping>, String> {
     let port = |number: u32| match u16::try_from(number) {
         Ok(number) if number > 0 => Ok(number),
-        Ok(_) | Err(_) => Err(format!("'port_mappings' has the port {number}")),
+        Ok(_) | Err(_) => Err(format!("'port_mappings' has the invalid port {number}")),
     };
     let (host, container) = (port(host)?, port(container)?);
     let protocols = protocols.filter(|names| !names.is_empty());
     let protocols = protocols.unwrap_or(Transport::Tcp.as_str()).split(',');
     let one = |name: &str| {
         let transport = Transport::named(name.trim());
-        let transport =
-            transport.ok_or_else(|| format!("'port_mappings' has the protocol '{name}'"))?;
+        let transport = transport
+            .ok_or_else(|| format!("'port_mappings' has the unsupported protocol '{name}'"))?;
         Ok(PortMapping {
             host,
             container,
@@ -165,7 +165,7 @@ fn hostname(name: &str) -> Result<Arc<str>, String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
     match name.len() <= HOSTNAME_BYTES && name.chars().all(plain) {
         true => Ok(Arc::from(name)),
-        false => Err(format!("'{}' is no hostname", name.escape_debug())),
+        false => Err(format!("'{}' is not a valid hostname", name.escape_debug())),
     }
 }
 
@@ -211,7 +211,7 @@ pub fn share(executor: &TaskSpec, task: &mut TaskSpec) -> Result<(), String> {
     };
     if task.demands.iter().any(|demand| is_of_network(&demand)) {
         return Err(
-            "networks of its own are not supported in a group: its executor has them for all"
+            "per-task networks are not supported in a group: tasks share the executor's networks"
                 .to_owned(),
         );
     }

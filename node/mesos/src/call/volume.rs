@@ -23,7 +23,7 @@ pub fn mounts(volumes: &[v1::Volume]) -> Result<Vec<Mounted>, String> {
         let at = volume.container_path();
         let inside = at.strip_prefix('/').unwrap_or(at);
         if !inside.trim_end_matches('/').split('/').all(is_plain) {
-            return Err(format!("a volume cannot be at '{at}'"));
+            return Err(format!("a volume cannot be mounted at '{at}'"));
         }
         found.push(Mounted {
             at: Arc::from(at),
@@ -64,9 +64,7 @@ fn mount(volume: &v1::Volume) -> Result<Option<Mount>, String> {
     }
     if let Some(sandbox) = &source.sandbox_path {
         return match sandbox.r#type() {
-            PathType::Parent => {
-                Err("a task that is in no group has no parent with a sandbox".to_owned())
-            }
+            PathType::Parent => Err("only a task in a task group has a parent sandbox".to_owned()),
             PathType::Self_ | PathType::Unknown => inside(sandbox.path()).map(Some),
         };
     }
@@ -88,7 +86,7 @@ fn path_of(path: &str) -> Result<Mount, String> {
 fn inside(path: &str) -> Result<Mount, String> {
     match path.split('/').all(is_plain) {
         true => Ok(Mount::Sandbox(Arc::from(path))),
-        false => Err(format!("'{path}' is no path within a sandbox")),
+        false => Err(format!("'{path}' is not a path within the sandbox")),
     }
 }
 
@@ -106,7 +104,7 @@ fn memory(volume: &v1::volume::source::DockerVolume) -> Result<Option<Mount>, St
     }
     let mut words = option("o").unwrap_or_default().split(',');
     let size = words.find_map(|word| word.strip_prefix("size="));
-    let size = size.map(|size| bytes(size).ok_or_else(|| format!("'{size}' is no size")));
+    let size = size.map(|size| bytes(size).ok_or_else(|| format!("'{size}' is not a valid size")));
     Ok(Some(Mount::Memory(size.transpose()?)))
 }
 

@@ -411,7 +411,7 @@ pub fn fields<'de, M: Message, A: MapAccess<'de>>(mut map: A) -> Result<M, A::Er
 fn twice<E: Error>(key: &str) -> E {
     let key = &key[..key.floor_char_boundary(KEY_SHOWN)];
     E::custom(format_args!(
-        "The key '{key}' stands twice in one object: leave one out"
+        "The key '{key}' appears twice in one object; remove one"
     ))
 }
 

@@ -147,7 +147,7 @@ fn check_id(id: &v1::ContainerId) -> Result<(), String> {
     }
     match outwards(id).count() > CONTAINER_DEPTH {
         true => Err(format!(
-            "more than {CONTAINER_DEPTH} containers are one in the other"
+            "containers are nested more than {CONTAINER_DEPTH} deep"
         )),
         false => Ok(()),
     }

@@ -76,7 +76,8 @@ pub fn framework(body: &[u8]) -> Result<String, String> {
 }
 
 fn text(body: &[u8]) -> Result<&str, String> {
-    std::str::from_utf8(body).map_err(|_| "Unable to decode query string: it is no text".to_owned())
+    std::str::from_utf8(body)
+        .map_err(|_| "Unable to decode query string: it is not valid UTF-8".to_owned())
 }
 
 fn of(form: Form, agent: String, resources: Vec<v1::Resource>) -> Call {

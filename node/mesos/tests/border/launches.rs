@@ -403,11 +403,11 @@ fn volumes_have_a_place_and_something_there() {
     }
     let parent = json!({"type": "PARENT", "path": "x"});
     for (volume, word) in [
-        (source("SANDBOX_PATH", "sandbox_path", parent), "no parent"),
-        (at(json!({"host_path": "../x"})), "no path within a sandbox"),
+        (source("SANDBOX_PATH", "sandbox_path", parent), "task group"),
+        (at(json!({"host_path": "../x"})), "not a path within"),
         (
             of(json!({"mode": "RO", "container_path": "/a/../b", "host_path": "/x"})),
-            "cannot be at",
+            "cannot be mounted at",
         ),
     ] {
         let told = why(&volume);
@@ -510,7 +510,7 @@ fn checks_have_the_defaults_of_mesos() {
     let port = json!({"health_check": {"type": "TCP", "tcp": {"port": 65_536}}});
     assert_eq!(
         &*why(&port),
-        "Task uses invalid health check: There is no port 65536"
+        "Task uses invalid health check: Port 65536 is out of range"
     );
 }
 

@@ -89,8 +89,8 @@ fn what_no_network_can_be_is_refused() {
     for (networks, word) in [
         (json!([{"name": "a"}, {"name": "a"}]), "'a' twice"),
         (port(31000, 80, "tcp"), "31000 twice"),
-        (port(31000, 0, "tcp"), "the port 0"),
-        (port(31000, 70_000, "tcp"), "the port 70000"),
+        (port(31000, 0, "tcp"), "invalid port 0"),
+        (port(31000, 70_000, "tcp"), "invalid port 70000"),
         (port(31000, 80, "icmp"), "protocol 'icmp'"),
         (
             json!([{"name": "a", "port_mappings": [{"host_port": 80, "container_port": 80}]}]),
@@ -104,9 +104,9 @@ fn what_no_network_can_be_is_refused() {
         (json!({"name": "a", "groups": ["g"]}), "groups"),
         (
             json!({"name": "a", "ip_addresses": [{"ip_address": "10.0.0.9"}]}),
-            "its own choice",
+            "static IP addresses",
         ),
-        (json!({}), "a hostname of its own"),
+        (json!({}), "a custom hostname"),
     ] {
         let spec = spec(&asking(&json!([network])));
         let told = spec.unsupported.as_deref().map_or("", String::as_str);

@@ -133,7 +133,7 @@ fn null_is_unset_and_unknown_fields_are_skipped() {
 fn two_equal_keys_are_refused() {
     fn refused<M: Message + std::fmt::Debug>(text: &str, key: &str) {
         let why = read::<M>(text).unwrap_err().to_string();
-        assert!(why.contains(&format!("'{key}' stands twice")), "{why}");
+        assert!(why.contains(&format!("'{key}' appears twice")), "{why}");
     }
     refused::<v1::TaskId>(r#"{"value":"a","value":"b"}"#, "value");
     refused::<v1::TaskId>(r#"{"value":null,"\u0076alue":"b"}"#, "value");

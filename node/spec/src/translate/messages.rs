@@ -20,21 +20,24 @@ const MESSAGES: &[(&str, &str)] = &[
         "invalid name: it cannot end with `restart`, `tasks` or `versions`",
     ),
     (
-        "must be a number of seconds from 0",
+        "must be a number of seconds, 0 or more",
         "is too long; the limit is 100 years",
     ),
     (
-        "is a number of seconds, more",
+        "must be a number of seconds, more",
         "must be between 1ms and 365d",
     ),
-    ("is a number of seconds", "is too long; the limit is 365d"),
+    (
+        "must be a number of seconds",
+        "is too long; the limit is 365d",
+    ),
     ("Ports must be unique", "two ports have the same number"),
     (
-        "at most 20 of them",
+        "at most 20 nonzero steps",
         "must have at most 20 steps, and none of them can be 0",
     ),
-    ("or a part of them such as 25%", "must be more than 0"),
-    ("is after how many failures", "must be at least 1"),
+    ("or a percentage such as 25%", "must be more than 0"),
+    ("must be a number of failures", "must be at least 1"),
     (
         "cannot be 'done'",
         "cannot be false with `autoscale` or `instances = \"all\"`",
@@ -45,7 +48,7 @@ const MESSAGES: &[(&str, &str)] = &[
     ),
     ("Duplicate networks", "a network is listed twice"),
     (
-        "must have another containerPath",
+        "have a unique containerPath",
         "two volumes have the same `path` or `name`",
     ),
 ];
@@ -59,7 +62,7 @@ const TERMS: &[(&str, &str)] = &[
     ("hostPort", "`host`"),
     ("maxSize", "`max_size`"),
     ("endpoint", "port"),
-    (", and concurrent is false", ""),
+    (", and concurrent to false", ""),
     ("be async", "have `async_completion`"),
     ("set type to", "set `disk_type` to"),
     (r#"["path", "LIKE", PATTERN]"#, "`path =~ REGEX`"),
@@ -88,10 +91,7 @@ fn native(message: &str) -> String {
     if let Some((_, own)) = MESSAGES.iter().find(|(part, _)| message.contains(part)) {
         return (*own).to_owned();
     }
-    let message = match message.strip_prefix("is a ") {
-        Some(rest) => format!("must be a {rest}"),
-        None => message.to_owned(),
-    };
+    let message = message.to_owned();
     let terms = TERMS.iter();
     terms.fold(message, |message, (old, new)| message.replace(old, new))
 }
