@@ -24,7 +24,7 @@ pub enum ConfigError {
     #[error("generation {generation} is not between 1 and {limit}", limit = u32::MAX)]
     Generation { generation: Generation },
     /// Nobody could reach that address.
-    #[error("gossip address {address} cannot be reached by others")]
+    #[error("gossip address {address} cannot be reached by other nodes")]
     Address { address: SocketAddr },
     /// A time is zero.
     #[error("{what} is zero")]

@@ -107,7 +107,7 @@ pub enum KeyringError {
         id: KeyId,
     },
     /// What this node sends is sealed with it.
-    #[error("key {id} is the primary key, which this node seals with")]
+    #[error("key {id} is the primary key, which this node encrypts with")]
     Primary {
         /// Which one.
         id: KeyId,

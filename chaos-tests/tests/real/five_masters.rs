@@ -47,7 +47,7 @@ fn two_may_be_lost_and_a_spare_replaces_the_dead() {
     // The dead one was replaced for ever, and says so.
     let refused = nodes.refused("m5");
     let text = said(&refused);
-    assert!(text.contains("out of the quorum"), "{text}");
+    assert!(text.contains("removed from the quorum"), "{text}");
     let folder = nodes.data("m5");
     let folder = folder.to_str().expect("the folder has a name");
     nodes.run("m1", &["quorum", "reset", folder]);

@@ -19,10 +19,10 @@ use crate::limits;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FilterError {
     /// Too many conditions.
-    #[error("{count} names and tags are asked for, at most {limit} are allowed", limit = limits::FILTERS)]
+    #[error("the filter has {count} names and tags, at most {limit} are allowed", limit = limits::FILTERS)]
     Count { count: usize },
     /// No regular expression, or one that takes too much memory.
-    #[error("the value asked of tag '{key}' is no regular expression: {why}")]
+    #[error("the filter for tag '{key}' is not a valid regular expression: {why}")]
     Expression { key: Arc<str>, why: String },
 }
 

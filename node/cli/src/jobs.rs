@@ -319,7 +319,7 @@ pub fn parents_first<T: Borrow<Value>>(mut open: Vec<T>) -> Result<Vec<T>, Failu
         if ready.is_empty() {
             let way = circle(later.iter().map(T::borrow));
             let (job, way) = (&way[0], way.join(" -> "));
-            let why = format!("job '{job}' would wait for itself: {way}");
+            let why = format!("job '{job}' would depend on itself: {way}");
             return Err(Failure::new(Exit::Usage, why, ""));
         }
         sorted.extend(ready);
@@ -611,6 +611,6 @@ mod tests {
         assert_eq!(names, ["a", "b", "c"]);
         let jobs = vec![job("a", &["b"]), job("b", &["c"]), job("c", &["b"])];
         let failure = parents_first(jobs).unwrap_err();
-        assert_eq!(failure.error, "job 'b' would wait for itself: b -> c -> b");
+        assert_eq!(failure.error, "job 'b' would depend on itself: b -> c -> b");
     }
 }

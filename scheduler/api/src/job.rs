@@ -392,13 +392,13 @@ pub enum JobRefusal {
         parent: JobName,
     },
     /// Jobs wait for each other: each of these runs after the one before it, and the last is the first.
-    #[error("job '{}' would wait for itself: {}", .0[0], chain(.0))]
+    #[error("job '{}' would depend on itself: {}", .0[0], chain(.0))]
     Cycle(Vec<JobName>),
     /// There are too many.
     #[error("there are {0} jobs already, which is the limit")]
     TooMany(u64),
     /// So many runs of one job cannot wait.
-    #[error("at most {most} runs of job '{job}' can wait: make up for a shorter time")]
+    #[error("at most {most} runs of job '{job}' can be queued; backfill a shorter period")]
     TooManyRuns {
         /// Which.
         job: JobName,
@@ -406,13 +406,13 @@ pub enum JobRefusal {
         most: u64,
     },
     /// A run that is meant has ended, or never was.
-    #[error("no run of job '{0}' has that id and has not ended")]
+    #[error("job '{0}' has no active run with that id")]
     NoRun(JobName),
     /// Nobody but its task says when a run is over.
-    #[error("job '{0}' is not async: its runs are over when their tasks are")]
+    #[error("job '{0}' is not async: a run completes when its task exits")]
     NotCalled(JobName),
     /// A job that agents run by themselves has no one run that others could wait for.
-    #[error("job '{child}' cannot wait for '{parent}', which each of its agents runs by itself")]
+    #[error("job '{child}' cannot depend on '{parent}', whose delivery is 'local'")]
     LocalParent {
         /// For which.
         parent: JobName,

@@ -176,19 +176,19 @@ pub type Calendar = fn(&LocalJob, &Progress, Timestamp) -> Coming;
 pub fn check(spec: &JobSpec) -> Result<(), &'static str> {
     if matches!(spec.trigger, Trigger::Parents(_)) {
         return Err(
-            "a job whose delivery is 'local' has a schedule: its agents cannot know when others have succeeded",
+            "a job whose delivery is 'local' needs a schedule: its agents cannot know when other jobs have succeeded",
         );
     }
     if spec.overlap == Overlap::Allow {
         return Err(
-            "a job whose delivery is 'local' has one run at a time on each agent, for which that keeps room: \
-             overlap is skip, queue or replace, and concurrent is false",
+            "a job whose delivery is 'local' has resources for one run at a time on each agent: set overlap to \
+             skip, queue or replace, and concurrent to false",
         );
     }
     match spec.completion {
         Completion::Task => Ok(()),
         Completion::Call => Err(
-            "a job whose delivery is 'local' cannot be async: who says that it is over may not reach its agent",
+            "a job whose delivery is 'local' cannot be async: the completion call might not reach its agent",
         ),
     }
 }

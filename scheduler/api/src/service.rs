@@ -627,16 +627,16 @@ pub enum ServiceRefusal {
     #[error("DeploymentPlan {0} does not exist")]
     NoDeployment(DeploymentId),
     /// Somebody else changed it at the same time.
-    #[error("service '{0}' was changed by somebody else just now")]
+    #[error("service '{0}' was just changed by another request")]
     Changed(ServiceId),
     /// A service and a group of others would have one path.
     #[error("Groups and Applications may not have the same identifier: {0}")]
     Clash(ServiceId),
     /// A deployment that goes on by itself is to go on, or one that has stopped is to stop.
-    #[error("deployment {0} {1}")]
+    #[error("deployment {0} {state}", state = deployment_state(.1))]
     NotSo(DeploymentId, Arc<str>),
     /// Other deployments are under way for the same services.
-    #[error("deployments are under way for the same services")]
+    #[error("deployments are in progress for the same services")]
     Locked(Vec<DeploymentId>),
     /// Services wait for each other.
     #[error("Dependency graph has cyclic dependencies: {0}")]
@@ -654,10 +654,19 @@ pub enum ServiceRefusal {
     OtherKind(ServiceId),
     /// What waits for its instances would be too small for them, or of another shape.
     #[error(
-        "service '{0}' has persistent volumes: they, its role and its resources stay as they are; remove it first, \
-         with its data, or write another one"
+        "service '{0}' has persistent volumes, so its volumes, role and resources cannot change; remove it and its \
+         data first, or create another service"
     )]
     Resident(ServiceId),
+}
+
+/// The text to display for [`ServiceRefusal::NotSo`]. The stored text is part of the ledger's hash, so it is fixed.
+fn deployment_state(stored: &str) -> &str {
+    match stored {
+        "stands still already" => "is already paused",
+        "goes on by itself" => "is not paused",
+        other => other,
+    }
 }
 
 impl ServiceRefusal {

@@ -283,7 +283,7 @@ pub enum SessionRefusal {
     #[error("a newer session of this agent is open, epoch {0}")]
     Superseded(Epoch),
     /// Less resources than its tasks hold.
-    #[error("the agent offers less than is reserved there or its tasks hold: {0}")]
+    #[error("the agent has fewer resources than its reservations and tasks use: {0}")]
     ResourcesShrunk(Arc<str>),
     /// The hello makes no sense.
     #[error("the hello is not valid: {0}")]

@@ -95,7 +95,7 @@ pub enum DecodeError {
         limit: usize,
     },
     /// A command cannot be read.
-    #[error("command {command} of the entry is malformed or cut")]
+    #[error("command {command} of the entry is malformed or truncated")]
     Malformed {
         /// Its position in the entry.
         command: usize,

@@ -108,7 +108,7 @@ pub enum SnapshotError {
         section: SectionId,
     },
     /// The restored state is not the one that was written.
-    #[error("the restored state has hash {found}, the snapshot was written of {expected}")]
+    #[error("the restored state has hash {found}, but the snapshot records {expected}")]
     WrongHash {
         /// Of the trailer.
         expected: StateHash,
@@ -319,7 +319,9 @@ impl Snapshot {
         for (position, bytes) in body.iter().enumerate() {
             let chunk = verify(position, bytes)?;
             if chunk.kind != KIND_ROWS {
-                return Err(SnapshotError::Incomplete("a trailer stands in the middle"));
+                return Err(SnapshotError::Incomplete(
+                    "it has a trailer before its last chunk",
+                ));
             }
             snapshot.rows += u64::from(chunk.rows);
             snapshot.place(chunk);
@@ -331,10 +333,14 @@ impl Snapshot {
         let (chunk_count, rest) = trailer.payload.split_at(4);
         let (row_count, hash) = rest.split_at(8);
         if chunk_count != (body.len() as u32).to_le_bytes() {
-            return Err(SnapshotError::Incomplete("its trailer counts other chunks"));
+            return Err(SnapshotError::Incomplete(
+                "its trailer has the wrong chunk count",
+            ));
         }
         if row_count != snapshot.rows.to_le_bytes() {
-            return Err(SnapshotError::Incomplete("its trailer counts other rows"));
+            return Err(SnapshotError::Incomplete(
+                "its trailer has the wrong row count",
+            ));
         }
         let hash: [u8; 16] = hash.try_into().expect("28 bytes were checked");
         snapshot.hash = StateHash(u128::from_le_bytes(hash));
@@ -435,7 +441,7 @@ fn verify(position: usize, bytes: &Bytes) -> Result<Chunk, SnapshotError> {
     }
     let (content, checksum) = bytes.split_at(bytes.len() - CHECKSUM_BYTES);
     if content[..4] != MAGIC {
-        return Err(damaged("it does not begin as a chunk"));
+        return Err(damaged("it has no chunk header"));
     }
     if xxh3_64(content).to_le_bytes() != checksum {
         return Err(damaged("its checksum differs"));
@@ -464,7 +470,7 @@ fn verify(position: usize, bytes: &Bytes) -> Result<Chunk, SnapshotError> {
         return Err(damaged("its length differs"));
     }
     if chunk.sequence as usize != position {
-        return Err(damaged("it stands at another position"));
+        return Err(damaged("it is out of order"));
     }
     Ok(chunk)
 }

@@ -235,16 +235,16 @@ pub struct View {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 pub enum Refused {
     /// No leader can be asked. Nothing changed; it is safe to ask again.
-    #[error("no leader answered in time; ask again")]
+    #[error("no leader answered in time; try again")]
     Unavailable,
     /// The request was sent to a leader, and nothing came back in time. It may have taken effect, or may yet.
-    #[error("no leader answered in time; it may have been carried out")]
+    #[error("no leader answered in time; the request may have been applied")]
     Unanswered,
     /// This master's disk is full. Nothing changed.
     #[error("this master's disk is full; free space in its data directory, or ask another master")]
     NoRoom,
     /// Too much waits already. Nothing changed; ask again later.
-    #[error("too many requests wait for the leader; ask again later")]
+    #[error("too many requests are waiting for the leader; try again later")]
     Busy,
     /// The ledger refused the call of a framework.
     #[error("{0}")]

@@ -241,11 +241,11 @@ impl Master {
             return;
         }
         if incarnation == own {
-            self.halt("it was taken out of the quorum".to_owned());
+            self.halt("it was removed from the quorum".to_owned());
         } else {
             self.halt(format!(
-                "the cluster was recovered or restored without it, in life {}, and its own ledger is \
-                 of life {}",
+                "the cluster was recovered or restored without it as incarnation {}, and its own ledger is from \
+                 incarnation {}",
                 incarnation.0, own.0
             ));
         }

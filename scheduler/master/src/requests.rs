@@ -404,7 +404,7 @@ impl Master {
             return;
         }
         if let Some(to) = to.filter(|to| !self.status.membership.votes(*to)) {
-            let why = Arc::from(format!("{to} is no voter of this quorum"));
+            let why = Arc::from(format!("{to} is not a voter of this quorum"));
             self.answer(ask, Answer::Refused(Refused::Quorum(why)));
             return;
         }
@@ -419,7 +419,7 @@ impl Master {
             return;
         }
         if let Some((_, earlier)) = self.members.asked.replace((change, ask)) {
-            let why = Arc::from("another change was asked for before this one was seen to be done");
+            let why = Arc::from("another change was requested before this one was confirmed");
             self.answer(earlier, Answer::Refused(Refused::Quorum(why)));
         }
         self.quorum

@@ -160,24 +160,29 @@ impl Waiting {
         };
         let (expected, seen) = (usize::from(self.expected), self.seen.len());
         let mut text = format!(
-            "waiting for {expected} masters to found a cluster, {seen} seen: {}",
+            "waiting for {expected} masters to bootstrap a cluster, {seen} seen: {}",
             listed(&self.seen)
         );
         if seen > expected {
-            text += "; too many, stop those that shall join later";
+            text += "; too many, stop the masters that should join later";
         }
         if let Some(missing @ 1..) = expected.checked_sub(seen) {
             text += &format!(
-                "; {missing} missing: do they run with bootstrap_expect {expected}, and does their `join` name \
-                 one of these, or theirs this one?"
+                "; {missing} missing: check that they run with bootstrap_expect {expected}, and that `join` \
+                 connects them to these masters"
             );
         }
         if !self.silent.is_empty() {
-            text += &format!("; no word from {} at the peer port", listed(&self.silent));
+            text += &format!(
+                "; no response from {} on the peer port",
+                listed(&self.silent)
+            );
         }
         if !self.differing.is_empty() {
             let names = listed(&self.differing);
-            text += &format!("; {names} would found with others: wipe their data directories");
+            text += &format!(
+                "; {names} would bootstrap with other masters: wipe their data directories"
+            );
         }
         for other in &self.other_number {
             text += &format!("; {} expects {} masters", name(other.id), other.expects);
@@ -190,7 +195,7 @@ impl Waiting {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BootstrapError {
     /// No such number of founders.
-    #[error("a cluster is founded by 1 to {limit} masters, not by {expects}")]
+    #[error("a cluster is bootstrapped by 1 to {limit} masters, not by {expects}")]
     Number {
         /// The number asked for.
         expects: u8,

@@ -122,13 +122,13 @@ pub enum ChangeRefusal {
     #[error("the leader's term has just begun")]
     TermTooYoung,
     /// Another change is under way. Ask again.
-    #[error("another change is under way")]
+    #[error("another change is in progress")]
     Busy,
     /// Leadership is being handed over. Ask the next leader.
     #[error("leadership is being handed over")]
     Transferring,
     /// It was removed once, and ids never return.
-    #[error("{id} was removed and never returns")]
+    #[error("{id} was removed and cannot rejoin")]
     Removed {
         /// Who.
         id: RaftId,
@@ -164,13 +164,13 @@ pub enum ChangeRefusal {
         id: RaftId,
     },
     /// The leader cannot go; it has begun to hand over. Ask the next leader.
-    #[error("{id} leads, and hands leadership over first: ask again in a moment")]
+    #[error("{id} is the leader and is transferring leadership first; try again in a moment")]
     IsLeader {
         /// Who.
         id: RaftId,
     },
     /// There would be no voter, or no majority that answers.
-    #[error("too few of the voters that would be left answer")]
+    #[error("too few of the remaining voters are reachable")]
     TooFewVoters,
     /// There are as many members as there may be.
     #[error("there are {limit} members, which is the limit")]

@@ -177,7 +177,9 @@ fn one_missing_founds_nothing_and_is_told_after_a_minute() {
     assert_eq!((founder.disk.as_ref(), founder.reports.len()), (None, 1));
     let text = told(&founder.reports[0]);
     assert!(
-        text.starts_with("waiting for 3 masters to found a cluster, 2 seen: m1, m2; 1 missing: "),
+        text.starts_with(
+            "waiting for 3 masters to bootstrap a cluster, 2 seen: m1, m2; 1 missing: "
+        ),
         "{text}"
     );
 }
