@@ -143,7 +143,11 @@ fn check_replicas(cluster: &Cluster) {
     for node in cluster.nodes() {
         let log = PathBuf::from(format!("{}.log", node.data.display()));
         let log = fs::read_to_string(&log).expect("a node has a log");
-        assert!(!log.contains("this master halts"), "{}: {log}", node.name);
+        assert!(
+            !log.contains("this master is halting"),
+            "{}: {log}",
+            node.name
+        );
     }
 }
 

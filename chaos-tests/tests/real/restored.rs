@@ -82,19 +82,19 @@ fn bad_files(nodes: &Nodes, good: &Path) {
         fs::write(&file, bytes).expect("a file can be written");
         refused(nodes, &file, &data, reason);
     };
-    with(b"not a backup at all", "is no backup of Shoal");
-    with(&bytes[..bytes.len() - 5], "is cut off");
+    with(b"not a backup at all", "is not a Shoal backup");
+    with(&bytes[..bytes.len() - 5], "is truncated");
     with(&bytes[..bytes.len() / 2], "is damaged at byte");
-    with(&bytes[..10], "is cut off");
+    with(&bytes[..10], "is truncated");
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
     with(&flipped, "is damaged at byte");
     let mut newer = bytes.clone();
     newer[8] = 9;
     with(&newer, "a newer version (format 9");
-    with(&[&bytes[..], b"more"].concat(), "more follows");
+    with(&[&bytes[..], b"more"].concat(), "trailing data");
     refused(nodes, &nodes.path("nothing"), &data, "cannot read");
-    refused(nodes, &nodes.path("."), &data, "is no backup of Shoal");
+    refused(nodes, &nodes.path("."), &data, "is not a Shoal backup");
 }
 
 #[test]

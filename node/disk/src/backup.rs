@@ -58,7 +58,7 @@ pub enum BackupError {
         error: std::io::Error,
     },
     /// It is something else.
-    #[error("{} is no backup of Shoal", .0.display())]
+    #[error("{} is not a Shoal backup", .0.display())]
     Foreign(PathBuf),
     /// A newer version wrote it.
     #[error(
@@ -161,11 +161,11 @@ impl<R: Read> Backup<R> {
         let Some(format) = head.strip_prefix(MAGIC) else {
             return Err(BackupError::Foreign(path.to_owned()));
         };
-        let cut = |_| damaged(path, 8, "it is cut off");
+        let cut = |_| damaged(path, 8, "it is truncated");
         let format = u32::from_le_bytes(format.try_into().map_err(cut)?);
         match format {
             known if FormatLevel::supported(known).is_some() => {}
-            0 => return Err(damaged(path, 8, "it has no format")),
+            0 => return Err(damaged(path, 8, "it has no format version")),
             format => {
                 return Err(BackupError::Newer {
                     path: path.to_owned(),
@@ -177,7 +177,7 @@ impl<R: Read> Backup<R> {
         let header = frames.next(1).map_err(|error| translate(path, error))?;
         let header = header.ok_or_else(|| damaged(path, HEAD, "it has no header"))?;
         let header = postcard::from_bytes(&header)
-            .map_err(|_| damaged(path, HEAD, "its header makes no sense"))?;
+            .map_err(|_| damaged(path, HEAD, "its header is invalid"))?;
         Ok(Backup {
             path: path.to_owned(),
             header,

@@ -85,7 +85,7 @@ pub(crate) fn refuse_copy(folder: &Path) -> Result<(), DirectoryError> {
             original,
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(io_error(folder, "read the mark of a copy")(error)),
+        Err(error) => Err(io_error(folder, "read the copy marker")(error)),
     }
 }
 

@@ -77,19 +77,19 @@ pub enum DirectoryError {
         error: io::Error,
     },
     /// Something is there.
-    #[error("{} is not empty; choose a directory that is empty or not there", .0.display())]
+    #[error("{} is not empty; choose a directory that is empty or does not exist", .0.display())]
     NotEmpty(PathBuf),
     /// Nothing of a node is there.
     #[error("{} is not the data directory of a node: it has no identity", .0.display())]
     NotOfANode(PathBuf),
     /// A ledger without the node that it is of.
     #[error(
-        "{} holds a ledger and no identity, as an interrupted restore leaves it; remove what is in \
-         it and restore again, or choose another --data", .0.display()
+        "{} has a ledger but no identity, as after an interrupted restore; empty it and restore again, or choose \
+         another --data", .0.display()
     )]
     Unfinished(PathBuf),
     /// Another process has it.
-    #[error("{} is used by another process; stop that, or choose another --data", .0.display())]
+    #[error("{} is used by another process; stop that process, or choose another --data", .0.display())]
     Locked(PathBuf),
     /// A newer version wrote it.
     #[error(
@@ -128,8 +128,8 @@ pub enum DirectoryError {
     },
     /// This replica stopped because its state was wrong.
     #[error(
-        "this master halted: {why}; its state in {} must not be used: `shoal quorum reset {}` puts \
-         it aside, and the node comes back as a new master with the agent it had", folder.display(),
+        "this master halted: {why}; its state in {} must not be used: `shoal quorum reset {}` moves it aside; the \
+         node then rejoins as a new master and keeps its agent", folder.display(),
         folder.display()
     )]
     Halted {
@@ -382,11 +382,11 @@ impl DataDirectory {
         // From here to the end nobody may start it: a voter without its log would vote twice.
         DataDirectory::halt(
             folder,
-            "a reset was begun: run `shoal quorum reset` again to finish it",
+            "a reset is incomplete: run `shoal quorum reset` again to finish it",
         )
-        .map_err(io_error("write that a reset has begun"))?;
+        .map_err(io_error("record the start of the reset"))?;
         if let Some(aside) = &moved {
-            std::fs::rename(&master, aside).map_err(io_error("put the ledger aside"))?;
+            std::fs::rename(&master, aside).map_err(io_error("move the ledger aside"))?;
         }
         identity.raft = mint().map_err(io_error("mint ids"))?.raft;
         // The level belongs to the ledger that was put aside.
@@ -399,7 +399,7 @@ impl DataDirectory {
         directory.write()?;
         match std::fs::remove_file(folder.join(HALTED)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(io_error("remove what says that it halted")(error))
+                Err(io_error("remove the halt marker")(error))
             }
             Ok(()) | Err(_) => Ok(moved),
         }
@@ -458,7 +458,7 @@ fn refuse_halted(folder: &Path) -> Result<(), DirectoryError> {
             why: why.trim().to_owned(),
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(io_error(folder, "read whether the node halted")(error)),
+        Err(error) => Err(io_error(folder, "read the halt marker")(error)),
     }
 }
 
@@ -507,29 +507,32 @@ pub(crate) fn parse(folder: &Path, text: &str) -> Result<Identity, DirectoryErro
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
     };
     let format = field("format").and_then(|text| text.parse().ok());
-    let format = format.ok_or_else(|| damaged("it has no format"))?;
+    let format = format.ok_or_else(|| damaged("it has no format version"))?;
     let level = FormatLevel::supported(format).ok_or_else(|| DirectoryError::Newer {
         folder: folder.to_owned(),
         format,
     })?;
     let (body, check) = text
         .rsplit_once("check ")
-        .ok_or_else(|| damaged("it is cut off"))?;
+        .ok_or_else(|| damaged("it is truncated"))?;
     let check = u32::from_str_radix(check.strip_suffix('\n').unwrap_or_default(), 16)
-        .map_err(|_| damaged("its check is cut off"))?;
+        .map_err(|_| damaged("its checksum is truncated"))?;
     if check != crc32fast::hash(body.as_bytes()) {
-        return Err(damaged("its check does not match"));
+        return Err(damaged("its checksum does not match"));
     }
     let number = |name| field(name).and_then(|text| text.parse::<u64>().ok());
     let cluster = match field("cluster") {
         Some("none") => None,
-        Some(text) => Some(text.parse().map_err(|_| damaged("its cluster is no id"))?),
-        None => return Err(damaged("it has no cluster")),
+        Some(text) => Some(
+            text.parse()
+                .map_err(|_| damaged("its cluster id is invalid"))?,
+        ),
+        None => return Err(damaged("it has no cluster id")),
     };
     Ok(Identity {
         node: field("node")
             .and_then(|text| text.parse().ok())
-            .ok_or_else(|| damaged("it has no node"))?,
+            .ok_or_else(|| damaged("it has no node id"))?,
         raft: number("raft")
             .map(RaftId)
             .ok_or_else(|| damaged("it has no raft id"))?,

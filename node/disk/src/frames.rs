@@ -91,17 +91,17 @@ impl<R: Read> Frames<R> {
         let check = u32::from_le_bytes([e, f, g, h]);
         if length == END {
             if Some(check) != self.count.checked_sub(uncounted) {
-                return Err(damaged("it counts other pieces than are there"));
+                return Err(damaged("its chunk count does not match"));
             }
             let more = self.reader.read(&mut [0]).map_err(FrameError::Io)?;
             if more > 0 {
-                return Err(damaged("more follows after its end"));
+                return Err(damaged("it has trailing data"));
             }
             self.ended = true;
             return Ok(None);
         }
         if length as usize > CHUNK_BYTES {
-            return Err(damaged("a piece says to be longer than any may be"));
+            return Err(damaged("a chunk's length exceeds the limit"));
         }
         let mut piece = vec![0; length as usize];
         self.fill(&mut piece, offset)?;
@@ -123,7 +123,7 @@ impl<R: Read> Frames<R> {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Err(FrameError::Damaged {
                     offset,
-                    why: "it is cut off",
+                    why: "it is truncated",
                 })
             }
             result => result.map_err(FrameError::Io),

@@ -145,7 +145,7 @@ pub fn read_segment(path: &Path, mut seen: impl FnMut(RecordSeen)) -> io::Result
     let newest = segments(folder)?.pop();
     let is_newest = newest.is_some_and(|newest| newest.file_name() == path.file_name());
     if is_newest && last.is_some_and(|last| last < durable) {
-        let why = "a record that the mark beside the log calls durable is not there";
+        let why = "a record is missing that the log's marker file lists as durable";
         return Ok(Ending::Damaged { offset, why });
     }
     Ok(ending)
@@ -156,7 +156,7 @@ pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
     let (mut at, mut sequence) = (0, None);
     while let Some((record, length)) = Record::decode(&bytes.slice(at..)) {
         if sequence.is_some_and(|before: u64| before.checked_add(1) != Some(record.sequence)) {
-            let why = "a record has another number than the one that must follow";
+            let why = "a record has an unexpected sequence number";
             return Ending::Damaged {
                 offset: at as u64,
                 why,
@@ -176,12 +176,12 @@ pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
     let (rest, offset) = (bytes.slice(at..), at as u64);
     let missing = sequence.map_or(0, |sequence: u64| sequence.saturating_add(1));
     if sequence.is_none() {
-        let why = "it has no first record, which is durable before the file has its name";
+        let why = "its first record is missing";
         Ending::Damaged { offset, why }
     } else if rest.iter().all(|byte| *byte == 0) {
         Ending::Whole(offset)
     } else if later(&rest) >= missing {
-        let why = "a record that a later one calls durable is not there";
+        let why = "a record is missing that a later record lists as durable";
         Ending::Damaged { offset, why }
     } else {
         Ending::Torn(offset)
@@ -219,12 +219,12 @@ pub(crate) fn walk_snapshot(
     reader.by_ref().take(8).read_to_end(&mut magic)?;
     let damaged = |offset, why| Ok((None, Ending::Damaged { offset, why }));
     if magic != snapshot::MAGIC {
-        return damaged(0, "it does not begin as a snapshot");
+        return damaged(0, "it is not a snapshot file");
     }
     let mut frames = Frames::new(reader, 8);
     let head = match frames.next(1) {
         Ok(Some(head)) => head,
-        Ok(None) => return damaged(8, "it has no head"),
+        Ok(None) => return damaged(8, "it has no header"),
         Err(FrameError::Damaged { offset, why }) => return damaged(offset, why),
         Err(FrameError::Io(error)) => return Err(error),
     };
@@ -234,7 +234,7 @@ pub(crate) fn walk_snapshot(
         membership,
     }) = postcard::from_bytes(&head)
     else {
-        return damaged(8, "its head makes no sense");
+        return damaged(8, "its header is invalid");
     };
     let head = Some(SnapshotHead {
         index,

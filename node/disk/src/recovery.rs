@@ -30,7 +30,7 @@ pub enum DamageError {
     },
     /// Bytes that were durable are not what was written.
     #[error(
-        "{} is damaged at byte {offset}: something acknowledged is missing", path.display()
+        "{} is damaged at byte {offset}: acknowledged data is missing", path.display()
     )]
     Damaged {
         /// The file.

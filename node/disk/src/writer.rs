@@ -156,7 +156,9 @@ impl LogWriter {
                 },
             );
         if let Err(error) = spawned {
-            (self.tell.0)(Event::Failed(format!("no thread for a snapshot: {error}")));
+            (self.tell.0)(Event::Failed(format!(
+                "cannot start the snapshot thread: {error}"
+            )));
         }
     }
 }

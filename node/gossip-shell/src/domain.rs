@@ -18,7 +18,7 @@ pub fn parse(text: &str) -> Result<FaultDomain, String> {
         true => of_message(text)?,
         false => {
             let parts = text.split_once('/');
-            let parts = parts.ok_or_else(|| format!("'{text}' has no '/' behind its region"))?;
+            let parts = parts.ok_or_else(|| format!("'{text}' has no '/' after the region"))?;
             (parts.0.to_owned(), parts.1.to_owned())
         }
     };
@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<FaultDomain, String> {
 fn of_message(text: &str) -> Result<(String, String), String> {
     let info = Codec::Json.decode::<DomainInfo>(text.as_bytes());
     let info = info.map_err(|error| error.to_string())?;
-    let domain = info.fault_domain.ok_or("it has no 'fault_domain'")?;
+    let domain = info.fault_domain.ok_or("'fault_domain' is missing")?;
     let region = domain.region.and_then(|region| region.name);
     let zone = domain.zone.and_then(|zone| zone.name);
     Ok((region.unwrap_or_default(), zone.unwrap_or_default()))
@@ -40,14 +40,15 @@ fn of_message(text: &str) -> Result<(String, String), String> {
 fn name(of: &str, text: &str) -> Result<Arc<str>, String> {
     let good = |c: char| !c.is_control() && c != '/';
     match text {
-        "" => Err(format!("the name of its {of} is missing")),
+        "" => Err(format!("the {of} name is missing")),
         text if text.len() > DOMAIN_NAME_BYTES => Err(format!(
-            "the name of its {of} has {} bytes, {DOMAIN_NAME_BYTES} are allowed",
+            "the {of} name has {} bytes; the limit is {DOMAIN_NAME_BYTES}",
             text.len()
         )),
-        text if !text.chars().all(good) => {
-            Err(format!("'{}' cannot name a {of}", text.escape_debug()))
-        }
+        text if !text.chars().all(good) => Err(format!(
+            "'{}' is not a valid {of} name",
+            text.escape_debug()
+        )),
         text => Ok(Arc::from(text)),
     }
 }

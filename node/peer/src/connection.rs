@@ -23,7 +23,7 @@ pub enum ReadError {
     #[error("a frame is malformed")]
     Malformed,
     /// The connection broke.
-    #[error("the connection broke: {0}")]
+    #[error("the connection failed: {0}")]
     Broken(#[from] io::Error),
 }
 

@@ -44,7 +44,7 @@ pub enum DialError {
         why: String,
     },
     /// The listener's certificate or handshake is not acceptable.
-    #[error("{to} is no peer of this node: {error}")]
+    #[error("{to} is not a valid peer: {error}")]
     Handshake {
         /// Where to.
         to: HostPort,

@@ -98,7 +98,7 @@ impl Acceptor {
         match checked {
             Ok((peer, purpose)) => self.welcome(transport, peer, purpose).await,
             Err(error) => {
-                tracing::debug!(%from, %error, "a peer connection is refused");
+                tracing::debug!(%from, %error, "refused a peer connection");
                 self.count(error.label());
                 audit_refusal(from, &error.to_string(), presented.as_deref());
                 let body = Some(AnswerBody::Refused(error.to_string()));
@@ -175,7 +175,7 @@ impl Acceptor {
         if methods::proof(connection.purpose) == Proof::JoinToken {
             connection.revoke_when(async move {
                 let _elapsed = tokio::time::timeout(limits::PEER_ENROLL, slot.displaced()).await;
-                "the enrollment took too long"
+                "the enrollment timed out"
             });
             return None;
         }

@@ -120,7 +120,7 @@ pub enum HandshakeError {
         ours: ClusterId,
     },
     /// Its role does not allow the purpose.
-    #[error("a node that is {roles} may not open a connection for {purpose} here")]
+    #[error("a node with the roles {roles} may not open a connection for {purpose} to this node")]
     NotAllowed {
         /// Of the peer.
         roles: NodeRoles,

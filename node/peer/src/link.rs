@@ -159,7 +159,7 @@ impl LinkTask {
         let connection = dialled.map_err(|error| error.to_string())?;
         match connection.peer.raft {
             Some(raft) if raft == self.peer => Ok(connection),
-            Some(_) | None => Err(format!("{} is another master", self.to)),
+            Some(_) | None => Err(format!("{} is not the expected master", self.to)),
         }
     }
 

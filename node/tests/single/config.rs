@@ -236,7 +236,7 @@ fn a_name_that_a_living_node_has_is_refused() {
     let mut first = holder.start().started();
     let place = Place::new("twin", &format!("join = [\"{}:7946\"]\n", holder.ip));
     let mut second = place.start();
-    second.until(&["another living node has this name"]);
+    second.until(&["another live node has this name"]);
     assert_eq!(second.ended().code(), Some(1));
     let last = second.seen.join("\n");
     assert!(

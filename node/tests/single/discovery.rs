@@ -25,7 +25,7 @@ fn a_file_of_seeds_is_read_again_when_it_changes() {
     let mut process = two.place.start();
     process.until(&["cannot read the seeds yet"]);
     fs::write(&seeds, "# nobody so far\nno address\n").expect("it is written");
-    process.until(&["some lines are no seeds", "line 2"]);
+    process.until(&["some lines are not valid seeds", "line 2"]);
     let text = format!("{}  # the first\n::\n", gossip(&one.place));
     fs::write(&seeds, text).expect("it is written");
     one.sees("two", "alive");
@@ -56,7 +56,7 @@ fn a_second_node_of_a_name_is_refused() {
     let _one = one.place.start().started();
     let twin = Member::new("one", &format!("join = [\"{}\"]\n", one.gossip()));
     let mut process = twin.place.start();
-    process.until(&["another living node has this name"]);
+    process.until(&["another live node has this name"]);
     let info = twin.shoal(&["info"]);
     assert!(info.contains("name conflict"), "{info}");
     assert!(!one.shoal(&["info"]).contains("name conflict"));
@@ -65,7 +65,7 @@ fn a_second_node_of_a_name_is_refused() {
         (counted != "0").then_some(())
     });
     assert!(!process.ended().success());
-    let answered = |line: &String| !line.contains("none of those to join answers");
+    let answered = |line: &String| !line.contains("no join address answers");
     assert!(process.seen.iter().all(answered), "{:#?}", process.seen);
     for words in ["has the name one", "choose a different --name"] {
         let told = process.seen.iter().any(|line| line.contains(words));

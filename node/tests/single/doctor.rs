@@ -221,7 +221,7 @@ fn a_name_that_another_node_has_is_told() {
     let mut first = holder.start().started();
     let place = Place::new("twin", &format!("join = [\"{}:7946\"]\n", holder.ip));
     let mut second = place.start();
-    second.until(&["another living node has this name"]);
+    second.until(&["another live node has this name"]);
     // It waits a while for the other one to go.
     let (well, found) = examine(&place, &[]);
     assert!(!well);

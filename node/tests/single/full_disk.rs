@@ -97,8 +97,8 @@ fn a_disk_that_is_too_small_is_told_at_the_start() {
     }
     let place = Place::new("n", "roles = [\"master\"]\nbootstrap_expect = 1\n");
     let mut node = start(&place, "8m", "0", "1");
-    node.until(&["there is no room in"]);
-    node.until(&["make room and start again"]);
+    node.until(&["no free disk space in"]);
+    node.until(&["free some space and restart the node"]);
     assert_eq!(node.ended().code(), Some(1));
 }
 
@@ -145,7 +145,7 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
     assert!(room.starts_with("wrong"), "{out}");
 
     fs::remove_file(seen(&node, &place).join("filler")).expect("it is there");
-    node.until(&["the disk has room again"]);
+    node.until(&["the disk has free space again"]);
     acknowledged.push(order(&place, 1).expect("there is room"));
     assert!(health(&place).contains(" 200 "));
     let have = tasks(&place);

@@ -82,7 +82,7 @@ fn data_of_another_cluster_keeps_a_node_from_starting() {
     let mut foreign = place.shoal(&["node"]);
     let (code, _, err) = run(foreign.env("SHOAL_GOSSIP_KEY", OTHER_KEY));
     assert_eq!(code, Some(1), "{err}");
-    for word in ["never had the key", "keyring.json", "another --data"] {
+    for word in ["is new to this node", "keyring.json", "another --data"] {
         assert!(err.contains(word), "{err}");
     }
     place.start().started().end();
@@ -139,7 +139,7 @@ fn strangers_are_not_heard_and_change_nothing() {
         dropped(&one, "key") > 3 && dropped(&one, "plain") > 3
     });
     for stranger in &mut strangers {
-        stranger.until(&["none of those to join answers", "gossip key"]);
+        stranger.until(&["no join address answers", "gossip key"]);
     }
 
     // Ten thousand joins under random names, and whatever else comes to a stranger's mind.
@@ -206,7 +206,7 @@ fn encrypt(places: &[Place; 3]) -> Vec<Node> {
         step(mode);
         for node in &mut nodes {
             node.signal(Signal::HUP);
-            node.until(&["gossip's encryption changed", mode]);
+            node.until(&["gossip encryption changed", mode]);
         }
         until(mode, || together(places));
     }
@@ -244,7 +244,7 @@ fn change_while_one_is_away(places: &[Place; 3], nodes: &mut [Node]) {
         assert_eq!(code, Some(0), "{out}{err}");
     }
     nodes[2] = start_by_file(&places[2]);
-    nodes[2].until(&["none of those to join answers", "shoal keyring install"]);
+    nodes[2].until(&["no join address answers", "shoal keyring install"]);
     install(&places[2]);
     until("it is back", || together(places));
     let only = serde_json::json!([{ "id": new, "members": 3, "primary": 3 }]);

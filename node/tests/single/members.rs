@@ -135,7 +135,7 @@ fn members_are_found_told_asked_and_come_back() {
         let tags = one.sees("two", "alive")["tags"].clone();
         (tags["rack"] == "a" && tags["db"].is_null()).then_some(())
     });
-    two.refused(&["tags", "--set", "roles=master"], "the node's own");
+    two.refused(&["tags", "--set", "roles=master"], "is reserved");
     two.refused(
         &["tags", "--set", &format!("a={}", "x".repeat(600))],
         "at most 512",

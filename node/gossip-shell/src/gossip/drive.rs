@@ -135,7 +135,7 @@ impl Drive {
             biased;
             readable = self.socket.readable() => {
                 if let Err(error) = readable {
-                    warn!(%error, "cannot wait for gossip");
+                    warn!(%error, "cannot poll the gossip socket");
                 }
             }
             request = self.requests.recv() => match request {
@@ -280,7 +280,7 @@ impl Drive {
             Output::Query(query) if query.name.is_internal() => {
                 // Whoever asks sees that this node does not answer, and asks again.
                 if let Err(error) = self.shown.inner.try_send(query) {
-                    debug!(%error, "cannot answer what a node asks");
+                    debug!(%error, "cannot answer a query");
                 }
             }
             Output::Query(query) => self.happen(Happening::Query(query)),
@@ -291,21 +291,21 @@ impl Drive {
             }
             Output::QueryEnded { token, end } => self.waiting.end(token, end),
             Output::SealsWith { key } => {
-                info!(%key, "the cluster seals with another key of this node's, and so does this node now");
+                info!(%key, "switched to the primary gossip key that the cluster uses");
                 self.shown.seals_with.send_replace(Some(key));
             }
             Output::SeedAnswered { seed } => {
                 let _nobody = self.shown.answers.send(seed);
             }
             Output::NameRefused { name, holder } => {
-                warn!(%name, %holder, "another living node has this name");
+                warn!(%name, %holder, "another live node has this name");
             }
             Output::Superseded { by } => {
                 warn!(%by, "another process runs as this node");
                 self.end = Some(End::Superseded { by });
             }
             Output::Left => {
-                info!("left the gossip");
+                info!("left the gossip pool");
                 self.end = Some(End::Left);
             }
         }
@@ -368,18 +368,19 @@ impl Drive {
             if let Some(key) = self.machine.foreign_key() {
                 warn!(
                     ?seeds, times, %key,
-                    "none of those to join answers, and others seal with a gossip key that this node lacks: if the \
-                     cluster changed it while this node was away, give it to this node by \
-                     `shoal keyring install < FILE`. A node with `tls` receives it from a master instead"
+                    "no join address answers, and other nodes use a gossip key that this node lacks: if the key was \
+                     rotated while this node was offline, install it with `shoal keyring install < FILE`. A node \
+                     with `tls` receives it from a master instead"
                 );
                 return;
             }
             warn!(
                 ?seeds,
                 times,
-                "none of those to join answers: do they run, can their gossip port be reached by UDP or TCP, \
-                 and are `cluster` and the gossip key the same there? A key that was changed while this node was \
-                 away is given to it by `shoal keyring install < FILE`. A node with `tls` receives it from a master instead"
+                "no join address answers: check that those nodes are running, that their gossip port is reachable \
+                 over UDP or TCP, and that they use the same `cluster` and gossip key. If the key was rotated while \
+                 this node was offline, install it with `shoal keyring install < FILE`. A node with `tls` receives \
+                 it from a master instead"
             );
         }
     }

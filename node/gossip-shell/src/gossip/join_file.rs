@@ -51,7 +51,7 @@ pub async fn seeds(file: PathBuf) -> Vec<HostPort> {
 pub fn problems(file: &Path) -> Vec<String> {
     let wrong = match read(file) {
         Ok(text) => parse(&text).1,
-        Err(why) => return vec![format!("cannot read it: {why}")],
+        Err(why) => return vec![format!("cannot read the file: {why}")],
     };
     let first = wrong.iter().take(limits::JOIN_FILE_TOLD);
     first
@@ -69,7 +69,7 @@ fn read(file: &Path) -> Result<String, String> {
     let failed = |error: std::io::Error| error.to_string();
     // Opening a pipe would wait for somebody to write to it.
     if !std::fs::metadata(file).map_err(failed)?.is_file() {
-        return Err("it is no regular file".to_owned());
+        return Err("it is not a regular file".to_owned());
     }
     let opened = std::fs::File::open(file).map_err(failed)?;
     let mut bytes = Vec::new();
@@ -90,7 +90,7 @@ fn tell(file: &Path, text: &str) -> Vec<HostPort> {
     seeds.truncate(shoal_membership::limits::SEEDS);
     info!(file = %file.display(), seeds = seeds.len(), "seeds read");
     if more > 0 {
-        warn!(file = %file.display(), more, "there are more seeds than a node takes");
+        warn!(file = %file.display(), more, "the number of seeds exceeds the limit");
     }
     let mut told = String::new();
     for (line, why) in wrong.iter().take(limits::JOIN_FILE_TOLD) {
@@ -98,7 +98,7 @@ fn tell(file: &Path, text: &str) -> Vec<HostPort> {
         write!(told, "{gap}line {line}: {why}").expect("a text takes all");
     }
     if !wrong.is_empty() {
-        warn!(file = %file.display(), wrong = wrong.len(), lines = told, "some lines are no seeds");
+        warn!(file = %file.display(), wrong = wrong.len(), lines = told, "some lines are not valid seeds");
     }
     seeds
 }
@@ -146,7 +146,11 @@ mod tests {
     #[test]
     fn what_is_no_file_or_too_long_is_refused() {
         let folder = tempfile::tempdir().unwrap();
-        assert!(read(folder.path()).unwrap_err().contains("no regular file"));
+        assert!(
+            read(folder.path())
+                .unwrap_err()
+                .contains("not a regular file")
+        );
         let file = folder.path().join("seeds");
         assert!(read(&file).is_err());
         std::fs::write(&file, "#".repeat(limits::JOIN_FILE_BYTES as usize + 1)).unwrap();

@@ -47,12 +47,12 @@ impl Memory {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Memory::default(),
             Err(error) => {
-                tracing::warn!(file = %file.display(), %error, "cannot read what was known of the gossip");
+                tracing::warn!(file = %file.display(), %error, "cannot read the saved gossip state");
                 return Memory::default();
             }
         };
         serde_json::from_slice(&text).unwrap_or_else(|error| {
-            tracing::warn!(file = %file.display(), %error, "what was known of the gossip is damaged, and forgotten");
+            tracing::warn!(file = %file.display(), %error, "discarded the saved gossip state, which is damaged");
             Memory::default()
         })
     }
@@ -154,7 +154,7 @@ pub async fn leave(folder: PathBuf) {
 async fn write(memory: Memory, folder: PathBuf) {
     let written = tokio::task::spawn_blocking(move || memory.store(&folder)).await;
     if let Ok(Err(error)) = written {
-        tracing::warn!(%error, "cannot keep what is known of the gossip");
+        tracing::warn!(%error, "cannot save the gossip state");
     }
 }
 

@@ -53,7 +53,7 @@ pub enum StartError {
 
 /// The gossip of this node is over, so nobody takes the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the gossip of this node has ended")]
+#[error("gossip has stopped on this node")]
 pub struct Ended;
 
 /// A change of the list of members. The list itself is at least as new, see [`Gossip::members`].

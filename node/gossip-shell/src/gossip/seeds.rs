@@ -32,7 +32,7 @@ impl Resolving {
                     self.tasks.spawn(resolve(seed.clone()));
                     self.names.push(seed);
                 }
-                None => warn!(%seed, "too many seeds have names"),
+                None => warn!(%seed, "too many seeds are host names"),
             }
         }
         addresses

@@ -68,7 +68,7 @@ impl Fault {
 /// Why a stream broke.
 #[derive(Debug, Error)]
 pub(super) enum Broken {
-    #[error("what came is wrong: {}", .0.as_str())]
+    #[error("received invalid data: {}", .0.as_str())]
     Fault(Fault),
     #[error(transparent)]
     System(#[from] io::Error),
@@ -123,7 +123,7 @@ impl Streams {
                         Ok((socket, from)) => self.take(socket, from),
                         Err(error) => {
                             // Most likely no descriptors are left; some come back with time.
-                            debug!(%error, "cannot take a stream");
+                            debug!(%error, "cannot accept a gossip stream");
                             tokio::time::sleep(limits::STREAM_REST).await;
                         }
                     }
@@ -195,7 +195,7 @@ async fn end(
 ) {
     let broken = told.map_err(Broken::from).flatten().err();
     if let Some(error) = &broken {
-        debug!(?stream, %error, "a gossip stream broke");
+        debug!(?stream, %error, "a gossip stream failed");
     }
     let fault = match broken {
         Some(Broken::Fault(fault)) => Some(fault),

@@ -24,7 +24,7 @@ pub struct TagChange {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TagRefusal {
     /// The node itself says what that tag is.
-    #[error("tag '{0}' is the node's own: choose another key")]
+    #[error("tag '{0}' is reserved; choose another key")]
     Own(Arc<str>),
     /// All tags together break a bound.
     #[error(transparent)]

@@ -82,7 +82,7 @@ async fn serve(
                     }
                 }
                 Err(RecvError::Lagged(missed)) => {
-                    tracing::warn!(missed, "event handlers are too slow and miss what happens");
+                    tracing::warn!(missed, "event handlers are too slow; events were dropped");
                     counter(&catalogue::HANDLER_RUNS, &["missed"]).increment(missed);
                 }
                 Err(RecvError::Closed) => return,
@@ -138,7 +138,7 @@ async fn dispatch(gossip: &Gossip, workers: &[Worker], occasions: Vec<Occasion>)
             if worker.jobs.try_send(job).is_err() {
                 tracing::warn!(
                     script = &*worker.spec.script,
-                    "too much waits for an event handler"
+                    "an event handler's queue is full"
                 );
                 counter(&catalogue::HANDLER_RUNS, &["dropped"]).increment(1);
             }

@@ -116,7 +116,7 @@ async fn until_ended(
             () = &mut talk, if !silent => silent = true,
             () = &mut patience, if !slow => {
                 slow = true;
-                tracing::warn!(script, "an event handler is slow, and what comes next for it waits");
+                tracing::warn!(script, "an event handler is slow; its next events are delayed");
                 count("slow");
             }
         }
@@ -135,8 +135,7 @@ fn read_on(script: &str, mut pipes: Pipes) {
         tracing::warn!(
             script,
             most = limits::HANDLERS_LEFT_BEHIND,
-            "event handlers left too much behind that may still write: \
-             send the output of what runs on elsewhere"
+            "too many background processes of event handlers keep their output open; redirect their output"
         );
         return;
     };
@@ -172,7 +171,7 @@ fn answer(script: &str, mut out: Vec<u8>) -> Option<AnswerBody> {
             script,
             bytes = out.len(),
             most,
-            "the answer of an event handler is cut"
+            "an event handler's response was truncated"
         );
         out.truncate(most);
     }

@@ -47,8 +47,7 @@ impl HandlerSpec {
         for kind in filter.into_iter().flat_map(|filter| filter.split(',')) {
             if !is_type(kind) {
                 return Err(format!(
-                    "'{kind}' is nothing that a script runs on, expected one of {}, user:NAME, \
-                     query:NAME",
+                    "'{kind}' is not an event type, expected one of {}, user:NAME, query:NAME",
                     WORDS.join(", ")
                 ));
             }

@@ -86,7 +86,7 @@ async fn change(keys: &Arc<Keys>, change: Change) {
     let keys = Arc::clone(keys);
     let changed = tokio::task::spawn_blocking(move || keys.change(&change)).await;
     if let Err(error) = changed.expect("changing a keyring does not panic") {
-        tracing::warn!(%error, "this node's keyring is not as its cluster has it");
+        tracing::warn!(%error, "this node's keyring differs from the cluster's");
     }
 }
 

@@ -53,7 +53,7 @@ impl Asked {
             (None, Some(use_id), None) => Some(Change::Use(id(use_id)?)),
             (None, None, Some(remove)) => Some(Change::Remove(id(remove)?)),
             (None, None, None) => None,
-            (_, _, _) => return Err("more than one change at once is asked for".to_owned()),
+            (_, _, _) => return Err("the request contains more than one change".to_owned()),
         })
     }
 }
@@ -83,10 +83,10 @@ pub struct Answers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
     /// The gossip is over.
-    #[error("this node leaves")]
+    #[error("this node is leaving")]
     Ended,
     /// A stranger could listen or answer.
-    #[error("gossip_encryption is {mode} here, so that keys cannot be sent through the gossip", mode = key_text::policy(*.0))]
+    #[error("gossip_encryption is {mode} here, so keys cannot be sent over gossip", mode = key_text::policy(*.0))]
     NotSealed(Policy),
 }
 
@@ -148,7 +148,7 @@ fn answer(keys: &Keys, payload: &[u8]) -> Told {
     let result = result.and_then(|()| {
         // What serde_json says may repeat what it read.
         let asked: Asked = serde_json::from_slice(payload)
-            .map_err(|_| "this node does not understand what is asked".to_owned())?;
+            .map_err(|_| "this node cannot decode the request".to_owned())?;
         match asked.change()? {
             Some(change) => keys
                 .change(&change)

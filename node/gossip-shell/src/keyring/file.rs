@@ -25,12 +25,12 @@ pub fn load(path: &Path) -> Result<Option<Keyring>, Failure> {
         Failure::new(
             Exit::Failed,
             format!("the keyring {} is damaged: {why}", path.display()),
-            "move it away and give the node a key again by --gossip-key-file",
+            "move it away and pass a key with --gossip-key-file",
         )
     };
     // What serde_json says may repeat what it read.
     let texts: Vec<String> = serde_json::from_str(&content)
-        .map_err(|_| damaged("it is no JSON list of texts".to_owned()))?;
+        .map_err(|_| damaged("expected a JSON list of strings".to_owned()))?;
     ring(texts.iter().map(String::as_str))
         .map(Some)
         .map_err(damaged)
@@ -46,7 +46,7 @@ pub fn store(path: &Path, ring: &Keyring) -> Result<(), Failure> {
     atomic_write_private(path, &content).map_err(|error| {
         Failure::new(
             Exit::Failed,
-            format!("cannot keep the keyring in {}: {error}", path.display()),
+            format!("cannot save the keyring to {}: {error}", path.display()),
             "",
         )
     })
@@ -67,7 +67,7 @@ pub fn load_forgotten(path: &Path) -> Result<Vec<KeyId>, Failure> {
     ids.ok_or_else(|| {
         Failure::new(
             Exit::Failed,
-            format!("the list of forgotten keys {} is damaged", path.display()),
+            format!("the list of removed keys {} is damaged", path.display()),
             "move it away",
         )
     })
@@ -106,7 +106,7 @@ pub fn read_given(path: &Path) -> Result<Keyring, Failure> {
         Failure::new(
             Exit::Usage,
             format!("gossip_key_file {}: {why}", path.display()),
-            "`shoal keyring generate` prints a key; the file holds one a line",
+            "`shoal keyring generate` prints a key; the file holds one key per line",
         )
     })
 }

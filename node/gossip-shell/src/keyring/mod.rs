@@ -141,7 +141,7 @@ fn take_new(data: &Path, ring: &mut Keyring, told: &Keyring) -> Result<bool, Fai
         let id = key.id();
         match ring.install(key) {
             Ok(new) => taken |= new,
-            Err(error) => tracing::warn!(%id, %error, "a key of the configuration is not taken"),
+            Err(error) => tracing::warn!(%id, %error, "cannot install a configured gossip key"),
         }
     }
     Ok(taken)
@@ -155,12 +155,12 @@ fn foreign(data: &Path, ring: &Keyring, told: &Keyring) -> Failure {
     Failure::new(
         Exit::Failed,
         format!(
-            "this node never had the key {id} of its configuration, and {kept} holds others ({old}): the data \
-             is of another cluster, or its cluster changed the key while this node was away"
+            "the configured key {id} is new to this node, and {kept} holds other keys ({old}): the data belongs to \
+             another cluster, or the key was rotated while this node was offline"
         ),
         format!(
-            "for another cluster choose another --data; for a key that was changed: `mv {kept} {kept}.old`, \
-             and start again; to go on with the old keys take the new one out of the configuration"
+            "for another cluster, choose another --data; after a key rotation, run `mv {kept} {kept}.old` and \
+             restart; to keep the old keys, remove the new key from the configuration"
         ),
     )
 }
@@ -178,9 +178,9 @@ fn no_key() -> Failure {
     Failure::new(
         Exit::Usage,
         "gossip is encrypted, and this node has no key",
-        "make one by `shoal keyring generate` and give it to every node by --gossip-key-file \
-         (gossip_key_file) or SHOAL_GOSSIP_KEY; --gossip-encryption off does without, and whoever \
-         reaches the gossip port is a member then",
+        "create one with `shoal keyring generate` and pass it to every node with --gossip-key-file \
+         (gossip_key_file) or SHOAL_GOSSIP_KEY; --gossip-encryption off needs no key, but lets any host that \
+         reaches the gossip port join",
     )
 }
 
@@ -329,7 +329,7 @@ impl Keys {
     pub fn forgotten(&self) -> Vec<String> {
         let path = self.file.with_file_name(FORGOTTEN);
         let forgotten = file::load_forgotten(&path).unwrap_or_else(|failure| {
-            tracing::warn!(error = %failure.error, "which keys were forgotten is not told");
+            tracing::warn!(error = %failure.error, "cannot read the list of removed keys");
             Vec::new()
         });
         let held = self.ids();
@@ -356,7 +356,7 @@ impl Keys {
             tracing::info!(
                 encryption = key_text::policy(new.policy()),
                 keys = new.keyring().map_or(0, |ring| ring.keys().len()),
-                "gossip's encryption changed"
+                "gossip encryption changed"
             );
             self.gossip.set_secrecy(self.managed().secrecy(&new));
             *secrecy = new;

@@ -70,12 +70,12 @@ impl Disk {
                 Event::SnapshotSaved(index) => Reply::SnapshotSaved(index),
                 Event::Full => {
                     let folder = place.display();
-                    tracing::error!(%folder, "the disk is full: no new work until there is room");
+                    tracing::error!(%folder, "the disk is full; new work is refused until there is free space");
                     full.set(1.0);
                     Reply::DiskFull
                 }
                 Event::HasRoom => {
-                    tracing::info!("the disk has room again");
+                    tracing::info!("the disk has free space again");
                     full.set(0.0);
                     Reply::DiskHasRoom
                 }
@@ -131,15 +131,17 @@ fn begin(folder: &Path, founding: Recovered) -> Result<(), Failure> {
             Ok(Event::Persisted(_)) => return Ok(()),
             Ok(Event::SnapshotSaved(_) | Event::HasRoom) => {}
             Ok(Event::Full) => {
-                let error = format!("there is no room in {}", folder.display());
+                let error = format!("no free disk space in {}", folder.display());
                 return Err(Failure::new(
                     Exit::Failed,
                     error,
-                    "make room and start again",
+                    "free some space and restart the node",
                 ));
             }
             Ok(Event::Failed(why)) => return Err(Failure::new(Exit::Failed, why, "")),
-            Err(_) => return Err(Failure::new(Exit::Failed, "the log's thread ended", "")),
+            Err(_) => {
+                return Err(Failure::new(Exit::Failed, "the log thread exited", ""));
+            }
         }
     }
 }
@@ -155,8 +157,8 @@ fn damaged(error: &shoal_disk::DamageError) -> Failure {
     Failure::new(
         Exit::Failed,
         error.to_string(),
-        "beside other masters, move the data folder away, and this one comes back as a new one with their state; \
-         the only master of a cluster has nobody to get it from: `shoal restore` a backup into a new folder, as \
-         without one it begins an empty cluster",
+        "if there are other masters, move the data directory away: this node rejoins as a new master and copies \
+         their state; if this is the only master, `shoal restore` a backup into a new directory, or it starts an \
+         empty cluster",
     )
 }

@@ -62,7 +62,7 @@ pub async fn found(search: Search<'_>) -> Result<Found, Failure> {
     match search.bootstrap_expect {
         Some(expects) => Founder::new(search, expects)?.run().await,
         None => {
-            tracing::info!("waiting to see a cluster to join as a master");
+            tracing::info!("waiting for a cluster to join as a master");
             join(search).await
         }
     }
@@ -82,7 +82,7 @@ fn failed(error: &dyn std::fmt::Display) -> Failure {
 }
 
 fn gossip_ended() -> Failure {
-    Failure::new(Exit::Failed, "the gossip ended", "")
+    Failure::new(Exit::Failed, "gossip has stopped", "")
 }
 
 /// A cluster that another member belongs to.
@@ -197,7 +197,7 @@ impl<'a> Founder<'a> {
                 }
                 BootstrapOutput::Send { to, message } => self.send(to, &message),
                 BootstrapOutput::Founded { cluster, members } => {
-                    tracing::info!(%cluster, masters = members.len(), "founding a cluster");
+                    tracing::info!(%cluster, masters = members.len(), "bootstrapping a cluster");
                     return Ok(Some(Found {
                         cluster,
                         founding: Some(shoal_quorum::found(&members)),
@@ -287,7 +287,7 @@ fn read(path: &Path) -> Result<Option<Promise>, Failure> {
         Failure::new(
             Exit::Failed,
             format!("{} is damaged", path.display()),
-            "move the data folder away, and this master comes back as a new one",
+            "move the data directory away; this node then rejoins as a new master",
         )
     };
     let (check, body) = bytes.split_first_chunk::<4>().ok_or_else(damaged)?;

@@ -423,7 +423,7 @@ impl Machine {
     }
 
     fn halt(&mut self, why: Arc<str>) {
-        tracing::error!(%why, "this master halts");
+        tracing::error!(%why, "this master is halting");
         self.end = Some(End::Halted(why));
     }
 
@@ -494,7 +494,9 @@ impl Machine {
                 drop(replies.send(Reply::SnapshotReady { index, chunks }));
             });
         if let Err(error) = spawned {
-            self.halt(Arc::from(format!("no thread for a snapshot: {error}")));
+            self.halt(Arc::from(format!(
+                "cannot start the snapshot thread: {error}"
+            )));
         }
     }
 }
@@ -504,15 +506,15 @@ fn tell_changes(before: &Membership, after: &Membership) {
     for raft in after.members() {
         let (voted, votes) = (before.votes(raft), after.votes(raft));
         match before.contains(raft) {
-            false if votes => tracing::info!(%raft, "a master votes in the quorum"),
-            false => tracing::info!(%raft, "a master is in the quorum as a learner"),
-            true if votes && !voted => tracing::info!(%raft, "a learner of the quorum has a vote"),
+            false if votes => tracing::info!(%raft, "a master joined the quorum as a voter"),
+            false => tracing::info!(%raft, "a master joined the quorum as a learner"),
+            true if votes && !voted => tracing::info!(%raft, "a learner became a voter"),
             true => {}
         }
     }
     for raft in before.members() {
         if !after.contains(raft) {
-            tracing::warn!(%raft, "a master is out of the quorum for ever");
+            tracing::warn!(%raft, "a master was permanently removed from the quorum");
         }
     }
 }

@@ -90,8 +90,8 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
     let master = Master::new(config, clock::now(), recovered).map_err(|error| {
         Failure::new(
             Exit::Failed,
-            format!("the log in {} cannot be continued: {error}", log.display()),
-            "move the data folder away, and this master comes back as a new one",
+            format!("cannot resume the log in {}: {error}", log.display()),
+            "move the data directory away; this node then rejoins as a new master",
         )
     })?;
     let refused = |error: io::Error| {
@@ -141,7 +141,7 @@ impl Running {
                 match tokio::time::timeout(limits::NODE_END, &mut self.ended).await {
                     Ok(end) => end,
                     Err(_) => {
-                        tracing::warn!("the master did not end in good order");
+                        tracing::warn!("the master did not shut down cleanly");
                         Ok(End::Stopped)
                     }
                 }
@@ -151,14 +151,14 @@ impl Running {
             Ok(End::Stopped) => Ok(()),
             Ok(End::Halted(why)) => {
                 if let Err(error) = DataDirectory::halt(folder, &why) {
-                    tracing::error!(%error, "cannot write down that this master halted");
+                    tracing::error!(%error, "cannot record that this master halted");
                 }
                 Err(Failure::new(
                     Exit::Failed,
                     format!("this master halted: {why}"),
                     format!(
-                        "its state must not be used: `shoal quorum reset {}` puts it aside, and the \
-                         node comes back as a new master with the agent it had",
+                        "its state must not be used: `shoal quorum reset {}` moves it aside; the node then rejoins \
+                         as a new master and keeps its agent",
                         folder.display()
                     ),
                 ))
@@ -170,7 +170,7 @@ impl Running {
             )),
             Err(_) => Err(Failure::new(
                 Exit::Failed,
-                "the master's thread ended by a bug",
+                "the master's thread panicked",
                 "",
             )),
         }

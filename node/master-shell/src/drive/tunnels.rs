@@ -30,10 +30,10 @@ pub enum Unreached {
     #[error("agent {0} cannot be reached: it opened no connection")]
     Silent(AgentId),
     /// Too many wait for theirs.
-    #[error("too many requests wait for agents; ask again in a moment")]
+    #[error("too many requests are waiting for agents; try again in a moment")]
     Busy,
     /// It called, and then the connection broke.
-    #[error("agent {0} broke the connection: {1}")]
+    #[error("the connection to agent {0} failed: {1}")]
     Broken(AgentId, hyper::Error),
 }
 
@@ -154,7 +154,7 @@ async fn converse<B: RequestBody>(stream: Stream) -> Result<SendRequest<B>, hype
     let (asker, connection) = handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move {
         if let Err(error) = connection.with_upgrades().await {
-            tracing::debug!(%error, "a tunnel to an agent ended badly");
+            tracing::debug!(%error, "a tunnel to an agent failed");
         }
     });
     Ok(asker)

@@ -40,7 +40,7 @@ struct Kept {
 
 /// The position asked for is not kept any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("events before {oldest} are not kept")]
+#[error("events before {oldest} are no longer retained")]
 pub struct Gone {
     /// Where to begin.
     pub oldest: Position,

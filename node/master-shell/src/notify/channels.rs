@@ -124,7 +124,7 @@ impl Channels {
     fn parse(text: &str) -> Result<Channels, String> {
         let document: Document = serde_json::from_str(text).map_err(|error| {
             let form = r#"{"channels": [{"name": "ops", "webhook": "https://…"}]}"#;
-            format!("it is not {form}: {}", credentials::place(&error))
+            format!("expected {form}: {}", credentials::place(&error))
         })?;
         if document.channels.len() > NOTIFY_CHANNELS {
             return Err(format!("there are more than {NOTIFY_CHANNELS} channels"));
@@ -134,7 +134,7 @@ impl Channels {
             let name = entry.name.clone();
             let channel = channel(entry).map_err(|why| format!("channel '{name}': {why}"))?;
             if list.iter().any(|other| other.name == name) {
-                return Err(format!("channel '{name}' stands twice"));
+                return Err(format!("duplicate channel '{name}'"));
             }
             list.push(channel);
         }
@@ -149,21 +149,21 @@ fn words(entry: &Entry) -> Result<Words, String> {
         (
             entry.subject.is_some() && entry.mail.is_none(),
             "subject",
-            "mail has one",
+            "mail supports it",
         ),
         (
             entry.text.is_some() && !is_for_people,
             "text",
-            "slack, mattermost and mail have one; webhook and command have a body",
+            "slack, mattermost and mail support it; webhook and command use `body`",
         ),
         (
             entry.body.is_some() && is_for_people,
             "body",
-            "webhook and command have one; slack, mattermost and mail have a text",
+            "webhook and command support it; slack, mattermost and mail use `text`",
         ),
     ];
     if let Some((_, key, who)) = out_of_place.iter().find(|(is_wrong, ..)| *is_wrong) {
-        return Err(format!("{key} is of no use there: only {who}"));
+        return Err(format!("{key} is not allowed here: only {who}"));
     }
     let read = |key: &str, text: &Option<String>| {
         let read = text.as_deref().map(Template::parse).transpose();
@@ -197,16 +197,16 @@ fn channel(entry: Entry) -> Result<Channel, String> {
     ];
     let mut ways = ways.into_iter().flatten();
     let (Some(way), None) = (ways.next(), ways.next()) else {
-        return Err("it has one of webhook, slack, mattermost, mail and command".to_owned());
+        return Err("set exactly one of webhook, slack, mattermost, mail and command".to_owned());
     };
     let events = entry
         .events
         .map(|words| words.iter().map(|word| news(word)).collect());
     if entry.name.is_empty() || entry.name.len() > 64 {
-        return Err("its name has 1 to 64 bytes".to_owned());
+        return Err("the name must have 1 to 64 bytes".to_owned());
     }
     if entry.per_minute == 0 {
-        return Err("per_minute is 0: nothing would ever be told".to_owned());
+        return Err("per_minute must be at least 1".to_owned());
     }
     Ok(Channel {
         name: entry.name,
@@ -221,18 +221,16 @@ fn news(word: &str) -> Result<News, String> {
     let found = News::ALL.into_iter().find(|news| news.as_str() == word);
     found.ok_or_else(|| {
         let all = News::ALL.map(News::as_str).join(", ");
-        format!("event '{word}' is none of {all}")
+        format!("event '{word}' must be one of {all}")
     })
 }
 
 /// A URL may hold a secret, which no message repeats.
 fn address(url: &str) -> Result<Uri, String> {
-    let uri: Uri = url
-        .parse()
-        .map_err(|_| "its URL makes no sense".to_owned())?;
+    let uri: Uri = url.parse().map_err(|_| "the URL is invalid".to_owned())?;
     match (uri.scheme_str(), uri.host()) {
         (Some("http" | "https"), Some(_)) => Ok(uri),
-        _ => Err("its URL begins neither with http:// nor with https://".to_owned()),
+        _ => Err("the URL must start with http:// or https://".to_owned()),
     }
 }
 

@@ -239,7 +239,7 @@ impl Courier {
         let is_old = is_old(row, now);
         if is_old {
             let (job, channel) = (&row.job, &channel.name);
-            tracing::warn!(%job, channel, event = row.news.as_str(), "nobody could be told in time");
+            tracing::warn!(%job, channel, event = row.news.as_str(), "a notification expired before it was delivered");
         }
         is_old
     }
@@ -271,14 +271,14 @@ impl Courier {
                     }
                     let id = format!("{cluster}-{number}");
                     let sent = timeout(NOTIFY_TRY, send(&channel, &id, page)).await;
-                    match sent.unwrap_or_else(|_| Err("it took too long".to_owned())) {
+                    match sent.unwrap_or_else(|_| Err("timed out".to_owned())) {
                         Ok(()) => {
                             health.wait = NOTIFY_LOOK;
                             arrived.push(number);
                         }
                         Err(why) => {
                             let (channel, job) = (&channel.name, &page.row.job);
-                            tracing::warn!(channel, %job, why, "cannot tell of a job, and tries again");
+                            tracing::warn!(channel, %job, why, "cannot send a job notification; retrying");
                             health.failed(number);
                             break;
                         }
@@ -347,7 +347,7 @@ async fn command(line: &str, document: &[u8]) -> Result<(), String> {
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| format!("it cannot be run: {error}"))?;
+        .map_err(|error| format!("cannot run the command: {error}"))?;
     // Whatever it started ends with it if it takes too long: this goes before the child, which has its number till then.
     let group = Group::of(&child);
     if let Some(mut input) = child.stdin.take() {
@@ -359,7 +359,7 @@ async fn command(line: &str, document: &[u8]) -> Result<(), String> {
     let status = status.map_err(|error| error.to_string())?;
     match status.success() {
         true => Ok(()),
-        false => Err(format!("it ended with {status}")),
+        false => Err(format!("the command failed with {status}")),
     }
 }
 

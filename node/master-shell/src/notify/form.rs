@@ -50,7 +50,7 @@ fn subject(letter: &LetterRow) -> String {
         News::Failure => format!("job '{job}' failed!"),
         News::Completion => format!("job '{job}' succeeded"),
         News::Lateness => format!("job '{job}' is late"),
-        News::Recovery => format!("job '{job}' works again"),
+        News::Recovery => format!("job '{job}' recovered"),
         News::Disabled => format!("job '{job}' disabled"),
         News::Removed => format!("Your job '{job}' was deleted!"),
     };
@@ -77,7 +77,7 @@ fn text(letter: &LetterRow, output: &OutputRow) -> String {
     let wrote = [&output.stderr, &output.stdout].map(|tail| tail.text.trim_end());
     let wrote = wrote.into_iter().find(|text| !text.is_empty());
     if let Some(wrote) = wrote.filter(|_| letter.news == News::Failure) {
-        lines.push(format!("It wrote last:\n{wrote}"));
+        lines.push(format!("Last output:\n{wrote}"));
     }
     lines.join("\n")
 }
@@ -163,7 +163,7 @@ mod tests {
         let usual = Words::default();
         assert_eq!(usual.subject(&known), "[Chronos] job 'backup' failed!");
         let text = usual.text(&known);
-        assert!(text.ends_with("It wrote last:\nno route"), "{text}");
+        assert!(text.ends_with("Last output:\nno route"), "{text}");
         let own = Words {
             text: Some(Template::parse("{job}: {stderr}").unwrap()),
             body: Some(Shape::parse(&json!({ "content": "{subject}" })).unwrap()),

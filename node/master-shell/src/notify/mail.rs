@@ -18,7 +18,7 @@ fn transport(way: &MailWay) -> Result<Transport, String> {
     // What it says of a URL may repeat a password.
     let builder = Transport::from_url(&way.server);
     let builder = builder.map_err(|_| {
-        "server is no URL such as smtp://HOST:25 or smtps://USER:PASSWORD@HOST:465".to_owned()
+        "server must be a URL such as smtp://HOST:25 or smtps://USER:PASSWORD@HOST:465".to_owned()
     })?;
     Ok(builder.build())
 }
@@ -26,7 +26,7 @@ fn transport(way: &MailWay) -> Result<Transport, String> {
 fn mailbox(text: &str) -> Result<Mailbox, String> {
     text.trim()
         .parse()
-        .map_err(|error| format!("'{text}' is no address of mail: {error}"))
+        .map_err(|error| format!("'{text}' is not a valid email address: {error}"))
 }
 
 /// Looks whether a way of mail makes sense.
@@ -35,7 +35,7 @@ fn mailbox(text: &str) -> Result<Mailbox, String> {
 /// What is wrong with it, for people.
 pub fn check(way: &MailWay) -> Result<(), String> {
     if !way.server.starts_with("smtp://") && !way.server.starts_with("smtps://") {
-        return Err("server begins neither with smtp:// nor with smtps://".to_owned());
+        return Err("server must start with smtp:// or smtps://".to_owned());
     }
     mailbox(&way.from)?;
     way.to.iter().try_for_each(|to| mailbox(to).map(drop))
@@ -83,7 +83,7 @@ pub async fn send(
             // Many servers take their time to refuse, which nobody else should wait for.
             mails.spawn(async move {
                 let sent = timeout_at(until, transport.send(mail)).await;
-                let sent = sent.map_err(|_| "it took too long".to_owned());
+                let sent = sent.map_err(|_| "timed out".to_owned());
                 let sent = sent.and_then(|sent| sent.map_err(|error| error.to_string()));
                 (one, sent)
             });
@@ -93,14 +93,14 @@ pub async fn send(
                 Ok(_) => is_told = true,
                 Err(error) => {
                     let job = &letter.job;
-                    tracing::warn!(%to, %job, error, "an owner of a job gets no mail");
+                    tracing::warn!(%to, %job, error, "cannot send mail to a job's owner");
                 }
             }
         }
     }
     match is_told {
         true => Ok(()),
-        false => Err(format!("the server did not take it: {error}")),
+        false => Err(format!("the server did not accept the mail: {error}")),
     }
 }
 
@@ -127,7 +127,7 @@ fn write(
         message = message.to(to.clone());
     }
     let message = message.singlepart(SinglePart::plain(text.to_owned()));
-    message.map_err(|error| format!("the mail cannot be written: {error}"))
+    message.map_err(|error| format!("cannot build the mail: {error}"))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub async fn post(url: &Uri, headers: &[(&str, String)], body: Vec<u8>) -> Resul
     let answer = client.follow(request).await.map_err(text)?;
     match answer.status().is_success() {
         true => Ok(()),
-        false => Err(format!("it answered {}", answer.status())),
+        false => Err(format!("the server returned {}", answer.status())),
     }
 }
 

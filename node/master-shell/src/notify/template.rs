@@ -56,14 +56,16 @@ impl Template {
             let Some((name, behind)) = inside else {
                 let brace = &rest[at..=at];
                 return Err(format!(
-                    "there is a single '{brace}', which belongs to a place such as {{job}}; {brace}{brace} is the \
-                     character itself"
+                    "unmatched '{brace}'; write a placeholder such as {{job}}, or {brace}{brace} for a literal brace"
                 ));
             };
             let place = PLACES.into_iter().find(|place| *place == name);
             let place = place.ok_or_else(|| {
                 let name: String = name.chars().take(40).collect();
-                format!("there is no {{{name}}}, only {}", PLACES.join(", "))
+                format!(
+                    "unknown placeholder {{{name}}}; expected one of {}",
+                    PLACES.join(", ")
+                )
             })?;
             parts.push(Part::Text(std::mem::take(&mut plain)));
             parts.push(Part::Place(place));
@@ -178,10 +180,10 @@ mod tests {
             assert_eq!(Template::parse(text).unwrap().fill(&known), expected);
         }
         for (text, why) in [
-            ("{jbo} failed", "there is no {jbo}, only id, event, job"),
-            ("{job failed", "a single '{'"),
-            ("job} failed", "a single '}'"),
-            ("{}", "there is no {}"),
+            ("{jbo} failed", "{jbo}; expected one of id, event, job"),
+            ("{job failed", "unmatched '{'"),
+            ("job} failed", "unmatched '}'"),
+            ("{}", "unknown placeholder {}"),
         ] {
             let told = Template::parse(text).unwrap_err();
             assert!(told.contains(why), "{text}: {told}");
@@ -199,7 +201,7 @@ mod tests {
         let wrong = json!({ "embeds": [{ "title": "{tilte}" }] });
         let why = Shape::parse(&wrong).unwrap_err();
         assert!(
-            why.starts_with("embeds: title: there is no {tilte}"),
+            why.starts_with("embeds: title: unknown placeholder {tilte}"),
             "{why}"
         );
     }

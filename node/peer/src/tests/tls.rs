@@ -426,7 +426,7 @@ async fn enrolling_needs_the_pin_and_has_limits() {
     let mut there = server.accepted.recv().await.unwrap();
     tokio::time::pause();
     let why = there.reader.next().await.unwrap_err().to_string();
-    assert!(why.contains("took too long"), "{why}");
+    assert!(why.contains("timed out"), "{why}");
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ pub async fn serve(gossip: Gossip, interface: String, cluster: String, mut dice:
     loop {
         match open(&interface) {
             Ok(socket) => {
-                info!(interface, "looking for others by multicast");
+                info!(interface, "discovering nodes with mDNS");
                 let life = Life {
                     gossip: &gossip,
                     socket,
@@ -40,14 +40,14 @@ pub async fn serve(gossip: Gossip, interface: String, cluster: String, mut dice:
                     known: Vec::new(),
                 };
                 tokio::select! {
-                    error = life.live() => warn!(interface, %error, "multicast broke off"),
+                    error = life.live() => warn!(interface, %error, "mDNS discovery was interrupted"),
                     () = gossip.over() => return,
                 }
                 said = false;
             }
             Err(error) => {
                 if !said {
-                    warn!(interface, %error, "cannot look for others by multicast yet");
+                    warn!(interface, %error, "cannot start mDNS discovery yet");
                     said = true;
                 }
             }
@@ -168,7 +168,7 @@ impl Life<'_> {
                 self.known.remove(0);
             }
             self.known.push(instance.address);
-            debug!(address = %instance.address, "found by multicast");
+            debug!(address = %instance.address, "discovered a node with mDNS");
             let address = instance.address;
             let seed = HostPort::new(&address.ip().to_string(), address.port());
             // Whoever waits for the end of the gossip sees it.
