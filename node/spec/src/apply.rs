@@ -17,7 +17,7 @@ pub struct Apply {
     pub service: BTreeMap<String, Service>,
     /// The jobs, by name. They are saved after the services, one at a time.
     pub job: BTreeMap<String, Job>,
-    /// Whether to cancel the deployments in progress for these services.
+    /// Whether to cancel even a deployment that changes other services, removes one, or has the same definitions.
     pub force: bool,
     /// The instance indexes, such as `0-2,5`, to which the update of a single service is limited.
     pub indexes: Option<String>,
@@ -30,7 +30,7 @@ pub struct Applied {
     pub services: BTreeMap<String, Outcome>,
     /// What happened to each job, by its name.
     pub jobs: BTreeMap<String, Outcome>,
-    /// The deployment of the services. If none of them changed, it is an earlier one, which may have been pruned.
+    /// The deployment of the services. If none of them changed, it is an earlier one: in progress, ended or pruned.
     pub deployment: Option<String>,
     /// The version that this deployment created.
     pub version: Option<String>,

@@ -98,14 +98,8 @@ fn in_native_form(refusal: Box<Reply>) -> Box<Reply> {
     }
     let text = String::from_utf8_lossy(bytes);
     let (error, status) = (body["message"].as_str().unwrap_or(&text), refusal.status());
-    Box::new(match body["deployments"][0]["id"].as_str() {
-        Some(id) => reply::problem(
-            status,
-            format!("the service is locked by deployment {id}"),
-            "",
-            "wait until it ends, or cancel it with --force (`\"force\": true` in the request)",
-        ),
-        None if body["unchanged"] == true => reply::unchanged(error, ""),
-        None => reply::problem(status, error, "", ""),
+    Box::new(match body["unchanged"] == true {
+        true => reply::unchanged(error, ""),
+        false => reply::problem(status, error, "", ""),
     })
 }

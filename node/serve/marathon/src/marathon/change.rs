@@ -93,7 +93,7 @@ impl Call<'_> {
             self.may_change(&view, &change)?;
             let indexes = self.indexes(&view, &change)?;
             self.add_defaults(&view, &mut change);
-            if let Some(made) = self.already_made(&view, &change) {
+            if let Some(made) = self.already_made(&view, &change, indexes.as_deref()) {
                 return Ok((made, view));
             }
             let others = self.others_for(&view, &change, others);

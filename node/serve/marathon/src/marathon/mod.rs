@@ -7,6 +7,7 @@ mod apps;
 mod change;
 mod events;
 mod groups;
+mod locks;
 pub(crate) mod native;
 mod news;
 mod options;

@@ -1,15 +1,15 @@
 //! Deploys the services of `POST /shoal/v1/apply` through the commit path of Marathon's routes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
 use shoal_api::ServiceSpec;
 use shoal_auth::authorize::Caller;
-use shoal_builtin::services::{ServiceChange, Wanted};
+use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_http::query::encode;
 use shoal_http::reply::{self, Reply};
-use shoal_marathon::App;
+use shoal_marathon::{App, parse_indexes};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::audit;
@@ -19,10 +19,14 @@ use shoal_spec::export;
 use shoal_spec::translate::Translated;
 
 use super::change::Change;
-use super::options::{INDEXES, REPLACE_FAILING, SKIP_UNCHANGED};
-use super::{Call, Flag, refused};
+use super::options::{INDEXES, SKIP_UNCHANGED};
+use super::{Call, locks, refused};
 
-/// Deploys the services that differ from their stored definitions, in one deployment.
+const LOCKED_HINT: &str =
+    "wait until it ends, or cancel it with --force (`\"force\": true` in the request)";
+
+/// Deploys the services that differ from their stored definitions, in one deployment. It supersedes the deployments
+/// in progress for them.
 pub(crate) async fn apply(
     api: &Arc<Api>,
     caller: &Caller,
@@ -31,7 +35,7 @@ pub(crate) async fn apply(
     services: &[Translated],
 ) -> Result<Applied, Box<Reply>> {
     let force = request.force;
-    let mut query = format!("{SKIP_UNCHANGED}=true&{REPLACE_FAILING}=true&force={force}");
+    let mut query = format!("{SKIP_UNCHANGED}=true&force={force}");
     if let Some(indexes) = &request.indexes {
         query += &format!("&{INDEXES}={}", encode(indexes));
     }
@@ -69,15 +73,12 @@ pub(crate) async fn apply(
         let mut change = all(view);
         call.may_change(view, &change)?;
         (change.services.iter()).try_for_each(|one| check_sidecars(view, one))?;
-        let is_changed = |one: &ServiceChange| outcome(view, one) != Outcome::Unchanged;
-        if change.services.iter().any(is_changed) {
-            change.services.retain(is_changed);
-        }
+        narrow(view, request, &mut change)?;
         Ok(change)
     };
-    let (made, before) = call.change(call.others(Flag::No), plan).await?;
+    let (made, before) = call.change(Others::Cancel, plan).await?;
     let outcomes = all(&before).services.into_iter();
-    let outcomes = outcomes.map(|one| (one.service.to_string(), outcome(&before, &one)));
+    let outcomes = outcomes.map(|one| (one.service.to_string(), outcome(&before, request, &one)));
     Ok(Applied {
         services: outcomes.collect(),
         jobs: BTreeMap::new(),
@@ -100,13 +101,48 @@ fn change_of(view: &View, app: &App) -> ServiceChange {
     }
 }
 
-fn outcome(view: &View, change: &ServiceChange) -> Outcome {
+fn outcome(view: &View, request: &Apply, change: &ServiceChange) -> Outcome {
     let services = &view.state.services;
+    let indexes = (request.indexes.as_deref()).and_then(|text| parse_indexes(text).ok());
+    let is_unchanged = services.are_current(std::slice::from_ref(change))
+        || !request.force && locks::is_in_progress(services, change, indexes.as_deref());
     match change.known {
         None => Outcome::Created,
-        Some(_) if services.are_current(std::slice::from_ref(change)) => Outcome::Unchanged,
+        Some(_) if is_unchanged => Outcome::Unchanged,
         Some(_) => Outcome::Updated,
     }
+}
+
+/// Keeps the services that change, and those whose deployment is superseded with theirs. If none changes, it keeps
+/// all, and the commit path skips them.
+///
+/// The ledger refuses the change if a deployment begins after `view`, because that gives the service a new version.
+fn narrow(view: &View, request: &Apply, change: &mut Change) -> Result<(), Box<Reply>> {
+    let services = &view.state.services;
+    let is_changed = |one: &ServiceChange| outcome(view, request, one) != Outcome::Unchanged;
+    if !change.services.iter().any(is_changed) {
+        return Ok(());
+    }
+    let given: BTreeSet<_> = change.services.iter().map(|one| &one.service).collect();
+    let mut superseded = Vec::new();
+    for one in change.services.iter().filter(|one| is_changed(one)) {
+        for (id, row) in locks::locking(services, &one.service) {
+            if superseded.contains(&id) {
+                continue;
+            }
+            if let Some(why) = locks::objection(row, &given).filter(|_| !request.force) {
+                let error = format!("{} is locked by deployment {id}, which {why}", one.service);
+                let refusal = reply::problem(StatusCode::CONFLICT, error, "", LOCKED_HINT);
+                return Err(Box::new(refusal));
+            }
+            superseded.push(id);
+        }
+    }
+    change.services.retain(|one| {
+        let mut locks = locks::locking(services, &one.service);
+        is_changed(one) || locks.any(|(id, _)| superseded.contains(&id))
+    });
+    Ok(())
 }
 
 /// Refuses to turn an app into a pod or the reverse, which the ledger would refuse in Marathon's terms.

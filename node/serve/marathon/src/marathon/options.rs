@@ -4,21 +4,21 @@ use http::{HeaderValue, StatusCode};
 use shoal_api::FormatLevel;
 use shoal_api::service::{Deployed, DeploymentId};
 use shoal_builtin::Services;
-use shoal_builtin::services::{GroupChange, GroupWanted, Others, Wanted};
+use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange, Wanted};
 use shoal_http::query::query;
 use shoal_http::reply::Reply;
 use shoal_marathon::{default_to_auto_rollback, parse_indexes};
 use shoal_master::View;
 
 use super::change::Change;
-use super::{Call, Flag, told};
+use super::{Call, Flag, locks, told};
 
 /// Turns on `update.autoRollback` where a definition has no policy of its own.
 const AUTO_ROLLBACK: &str = "autoRollback";
 /// Creates no version and no deployment if nothing changes.
 pub(super) const SKIP_UNCHANGED: &str = "skipUnchanged";
 /// Acts as `force` if only failing deployments lock the services.
-pub(super) const REPLACE_FAILING: &str = "replaceFailing";
+const REPLACE_FAILING: &str = "replaceFailing";
 /// Limits the update of one service to these instance indexes.
 pub(super) const INDEXES: &str = "indexes";
 
@@ -95,17 +95,32 @@ impl Call<'_> {
     }
 
     /// If the change can be skipped, the version and the deployment that already made it. The deployment id is
-    /// zero if that deployment has been pruned.
-    pub(super) fn already_made(&self, view: &View, change: &Change) -> Option<Deployed> {
+    /// zero if that deployment has been pruned. A deployment in progress counts, unless the request cancels it.
+    pub(super) fn already_made(
+        &self,
+        view: &View,
+        change: &Change,
+        indexes: Option<&[(u32, u32)]>,
+    ) -> Option<Deployed> {
         let services = &view.state.services;
+        let cancels = || self.others_for(view, change, self.others(Flag::No)) == Others::Cancel;
+        let is_made = |one: &ServiceChange| {
+            services.are_current(std::slice::from_ref(one))
+                || locks::is_in_progress(services, one, indexes)
+        };
         let is_unchanged = self.has(SKIP_UNCHANGED)
             && change.groups.iter().all(|one| is_current(services, one))
-            && services.are_current(&change.services);
+            && (services.are_current(&change.services)
+                || change.services.iter().all(is_made) && !cancels());
         let rows = change.services.iter().filter(|_| is_unchanged);
         let rows = rows.filter_map(|one| services.service(&one.service));
         let version = rows.map(|row| row.version).max()?;
+        let mut running =
+            (change.services.iter()).flat_map(|one| locks::locking(services, &one.service));
         let mut deployments = services.all_deployments();
-        let made = deployments.find(|(_, row)| row.version == version);
+        let made = running
+            .next()
+            .or_else(|| deployments.find(|(_, row)| row.version == version));
         Some(Deployed {
             deployment: made.map_or(DeploymentId(0), |(id, _)| id),
             version,
