@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 pub const ROLLOUTS_PATH: &str = "/shoal/v1/rollouts";
 /// `GET` of this path, a slash and a percent-encoded service id returns a [`History`].
 pub const HISTORY_PATH: &str = "/shoal/v1/history";
-/// `GET` of this path, a slash and a percent-encoded service id returns a [`StoredDefinition`].
+/// `GET` of this path, a slash and a percent-encoded service id returns a [`StoredDefinition`]: the current one, or
+/// with `?version=TIMESTAMP` an earlier one.
 pub const DEFINITIONS_PATH: &str = "/shoal/v1/definitions";
 
 /// The definition of an app or a pod as it is stored, without the assigned ports and defaults that Marathon's API adds.

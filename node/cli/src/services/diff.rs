@@ -5,8 +5,10 @@ use std::path::Path;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
+use shoal_api::extension::Extension;
 use shoal_chronos::Dialect;
 use shoal_client::client::Client;
+use shoal_client::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{stored, with_defaults};
@@ -87,19 +89,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             say("warning: `shoal diff` does not compare jobs in Chronos' format; use `shoal plan`");
         }
     } else {
-        let from = match &flags.from {
-            Some(version) => timestamp(client, &flags.name, version)?,
-            None => older(client, &flags.name)?,
-        };
-        let old = pods::version(client, &flags.name, Some(&from))?;
-        let to = flags
-            .to
-            .as_ref()
-            .map(|to| timestamp(client, &flags.name, to));
-        let new = pods::version(client, &flags.name, to.transpose()?.as_deref())?;
-        let (old, new) = (definition(&old), definition(&new));
-        let (old, new) = (Value::Object(old), Value::Object(new));
-        compare(&flags.name, "", &old, &new, &mut rows);
+        rows = version_rows(client, flags)?;
     }
     let columns = [
         Column {
@@ -120,6 +110,42 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
         },
     ];
     print_list(form, &json!({ "diff": rows }), "diff", &columns)
+}
+
+/// The differences between two versions: Marathon's fields, then the keys that only the native format has.
+fn version_rows(client: &Client, flags: &DiffFlags) -> Result<Vec<Value>, Failure> {
+    let name = &flags.name;
+    let from = match &flags.from {
+        Some(version) => timestamp(client, name, version)?,
+        None => older(client, name)?,
+    };
+    let to = flags.to.as_ref().map(|to| timestamp(client, name, to));
+    let fetch = |version: Option<&str>| -> Result<(Value, Value), Failure> {
+        let shown = definition(&pods::version(client, name, version)?);
+        let query = version.map(|version| format!("?version={}", encode(version)));
+        let path = format!(
+            "{DEFINITIONS_PATH}/{}{}",
+            encode(name),
+            query.unwrap_or_default()
+        );
+        // A master of release 0.1 has neither this route nor such keys.
+        let stored = found(client.get(&path))?
+            .map(parse::<StoredDefinition>)
+            .transpose()?;
+        let extension = stored.and_then(|mut stored| stored.definition.remove(Extension::KEY));
+        Ok((Value::Object(shown), native_only(extension)?))
+    };
+    let (old, new) = (fetch(Some(&from))?, fetch(to.transpose()?.as_deref())?);
+    let mut rows = Vec::new();
+    compare(name, "", &old.0, &new.0, &mut rows);
+    compare(name, "", &old.1, &new.1, &mut rows);
+    Ok(rows)
+}
+
+/// A stored extension, spelled as in a native file.
+fn native_only(extension: Option<Value>) -> Result<Value, Failure> {
+    let extension = extension.map(parse::<Extension>).transpose()?;
+    Ok(json!(export::native_only(&extension.unwrap_or_default())))
 }
 
 /// The differences between a native definition and what is deployed, by native key. Both sides are exported, so
@@ -211,6 +237,29 @@ fn shown(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn native_only_keys_are_compared_in_native_spelling() {
+        let stored = json!({
+            "init": ["migrate"], "shutdown_delay_ms": 5000, "ports": { "http": { "publish": 80 } },
+            "templates": { "conf": { "content": "a", "mode": 0o600 } },
+        });
+        let (old, new) = (
+            native_only(None).unwrap(),
+            native_only(Some(stored)).unwrap(),
+        );
+        let mut rows = Vec::new();
+        compare("/a", "", &old, &new, &mut rows);
+        let line = |row: &Value| format!("{} {}", text_at(row, "/field"), shown(&row["new"]));
+        let expected = [
+            r#"init ["migrate"]"#,
+            "ports.http.publish 80",
+            "shutdown_delay 5s",
+            "templates.conf.content a",
+            "templates.conf.mode 0600",
+        ];
+        assert_eq!(Vec::from_iter(rows.iter().map(line)), expected);
+    }
 
     #[test]
     fn each_value_that_differs_has_a_row() {

@@ -4,7 +4,28 @@ use std::collections::BTreeMap;
 
 use shoal_api::extension::{Exposure, Extension, Step};
 
-use crate::model::{Command, Constraint, Mode, Port, Template};
+use crate::model::{Command, Constraint, Duration, Mode, Port, Service, Template};
+
+/// A service with only the keys that Marathon's format lacks.
+pub fn native_only(extension: &Extension) -> Service {
+    let ports = extension.ports.keys();
+    let ports = ports.map(|name| (name.clone(), port(extension, Some(name))));
+    let mut service = Service {
+        ports: ports.collect(),
+        ..Service::default()
+    };
+    set_lifecycle(extension, &mut service);
+    service
+}
+
+/// Sets the templates and hooks of a service.
+pub(super) fn set_lifecycle(extension: &Extension, service: &mut Service) {
+    service.templates = templates(extension);
+    service.init = extension.init.iter().map(command).collect();
+    service.pre_stop = extension.pre_stop.as_ref().map(command);
+    service.pre_stop_timeout = extension.pre_stop_timeout_ms.map(Duration);
+    service.shutdown_delay = extension.shutdown_delay_ms.map(Duration);
+}
 
 pub(super) fn command(step: &Step) -> Command {
     match step {

@@ -12,7 +12,7 @@ use super::source::{Source, unless};
 use super::{Exported, container, extension, policy, ports};
 use crate::defaults::{NO_NETWORK, port_variable};
 use crate::model::{
-    Cpus, Duration, EnvValue, HostPort, Instances, Network, Pod, Service, Short, Shorthand, Size,
+    Cpus, EnvValue, HostPort, Instances, Network, Pod, Service, Short, Shorthand, Size,
 };
 
 pub(super) fn export(spec: &ServiceSpec) -> Exported<Service> {
@@ -37,11 +37,7 @@ pub(super) fn export(spec: &ServiceSpec) -> Exported<Service> {
     if service.instances == Some(Instances::All) && spec.instances == 0 {
         source.warn("it is suspended, and applying `instances = \"all\"` resumes it".to_owned());
     }
-    service.templates = extension::templates(&extension);
-    service.init = extension.init.iter().map(extension::command).collect();
-    service.pre_stop = extension.pre_stop.as_ref().map(extension::command);
-    service.pre_stop_timeout = extension.pre_stop_timeout_ms.map(Duration);
-    service.shutdown_delay = extension.shutdown_delay_ms.map(Duration);
+    extension::set_lifecycle(&extension, &mut service);
     Exported {
         native: service,
         warnings: source.finish(),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::Value;
-use shoal_api::ServiceId;
 use shoal_api::service::{DeploymentId, Verdict};
+use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
 use shoal_client::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
@@ -45,11 +45,24 @@ impl Call<'_> {
 
     pub(super) async fn definition(&self, name: &str) -> Outcome {
         let view = self.view().await?;
-        let (_, row) = self.visible_service(&view, name)?;
+        let (id, row) = self.visible_service(&view, name)?;
+        let spec = match self.parameter("version") {
+            None => &row.spec,
+            Some(text) => {
+                let wanted = text.parse::<Timestamp>().ok();
+                let found = (view.state.services.versions(&id)).find(|(at, _)| Some(*at) == wanted);
+                let (_, past) = found.ok_or_else(|| {
+                    let why = format!("service {id} has no version {text:.100}");
+                    let hint = format!("`shoal history {id}` lists the versions");
+                    Box::new(reply::problem(StatusCode::NOT_FOUND, why, "", hint))
+                })?;
+                &past.spec
+            }
+        };
         let stored = StoredDefinition {
-            definition: shoal_marathon::stored(&row.spec),
-            instances: row.spec.instances,
-            ports: row.spec.ports.iter().map(|port| port.port).collect(),
+            definition: shoal_marathon::stored(spec),
+            instances: spec.instances,
+            ports: spec.ports.iter().map(|port| port.port).collect(),
         };
         Ok(listing(&view, &document(&stored)))
     }
