@@ -22,6 +22,7 @@ use shoal_marathon::{App, replaces_instances, stored};
 use crate::model::{Document, Job, Service};
 use crate::translate::{self, KeyError};
 pub use extension::native_only;
+pub use policy::constraint;
 
 /// The route that returns [`Specs`]: everything, or with `/NAME` the services and jobs of that name.
 pub const PATH: &str = "/shoal/v1/specs";

@@ -137,27 +137,29 @@ pub(super) fn backoff(
 }
 
 pub(super) fn constraints(all: &[parsed::Constraint]) -> Vec<Constraint> {
-    let all = all.iter().map(|constraint| {
-        let field = match &constraint.field {
-            Field::Hostname => "hostname",
-            Field::Region => "@region",
-            Field::Zone => "@zone",
-            Field::Attribute(name) => name,
-        };
-        let (operator, value) = match &constraint.rule {
-            Rule::Unique => ("UNIQUE", None),
-            Rule::Cluster(None) => ("CLUSTER", None),
-            Rule::Is(value) | Rule::Cluster(Some(value)) => ("IS", Some(value.to_string())),
-            Rule::Like(pattern) => ("LIKE", Some(pattern.to_string())),
-            Rule::Unlike(pattern) => ("UNLIKE", Some(pattern.to_string())),
-            Rule::GroupBy(groups) => ("GROUP_BY", unless(*groups, 1).map(|it| it.to_string())),
-            Rule::MaxPer(most) => ("MAX_PER", Some(most.to_string())),
-        };
-        Constraint {
-            field: field.to_owned(),
-            operator,
-            value,
-        }
-    });
-    all.collect()
+    all.iter().map(constraint).collect()
+}
+
+/// Converts a constraint. Its `Display` is the text of a native file.
+pub fn constraint(stored: &parsed::Constraint) -> Constraint {
+    let field = match &stored.field {
+        Field::Hostname => "hostname",
+        Field::Region => "@region",
+        Field::Zone => "@zone",
+        Field::Attribute(name) => name,
+    };
+    let (operator, value) = match &stored.rule {
+        Rule::Unique => ("UNIQUE", None),
+        Rule::Cluster(None) => ("CLUSTER", None),
+        Rule::Is(value) | Rule::Cluster(Some(value)) => ("IS", Some(value.to_string())),
+        Rule::Like(pattern) => ("LIKE", Some(pattern.to_string())),
+        Rule::Unlike(pattern) => ("UNLIKE", Some(pattern.to_string())),
+        Rule::GroupBy(groups) => ("GROUP_BY", unless(*groups, 1).map(|it| it.to_string())),
+        Rule::MaxPer(most) => ("MAX_PER", Some(most.to_string())),
+    };
+    Constraint {
+        field: field.to_owned(),
+        operator,
+        value,
+    }
 }

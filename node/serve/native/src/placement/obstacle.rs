@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shoal_api::Amount;
-use shoal_api::service::{Constraint, Field, Rule};
+use shoal_spec::export;
 
 use super::workload::Workload;
 
@@ -96,7 +96,7 @@ impl Obstacle {
 
     /// The message for a group of agents, of which the best has `most`.
     pub fn describe(&self, workload: Workload<'_>, most: Amount, is_every_agent: bool) -> String {
-        let constraint = |at: &usize| native(&workload.constraints()[*at]);
+        let constraint = |at: &usize| export::constraint(&workload.constraints()[*at]);
         let role = workload.role();
         match self {
             Obstacle::Mismatch(at) => format!("constraint `{}` does not match", constraint(at)),
@@ -161,27 +161,4 @@ pub fn quantity(resource: &str, amount: Amount) -> String {
         "mem" => format!("{amount} MiB memory"),
         _ => format!("{} {resource}", with_unit(resource, amount)),
     }
-}
-
-/// A constraint as it is written in a native file.
-fn native(constraint: &Constraint) -> String {
-    let field: &str = match &constraint.field {
-        Field::Hostname => "hostname",
-        Field::Region => "@region",
-        Field::Zone => "@zone",
-        Field::Attribute(name) => name,
-    };
-    let (operator, value) = match &constraint.rule {
-        Rule::Unique => ("UNIQUE", None),
-        Rule::Is(value) => ("IS", Some(value.to_string())),
-        Rule::Cluster(value) => ("CLUSTER", value.as_deref().map(str::to_owned)),
-        Rule::GroupBy(groups) => ("GROUP_BY", (*groups > 1).then(|| groups.to_string())),
-        Rule::Like(pattern) => ("LIKE", Some(pattern.to_string())),
-        Rule::Unlike(pattern) => ("UNLIKE", Some(pattern.to_string())),
-        Rule::MaxPer(most) => ("MAX_PER", Some(most.to_string())),
-    };
-    let mut words = vec![field.to_owned(), operator.to_owned()];
-    words.extend(value);
-    let native = shoal_spec::model::Constraint::from_words(&words);
-    native.map_or_else(|| words.join(" "), |native| native.to_string())
 }
