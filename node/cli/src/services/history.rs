@@ -5,7 +5,7 @@ use shoal_client::client::Client;
 use shoal_client::rollouts::{HISTORY_PATH, History, Version};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_marathon::AUTO_ROLLBACK;
+use shoal_marathon::{AUTO_ROLLBACK, absolute};
 
 use super::wait::parse;
 use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
@@ -100,7 +100,7 @@ pub(super) fn rollback(
     form: OutputForm,
     flags: &RollbackFlags,
 ) -> Result<(), Failure> {
-    let (service, path) = (&flags.service, path_of(&flags.service));
+    let (service, path) = (&absolute("", &flags.service), path_of(&flags.service));
     let history = fetch(client, service)?;
     let target = select(&history, service, flags.earlier.as_deref())?;
     let (number, version) = (target.number, &target.version);

@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_marathon::absolute;
 
 use crate::definitions::{self, Definition, Kind, VariableFlags, Warnings};
 use crate::flags::seconds;
@@ -216,7 +217,7 @@ pub fn is_group(value: &Value) -> bool {
 
 /// A service id as a part of a URL path.
 pub fn path_of(id: &str) -> String {
-    let id = shoal_marathon::absolute("", id);
+    let id = absolute("", id);
     let parts = id.split('/').filter(|part| !part.is_empty()).map(encode);
     parts.collect::<Vec<_>>().join("/")
 }
@@ -387,7 +388,7 @@ fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Fa
     let send = |method, path: String| change(client, method, &path, Some(&body), flags.change);
     let made = send("PATCH", format!("/v2/apps/{path}"));
     let made = or_pod(made, || send("POST", format!("/v2/pods/{path}::scale")))?;
-    let (service, count) = (&flags.service, flags.instances);
+    let (service, count) = (absolute("", &flags.service), flags.instances);
     let target = format!("{count} instance{}", if count == 1 { "" } else { "s" });
     let started = format!("{service}: scaling to {target} started");
     let done = format!("{service} is scaled to {target}");
@@ -411,8 +412,9 @@ fn restart(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), 
     let send = |path: String| change(client, "POST", &path, None, flags.change);
     let made = send(format!("/v2/apps/{path}/restart"));
     let made = or_pod(made, || send(format!("/v2/pods/{path}::restart")))?;
-    let started = format!("{}: restart started", flags.service);
-    let done = format!("{} is restarted", flags.service);
+    let service = absolute("", &flags.service);
+    let started = format!("{service}: restart started");
+    let done = format!("{service} is restarted");
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, Lines { started, done })
 }
@@ -424,8 +426,9 @@ fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Fai
     let send = |path: String| change(client, "DELETE", &path, None, flags.change);
     let made = send(format!("/v2/apps/{path}"));
     let made = or_pod(made, || send(format!("/v2/pods/{path}")))?;
-    let started = format!("{}: removal started", flags.service);
-    let done = format!("{} is removed", flags.service);
+    let service = absolute("", &flags.service);
+    let started = format!("{service}: removal started");
+    let done = format!("{service} is removed");
     let finished = await_deployment(client, flags.change, &made, Some(&flags.service))
         .and_then(|()| report(form, flags.change, &made, Lines { started, done }));
     notes.iter().for_each(say);
