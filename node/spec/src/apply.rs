@@ -47,3 +47,36 @@ pub enum Outcome {
     /// It already had an equivalent definition.
     Unchanged,
 }
+
+/// Refuses an update that adds the first sidecar or removes the last. It would turn an app into a pod or the reverse.
+///
+/// # Errors
+/// The problem, and a hint with the fix.
+pub fn check_sidecars(id: &str, was_pod: bool, is_pod: bool) -> Result<(), (String, String)> {
+    let error = match (was_pod, is_pod) {
+        (false, true) => format!("an update cannot add the first sidecar to {id}"),
+        (true, false) => format!("an update cannot remove the last sidecar of {id}"),
+        (false, false) | (true, true) => return Ok(()),
+    };
+    let hint = format!(
+        "deploy it under another name, or run `shoal stop --wait {id}` and apply the file again; \
+         that moves its persistent volumes to the trash"
+    );
+    Err((error, hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_and_the_last_sidecar_are_refused_with_the_fix() {
+        assert_eq!(check_sidecars("/a", true, true), Ok(()));
+        assert_eq!(check_sidecars("/a", false, false), Ok(()));
+        for (was_pod, problem) in [(false, "add the first"), (true, "remove the last")] {
+            let (error, hint) = check_sidecars("/a", was_pod, !was_pod).unwrap_err();
+            assert!(error.contains(problem), "{error}");
+            assert!(hint.contains("`shoal stop --wait /a`"), "{hint}");
+        }
+    }
+}

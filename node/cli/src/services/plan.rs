@@ -123,6 +123,10 @@ fn gather(
     request: &mut PlanRequest,
 ) -> Result<(), Failure> {
     for (app, now) in apps_of(client, definition)? {
+        if let Some(old) = now.as_ref().filter(|_| definition.native.is_some()) {
+            shoal_spec::apply::check_sidecars(app.id.as_str(), is_pod(old), app.spec.is_pod())
+                .map_err(|(error, hint)| Failure::new(Exit::Failed, error, hint))?;
+        }
         let kept = match now {
             Some(_) => Kept::of(client, app.id.as_str())?,
             None => Kept::default(),

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
-use shoal_api::ServiceSpec;
 use shoal_auth::authorize::Caller;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_http::query::encode;
@@ -147,14 +146,10 @@ fn narrow(view: &View, request: &Apply, change: &mut Change) -> Result<(), Box<R
 
 /// Refuses to turn an app into a pod or the reverse, which the ledger would refuse in Marathon's terms.
 fn check_sidecars(view: &View, change: &ServiceChange) -> Result<(), Box<Reply>> {
-    let (id, new) = (&change.service, change.wanted.spec());
-    let old = view.state.services.service(id).map(|row| row.spec.is_pod());
-    let error = match (old, new.map(ServiceSpec::is_pod)) {
-        (Some(false), Some(true)) => format!("cannot add the first sidecar to {id} in an update"),
-        (Some(true), Some(false)) => format!("cannot remove the last sidecar of {id} in an update"),
-        _ => return Ok(()),
+    let row = view.state.services.service(&change.service);
+    let Some((old, new)) = row.zip(change.wanted.spec()) else {
+        return Ok(());
     };
-    let hint = format!("use another name, or remove the service first with `shoal stop {id}`");
-    let refusal = reply::problem(StatusCode::CONFLICT, error, "", hint);
-    Err(Box::new(refusal))
+    shoal_spec::apply::check_sidecars(change.service.as_str(), old.spec.is_pod(), new.is_pod())
+        .map_err(|(error, hint)| Box::new(reply::problem(StatusCode::CONFLICT, error, "", hint)))
 }
