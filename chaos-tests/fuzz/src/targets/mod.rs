@@ -6,6 +6,7 @@ mod files;
 mod http;
 mod joins;
 mod ledger;
+mod native;
 mod peers;
 mod planted;
 mod samples;
@@ -21,7 +22,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 38] = [
+pub const TARGETS: [Target; 41] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -33,6 +34,9 @@ pub const TARGETS: [Target; 38] = [
     tokens::AUTHORIZATION,
     dialects::APP,
     dialects::JOB,
+    native::FILE,
+    native::TEMPLATE,
+    native::ROUTES,
     http::RUN,
     texts::RESOURCES,
     texts::ATTRIBUTES,
