@@ -27,7 +27,7 @@ fn expiring() -> Alert {
             "`shoal doctor` on the node, and its log: can it reach a master and write to `tls` in its data directory?",
             "The clocks of the masters: they decide when a certificate is due.",
         ],
-        &["Repair the connection, the disk or the clock. The node then renews by itself, even after expiry."],
+        &["Repair the connection, the disk or the clock. The node then renews automatically, even after expiry."],
     )
     .fires(
         &[(

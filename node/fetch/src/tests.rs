@@ -375,7 +375,7 @@ async fn https_never_falls_back_to_plain_http() {
         fetch(&[uri], sandbox.path(), PLAIN, Cancel::default())
     });
     let why = blocking.await.unwrap().unwrap_err();
-    assert!(why.contains("does not speak TLS"), "{why}");
+    assert!(why.contains("does not use TLS"), "{why}");
 }
 
 /// A task gets nothing that its user could not read itself.

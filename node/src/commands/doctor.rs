@@ -16,7 +16,7 @@ use crate::doctor::{self, Finding, Status};
 /// # Errors
 /// The global flags are invalid, or standard output is closed.
 pub fn run(target: &Target, form: OutputForm, flags: &NodeFlags) -> Result<ExitCode, Failure> {
-    let findings = during("doctor: looks", || doctor::examine(flags, target))?;
+    let findings = during("doctor: checking", || doctor::examine(flags, target))?;
     let count = |status| findings.iter().filter(|f| f.status == status).count();
     let wrong = count(Status::Wrong);
     let rows: Vec<Value> = findings.iter().map(row).collect();

@@ -102,7 +102,7 @@ impl Error {
                 format!("{server} is not trusted: {}", tls::rejection(why)),
             ),
             Some(rustls::Error::InvalidMessage(_)) if error.is_connect() => {
-                (ErrorKind::Handshake, format!("{server} does not speak TLS"))
+                (ErrorKind::Handshake, format!("{server} does not use TLS"))
             }
             Some(_) if error.is_connect() => (
                 ErrorKind::Handshake,
