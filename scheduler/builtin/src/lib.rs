@@ -9,6 +9,7 @@ mod fleet;
 pub mod jobs;
 pub mod limits;
 pub mod plan;
+mod reasons;
 pub mod runs;
 pub mod services;
 mod spread;

@@ -9,6 +9,7 @@ use shoal_api::{TaskState, Timestamp};
 use super::row::{Named, Waves};
 use super::{Consequence, Counter, Fate, JobRow, Jobs, Moment, Past, Stage};
 use crate::limits::JOBS;
+use crate::reasons::reason;
 
 impl Jobs {
     /// A definition replaces the old one, and its counts, too. Source: Chronos, facts 1. One with the same times goes on
@@ -301,7 +302,11 @@ impl Jobs {
                 state: TaskState::Finished,
                 ..
             }) => {
-                let why = "ended while nobody had said that it was over";
+                let why = reason(
+                    now.level,
+                    "killed before its completion was reported",
+                    "ended while nobody had said that it was over",
+                );
                 self.close(id, Fate::Killed, why, now);
             }
             Some(Stage::Placed { .. }) => {

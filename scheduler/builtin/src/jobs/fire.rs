@@ -13,6 +13,7 @@ use super::history::Why;
 use super::row::Mark;
 use super::{Cause, Consequence, Counter, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_RUNS, ON_TIME};
+use crate::reasons::reason;
 
 impl RunRow {
     /// A run that is due at a time.
@@ -321,10 +322,16 @@ impl Jobs {
             let (until, id) = (*until, *id);
             self.late.remove(&(until, id));
             let why = match self.runs.get(&id).map(|row| &row.stage) {
-                Some(Stage::Behind) => "the run before it took too long",
-                Some(Stage::Waiting | Stage::Paused | Stage::Placed { .. }) | None => {
-                    "no agent had room for it in time"
-                }
+                Some(Stage::Behind) => reason(
+                    now.level,
+                    "the previous run took too long",
+                    "the run before it took too long",
+                ),
+                Some(Stage::Waiting | Stage::Paused | Stage::Placed { .. }) | None => reason(
+                    now.level,
+                    "no agent had enough free resources before the deadline",
+                    "no agent had room for it in time",
+                ),
             };
             let missed = self.close(id, Fate::Missed, why, now);
             self.write_letter(id.job, News::Lateness, missed, why, now);
@@ -357,9 +364,17 @@ impl Jobs {
                     // One that was out of sight before may have more time since.
                 ) if !self.due.iter().any(|((_, other), _)| *other == id) => {
                     let why = if state == TaskState::Finished {
-                        "its task ended, and nobody said in time that it was over"
+                        reason(
+                            now.level,
+                            "its task exited, but its completion was not reported in time",
+                            "its task ended, and nobody said in time that it was over",
+                        )
                     } else {
-                        "its agent was not heard of again: nobody knows how it ended"
+                        reason(
+                            now.level,
+                            "its agent stayed unreachable, so the result is unknown",
+                            "its agent was not heard of again: nobody knows how it ended",
+                        )
                     };
                     let lost = self.close(id, Fate::Lost, why, now);
                     self.count_error(id.job, lost, now);

@@ -10,6 +10,7 @@ use super::calendar::{Series, later};
 use super::observe::Ended;
 use super::{Cause, Counter, EndedRow, Fate, Jobs, Moment, Place, RunRow, Stage, TookRow, level1};
 use crate::limits::{JOB_HISTORY, JOB_HISTORY_AGE, LOCAL_HISTORY};
+use crate::reasons::reason;
 
 /// Why there is no run for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,15 +39,31 @@ impl Why {
         }
     }
 
-    pub(super) fn message(self) -> Arc<str> {
+    pub(super) fn message(self, level: shoal_api::FormatLevel) -> Arc<str> {
         Arc::from(match self {
-            Why::TooLate => "no master could begin it in time",
-            Why::NotMadeUp => {
-                "it was over when a master was there, and the job does not make up for it"
+            Why::TooLate => reason(
+                level,
+                "no master could start it before the deadline",
+                "no master could begin it in time",
+            ),
+            Why::NotMadeUp => reason(
+                level,
+                "the time passed without a leader, and `catch_up` skips it",
+                "it was over when a master was there, and the job does not make up for it",
+            ),
+            Why::Overlap => reason(
+                level,
+                "the previous run was still active",
+                "the run before it had not ended",
+            ),
+            Why::TooMany(count) => {
+                return Arc::from(reason(
+                    level,
+                    format!("the job already has {count} unfinished runs"),
+                    format!("{count} runs of the job are there"),
+                ));
             }
-            Why::Overlap => "the run before it had not ended",
-            Why::TooMany(count) => return Arc::from(format!("{count} runs of the job are there")),
-            Why::Off => "the job is off",
+            Why::Off => reason(level, "the job is disabled", "the job is off"),
             Why::Paused => "all jobs are paused",
             Why::Restored => {
                 "the cluster was restored, and the job may have run for this time before"
@@ -85,7 +102,7 @@ impl Jobs {
         why: &Why,
         now: Moment,
     ) {
-        let (fate, message) = (why.fate(), why.message());
+        let (fate, message) = (why.fate(), why.message(now.level));
         let last = self.ended_of(job).last();
         let same =
             last.filter(|(_, row)| (row.fate, row.cause, &row.message) == (fate, cause, &message));
@@ -100,8 +117,16 @@ impl Jobs {
         if fate == Fate::Missed {
             let (first, times) = (series.first, series.times);
             let what = match times {
-                1 => format!("there is no run for {first}"),
-                times => format!("there are no runs for {times} times from {first} on"),
+                1 => reason(
+                    now.level,
+                    format!("missed the run at {first}"),
+                    format!("there is no run for {first}"),
+                ),
+                times => reason(
+                    now.level,
+                    format!("missed {times} runs, starting at {first}"),
+                    format!("there are no runs for {times} times from {first} on"),
+                ),
             };
             let told = format!("{what}: {message}");
             self.write_letter(job, News::Lateness, None, &told, now);

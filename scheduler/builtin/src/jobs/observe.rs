@@ -11,6 +11,7 @@ use super::calendar::later;
 use super::row::Mark;
 use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_CALL, LATE, RUN_AWAY, RUN_MOVES};
+use crate::reasons::reason;
 
 /// A run that is over.
 pub(super) type Ended = (JobRunId, EndedRow);
@@ -188,7 +189,11 @@ impl Jobs {
         let may_move = spec.is_some_and(|spec| spec.delivery != Delivery::AtMostOnce);
         let moves = self.runs.get(&id).map_or(0, |row| row.moves);
         if is_sent && may_move && moves < RUN_MOVES && !self.is_restored(id.number) {
-            let why = Arc::from("its agent was not heard of before it said that the run began");
+            let why = Arc::from(reason(
+                now.level,
+                "its agent became unreachable before it confirmed the start",
+                "its agent was not heard of before it said that the run began",
+            ));
             if self.killed.contains(&id) {
                 self.close(id, Fate::Killed, &why, now);
                 self.finish_schedule(id.job, now);

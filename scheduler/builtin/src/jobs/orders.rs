@@ -10,6 +10,7 @@ use shoal_api::task::Exit;
 use super::calendar::Series;
 use super::history::Why;
 use super::{Cause, Consequence, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage};
+use crate::reasons::reason;
 
 /// Something about runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +108,16 @@ impl Jobs {
 
     fn drop_waiting(&mut self, id: JobRunId, now: Moment) {
         if self.runs.get(&id).is_some_and(waits) {
-            self.close(id, Fate::Killed, "dropped with all that waited", now);
+            self.close(
+                id,
+                Fate::Killed,
+                reason(
+                    now.level,
+                    "dropped with the other queued runs",
+                    "dropped with all that waited",
+                ),
+                now,
+            );
             self.advance(id.job);
             self.finish_schedule(id.job, now);
         }
@@ -149,7 +159,11 @@ impl Jobs {
         };
         let message = match status {
             0 => String::new(),
-            status => format!("somebody said that it ended with status {status}"),
+            status => reason(
+                now.level,
+                format!("its completion was reported with status {status}"),
+                format!("somebody said that it ended with status {status}"),
+            ),
         };
         let seen = Seen {
             state,

@@ -25,7 +25,7 @@ impl Jobs {
         let queued = runs.filter(|(_, run)| !matches!(run.stage, Stage::Placed { .. }));
         let queued: Vec<(JobRunId, bool)> =
             queued.map(|(id, run)| (*id, run.pin.is_some())).collect();
-        let why = Why::Restored.message();
+        let why = Why::Restored.message(now.level);
         for (id, is_pin) in queued {
             if is_pin {
                 self.drop_queued_pin(id);

@@ -16,6 +16,7 @@ use crate::limits::{
     DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICE_VERSIONS,
     SERVICES,
 };
+use crate::reasons::reason;
 
 /// Versions are told in milliseconds, so that is how far apart they are.
 const MILLISECOND: i64 = 1_000_000;
@@ -67,7 +68,13 @@ impl Services {
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;
         let why = undoes.clone();
-        let why = why.unwrap_or_else(|| Arc::from("another one took its place"));
+        let why = why.unwrap_or_else(|| {
+            Arc::from(reason(
+                now.level,
+                "it was superseded by a newer deployment",
+                "another one took its place",
+            ))
+        });
         for deployment in locked {
             self.fail(deployment, Arc::clone(&why), out);
         }

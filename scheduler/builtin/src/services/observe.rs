@@ -391,7 +391,7 @@ mod tests {
         }
         assert!(world.claim().is_empty());
         let row = world.services.deployment(deployment).unwrap();
-        let why = "/web was given up after 2 failures";
+        let why = "/web reached its restart limit of 2 failures";
         assert_eq!(row.paused.as_deref(), Some(why));
         let how = Steer::Resume;
         let resume = ServicesCommand::Steer { deployment, how };

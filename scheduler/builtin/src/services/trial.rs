@@ -11,6 +11,7 @@ use super::{
     ActionKind, Cancel, Consequence, Context, Delay, DeploymentRow, Fate, Others, Pace, Placed,
     ServiceChange, Services, Steer, Wanted, level1,
 };
+use crate::reasons::reason;
 
 impl Services {
     /// Has a deployment stand still, or go on.
@@ -31,7 +32,16 @@ impl Services {
                 Err(ServiceRefusal::NotSo(deployment, why))
             }
             Steer::Pause => {
-                self.pause(deployment.0, Arc::from("somebody wants it"), now, out);
+                self.pause(
+                    deployment.0,
+                    Arc::from(reason(
+                        now.level,
+                        "an operator paused it",
+                        "somebody wants it",
+                    )),
+                    now,
+                    out,
+                );
                 Ok(())
             }
             Steer::Resume if !is_paused && !self.waits_for_word(deployment) => {
@@ -213,7 +223,11 @@ impl Services {
         let is_brief = level1::keeps_no_history(now.level);
         let crash = self.last_crash(id, row).filter(|text| !text.is_empty());
         let why = match (failed, crash.filter(|_| !is_brief), goal.failures) {
-            (false, ..) => format!("{id} was not there in time"),
+            (false, ..) => reason(
+                now.level,
+                format!("{id} did not become healthy before the deadline"),
+                format!("{id} was not there in time"),
+            ),
             (true, Some(crash), 1) => format!("1 instance of {id} failed: {crash}"),
             (true, Some(crash), count) => format!("{count} instances of {id} failed: {crash}"),
             (true, None, count) => format!("{count} instances of {id} failed"),
@@ -269,7 +283,12 @@ impl Services {
         let Some((id, row)) = found.filter(|(_, row)| row.delay.is_for_ever()) else {
             return;
         };
-        let why = format!("{id} was given up after {} failures", row.delay.tries.count);
+        let failures = row.delay.tries.count;
+        let why = reason(
+            now.level,
+            format!("{id} reached its restart limit of {failures} failures"),
+            format!("{id} was given up after {failures} failures"),
+        );
         let waiting = self.deployments.iter().find(|(_, row)| {
             let mut step = row.step().iter();
             row.paused.is_none()
@@ -292,7 +311,11 @@ impl Services {
         if !row.is_some_and(DeploymentRow::runs) {
             return Err(ServiceRefusal::NoDeployment(deployment));
         }
-        let why = Arc::from("somebody cancelled it");
+        let why = Arc::from(reason(
+            now.level,
+            "an operator cancelled it",
+            "somebody cancelled it",
+        ));
         match how {
             Cancel::Stop => {
                 self.fail(deployment, why, out);
