@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::diagnostic::Diagnostic;
 use crate::node::Node;
-use crate::{json, toml, yaml};
+use crate::{cause, json, toml, yaml};
 
 /// The syntax of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,11 +49,12 @@ impl Format {
     /// # Errors
     /// The first syntax error, duplicate key or exceeded limit.
     pub fn parse(self, text: &str) -> Result<Vec<Node>, Diagnostic> {
-        match self {
+        let documents = match self {
             Format::Json => json::parse(text),
             Format::Toml => toml::parse(text),
             Format::Yaml => yaml::parse(text),
-        }
+        };
+        documents.map_err(|error| cause::explain(text, self == Format::Json, error))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! This crate does no IO and knows no particular kind of document.
 
+mod cause;
 mod diagnostic;
 mod format;
 mod json;
