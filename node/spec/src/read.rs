@@ -164,7 +164,7 @@ impl File<'_> {
 
     fn object(&mut self, table: Table, name: &str, mut node: Node) -> Option<Object> {
         let (position, before) = (node.position, self.errors.len());
-        let name = self.scope.text(name);
+        let name = self.scope.name(name);
         let name = name.map_err(|why| self.errors.push(Diagnostic::new(position, why)));
         self.scope.expand(&mut node, self.errors);
         let name = name.ok().filter(|_| self.errors.len() == before)?;

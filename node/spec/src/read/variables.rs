@@ -152,18 +152,39 @@ impl<'a> Scope<'a> {
         Ok(text + rest)
     }
 
+    /// Replaces the references in the name of a service or a job. An empty variable must not remove a group from it:
+    /// `--var stage=$UNSET` would turn `prod/web` into another service, `web`.
+    pub(super) fn name(&mut self, name: &str) -> Result<String, String> {
+        let parts = name.split('/').map(|part| match self.text(part)? {
+            text if text.is_empty() && !part.is_empty() => Err(format!(
+                "`{part}` is empty in the name `{name}`; give the variable a value"
+            )),
+            text => Ok(text),
+        });
+        Ok(parts.collect::<Result<Vec<_>, _>>()?.join("/"))
+    }
+
+    /// The error for a variable without a value.
+    fn missing(&self, name: &str) -> String {
+        let declared: Vec<&str> = self.defaults.keys().map(String::as_str).collect();
+        let given: Vec<&str> = self.given.values.keys().map(String::as_str).collect();
+        let fix = match (nearest(name, &declared), nearest(name, &given)) {
+            (Some(other), _) => format!("did you mean `{other}`?"),
+            (None, Some(other)) => {
+                format!("--var or --var-file sets `{other}`, so one of the two may be misspelled")
+            }
+            (None, None) => {
+                format!("pass `--var {name}=VALUE`, or give it a default in `variables`")
+            }
+        };
+        format!("variable `{name}` has no value; {fix}")
+    }
+
     fn value(&mut self, name: &str) -> Result<Content, String> {
         self.given.known.insert(name.to_owned());
         let (given, default) = (self.given.values.get(name), self.defaults.get(name));
         let Some(value) = given.or(default) else {
-            let names = self.defaults.keys().chain(self.given.values.keys());
-            let names: Vec<&str> = names.map(String::as_str).collect();
-            return Err(match nearest(name, &names) {
-                Some(other) => format!("variable `{name}` has no value; did you mean `{other}`?"),
-                None => format!(
-                    "variable `{name}` has no value; pass `--var {name}=VALUE`, or give it a default in `variables`"
-                ),
-            });
+            return Err(self.missing(name));
         };
         if self.expanded <= EXPANSION_BYTES {
             self.expanded += size(value);
@@ -220,5 +241,34 @@ fn placed(content: Content, position: Position) -> Content {
             Content::Object(members.collect())
         }
         Content::Null | Content::Literal { .. } => content,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(text: &str, variable: &str, value: &str) -> Result<String, String> {
+        let mut given = Variables::default();
+        given.set(variable, Content::String(value.to_owned()));
+        Scope::new(&mut given).name(text)
+    }
+
+    #[test]
+    fn an_empty_variable_cannot_remove_a_group_from_a_name() {
+        assert_eq!(name("/${var.a}/web", "a", "x/y").unwrap(), "/x/y/web");
+        assert_eq!(name("web${var.a}", "a", "").unwrap(), "web");
+        assert_eq!(
+            name("${var.a}/web", "a", "").unwrap_err(),
+            "`${var.a}` is empty in the name `${var.a}/web`; give the variable a value"
+        );
+    }
+
+    #[test]
+    fn a_misspelled_flag_is_not_suggested_as_the_correct_name() {
+        assert_eq!(
+            name("${var.stage}", "stag", "prod").unwrap_err(),
+            "variable `stage` has no value; --var or --var-file sets `stag`, so one of the two may be misspelled"
+        );
     }
 }
