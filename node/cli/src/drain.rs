@@ -162,7 +162,7 @@ pub(crate) fn to_json(document: &impl serde::Serialize) -> Value {
 }
 
 fn summary(status: &DrainStatus) -> String {
-    let (id, tasks) = (&status.agent, status.tasks);
+    let (name, tasks) = (printable(&status.name), status.tasks);
     let count = |state| {
         status
             .instances
@@ -176,10 +176,10 @@ fn summary(status: &DrainStatus) -> String {
     );
     match status.phase {
         Phase::Migrating => format!(
-            "draining {id}: {migrating} instances migrating, {blocked} blocked, {tasks} tasks left"
+            "draining {name}: {migrating} instances migrating, {blocked} blocked, {tasks} tasks left"
         ),
-        Phase::Stopping => format!("draining {id}: stopping {tasks} tasks"),
-        Phase::Drained => format!("agent {id} is drained"),
+        Phase::Stopping => format!("draining {name}: stopping {tasks} tasks"),
+        Phase::Drained => format!("agent {name} is drained"),
     }
 }
 
@@ -289,4 +289,23 @@ fn timed_out(id: &str, tasks: &str, migration: Option<&DrainStatus>) -> Failure 
         "agent {id} is not empty: {tasks} tasks have not ended, or their final status is unacknowledged"
     );
     Failure::new(Exit::Failed, error, hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_names_the_agent() {
+        let status = DrainStatus {
+            agent: "0cd2dea7-S1".to_owned(),
+            name: "agent2".to_owned(),
+            phase: Phase::Stopping,
+            tasks: 2,
+            deadline_in: None,
+            safe: false,
+            instances: Vec::new(),
+        };
+        assert_eq!(summary(&status), "draining agent2: stopping 2 tasks");
+    }
 }
