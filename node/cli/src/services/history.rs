@@ -117,7 +117,7 @@ pub(super) fn rollback(
     };
     // The target may be older than the service's automatic rollback.
     let guarded = current["labels"][AUTO_ROLLBACK] == "true";
-    let path = format!("{path}?skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
+    let path = format!("{path}?skipUnchanged=true&supersede=true&autoRollback={guarded}");
     let made = change(client, "PUT", &path, Some(&body), flags.change)?;
     let started = format!("{service}: rollback to version {number} started");
     let done = match made["unchanged"] == true {

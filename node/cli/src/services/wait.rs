@@ -79,7 +79,7 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
             Some("failed") => return Ok(Some(text_at(&row, "/why"))),
             Some("paused" | "stopped") => {
                 let why = format!("deployment {id} is paused: {progress}");
-                let hint = "`shoal promote SERVICE` continues it, and `shoal rollback --force SERVICE` undoes it; \
+                let hint = "`shoal promote SERVICE` continues it, and `shoal rollback SERVICE` undoes it; \
                             if instances failed, apply a corrected file";
                 return Err(failed(why, hint));
             }

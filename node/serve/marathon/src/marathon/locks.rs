@@ -46,3 +46,10 @@ pub(super) fn objection(
         }
     })
 }
+
+/// Whether deployments lock these services, and the changes may cancel all of them.
+pub(super) fn can_supersede(services: &Services, changes: &[ServiceChange]) -> bool {
+    let replaced: BTreeSet<&ServiceId> = changes.iter().map(|one| &one.service).collect();
+    let mut locks = (replaced.iter().flat_map(|id| locking(services, id))).peekable();
+    locks.peek().is_some() && locks.all(|(_, row)| objection(row, &replaced).is_none())
+}

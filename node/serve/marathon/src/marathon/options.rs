@@ -19,6 +19,8 @@ const AUTO_ROLLBACK: &str = "autoRollback";
 pub(super) const SKIP_UNCHANGED: &str = "skipUnchanged";
 /// Acts as `force` if only failing deployments lock the services.
 const REPLACE_FAILING: &str = "replaceFailing";
+/// Acts as `force` if the deployments that lock the services have no work left for other services.
+const SUPERSEDE: &str = "supersede";
 /// Limits the update of one service to these instance indexes.
 pub(super) const INDEXES: &str = "indexes";
 
@@ -29,7 +31,7 @@ impl Call<'_> {
 
     /// Whether the request has an option that must be evaluated on the current ledger, not on a stale copy.
     pub(super) fn needs_current_view(&self) -> bool {
-        let options = [AUTO_ROLLBACK, SKIP_UNCHANGED, REPLACE_FAILING];
+        let options = [AUTO_ROLLBACK, SKIP_UNCHANGED, REPLACE_FAILING, SUPERSEDE];
         options.iter().any(|option| self.has(option)) || query(self.query, INDEXES).is_some()
     }
 
@@ -87,7 +89,9 @@ impl Call<'_> {
     /// What to do about the deployments that lock the services of a change.
     pub(super) fn others_for(&self, view: &View, change: &Change, others: Others) -> Others {
         let services = &view.state.services;
-        match self.has(REPLACE_FAILING) && services.only_failing_deployments_lock(&change.services)
+        let is_failing = || services.only_failing_deployments_lock(&change.services);
+        match (self.has(REPLACE_FAILING) && is_failing())
+            || (self.has(SUPERSEDE) && locks::can_supersede(services, &change.services))
         {
             true => Others::Cancel,
             false => others,
