@@ -78,7 +78,8 @@ impl Supervisor {
             return None;
         }
         let mut endangered = below_minimum(state, agent).into_iter();
-        let waits = |service| row.safe || (!is_overdue && is_recovering(state, service));
+        let may_recover = |service| is_recovering(state, service) || is_updating(state, service);
+        let waits = |service| row.safe || (!is_overdue && may_recover(service));
         if endangered.any(waits) {
             return None;
         }
@@ -143,4 +144,10 @@ fn is_recovering(state: &State, service: u64) -> bool {
     instances.filter_map(|(_, row)| staying(row)).any(|placed| {
         !placed.serves() && placed.lost.is_none() && state.offers.orders(placed.agent).is_none()
     })
+}
+
+/// Whether an update of the service is unfinished. Replacements use its new definition, so a rollback may unblock them.
+fn is_updating(state: &State, service: u64) -> bool {
+    let goal = state.services.numbered(service).map(|row| &row.goal);
+    goal.is_some_and(|goal| goal.former.is_some() && !goal.spec.is_resident())
 }

@@ -266,6 +266,21 @@ fn instances_that_cannot_move_stop_with_a_reason() {
 }
 
 #[test]
+fn a_drain_keeps_the_instances_of_an_update_that_cannot_be_placed() {
+    let mut fleet = on_first(&["a", "b"], web(2));
+    let mut unplaceable = constrained(2, "rack", Rule::Is(Arc::from("c")));
+    unplaceable.config += 1;
+    fleet.deploy("/web", unplaceable);
+    fleet.drain(0, 600, false);
+    fleet.run(30);
+    assert_eq!(fleet.healthy(), [2, 0]);
+    fleet.deploy("/web", web(2));
+    fleet.run(20);
+    assert_eq!((fleet.healthy(), fleet.fewest), (vec![0, 2], 2));
+    assert!(fleet.is_drained(0));
+}
+
+#[test]
 fn a_drain_waits_briefly_for_capacity() {
     let mut fleet = on_first(&["a", "b"], web(3));
     fleet.deploy("/full", constrained(4, "rack", Rule::Is(Arc::from("b"))));
