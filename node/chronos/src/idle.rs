@@ -72,7 +72,7 @@ mod tests {
             "container",
             "arguments",
             "executorFlags",
-            "zone",
+            "unknown time zone",
         ];
         assert_eq!(idle.len(), begins.len(), "{idle:?}");
         for (found, begin) in idle.iter().zip(begins) {

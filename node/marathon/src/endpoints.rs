@@ -258,7 +258,7 @@ mod tests {
             (
                 &far,
                 json!({ "name": "a", "containerPort": 1, "networkNames": ["b"] }),
-                "'b' is none",
+                "'b' is not listed",
             ),
             (
                 &far,

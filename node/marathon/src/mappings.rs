@@ -352,7 +352,7 @@ mod tests {
                 bridged(json!([{ "hostPort": 1 }, { "hostPort": 1 }])),
                 "hostPort must be unique",
             ),
-            (of(json!({ "networkNames": ["z"] })), "'z' is none"),
+            (of(json!({ "networkNames": ["z"] })), "'z' is not listed"),
             (of(json!({ "hostPort": 0 })), "must have one element"),
             (
                 json!({ "container": { "portMappings": [{}] } }),

@@ -380,7 +380,7 @@ mod tests {
             gather(&[], &[], &line),
         ] {
             let error = wrong.unwrap_err().to_string();
-            assert!(error.contains("has 32 bytes"), "{error}");
+            assert!(error.contains("expected 32"), "{error}");
             assert!(!error.contains(&almost[..9]), "{error}");
         }
         let whole = format!("{}x8=", &almost[..41]);

@@ -276,7 +276,7 @@ mod tests {
         }
         let typo = r#"{"channels": [{"name": "ops", "slack": "http://x", "text": "{jbo}"}]}"#;
         let why = Channels::parse(typo).unwrap_err();
-        let expected = "channel 'ops': text: there is no {jbo}, only ";
+        let expected = "channel 'ops': text: unknown placeholder {jbo}; expected one of ";
         assert!(why.starts_with(expected), "{why}");
     }
 }

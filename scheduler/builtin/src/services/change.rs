@@ -48,6 +48,12 @@ impl Order {
     }
 }
 
+/// Why a deployment failed that another one replaced.
+fn superseded(level: shoal_api::FormatLevel) -> Arc<str> {
+    let text = "it was superseded by a newer deployment";
+    Arc::from(reason(level, text, "another one took its place"))
+}
+
 impl Services {
     pub(super) fn change(
         &mut self,
@@ -67,14 +73,7 @@ impl Services {
         let layers = self.layers(&changes, &groups)?;
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;
-        let why = undoes.clone();
-        let why = why.unwrap_or_else(|| {
-            Arc::from(reason(
-                now.level,
-                "it was superseded by a newer deployment",
-                "another one took its place",
-            ))
-        });
+        let why = undoes.clone().unwrap_or_else(|| superseded(now.level));
         for deployment in locked {
             self.fail(deployment, Arc::clone(&why), out);
         }
