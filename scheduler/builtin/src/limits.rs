@@ -33,9 +33,6 @@ pub const ROOT_VERSIONS: usize = 50;
 pub const RECOVERY_HOLD: Duration = Duration::from_secs(60);
 /// Jobs in the cluster; more are refused. Ours.
 pub const JOBS: usize = 200_000;
-/// Steps in one evaluation of a job's schedule; the next ledger entry continues it. A step covers one
-/// scheduled time, or one hour of a cron expression. Ours: more than the days since 1970.
-pub const CALENDAR_STEPS: u32 = 200_000;
 /// Runs retained per job. The same number of abandoned runs is retained in addition. Ours.
 pub const JOB_HISTORY: usize = 20;
 /// How long job runs are retained; the latest run of a job is always kept. Ours: a little over three months.
@@ -75,8 +72,6 @@ pub const RUN_AWAY: Duration = Duration::from_secs(600);
 /// Scheduled times for which a dependent job tracks that one parent has succeeded while another has not; at
 /// the limit, the oldest is evicted. Ours.
 pub const WAVES: usize = 32;
-/// How late a job run may start and still count as on time. This allows for a leader election. Ours.
-pub const ON_TIME: Duration = Duration::from_secs(5);
 /// Queued job notifications; at the limit, the oldest is dropped. Ours.
 pub const LETTERS: usize = 10_000;
 /// How late a job run may start before a notification is sent. Ours.

@@ -1,5 +1,7 @@
 //! Bounds of a master.
 
+use std::time::Duration;
+
 /// How long a migration waits for capacity before it counts as infeasible. Ours: long enough for a preemption.
 pub const PLACEMENT_PATIENCE: std::time::Duration = std::time::Duration::from_secs(15);
 /// How long the rebalance of a service may go without a finished move before its remaining moves are

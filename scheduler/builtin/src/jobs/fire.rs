@@ -8,12 +8,13 @@ use shoal_api::job::{
 use shoal_api::{FormatLevel, TaskState, Timestamp};
 
 use super::calendar::{Due, Series, due_by, just_after, later};
-use super::cursor::Cursor;
 use super::history::Why;
 use super::row::Mark;
 use super::{Cause, Consequence, Counter, Fate, Jobs, Moment, RunRow, Stage, level1};
-use crate::limits::{JOB_RUNS, ON_TIME};
+use crate::limits::JOB_RUNS;
 use crate::reasons::reason;
+use shoal_calendar::cursor::Cursor;
+use shoal_calendar::limits::ON_TIME;
 
 impl RunRow {
     /// A run that is due at a time.

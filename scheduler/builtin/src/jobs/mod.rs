@@ -5,10 +5,7 @@
 //! (another attempt, the jobs that waited for it) is worked out while that end is applied.
 
 pub mod arguments;
-pub mod calendar;
 mod change;
-pub mod cron;
-mod cursor;
 mod fire;
 mod history;
 mod interrupt;
@@ -21,7 +18,6 @@ mod output;
 mod plan;
 mod restore;
 mod row;
-mod start;
 #[cfg(test)]
 mod tests;
 mod waves;
@@ -33,6 +29,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Switch, Trigger, Urgency};
 use shoal_api::{AgentId, Instant, TaskState, Timestamp};
+pub use shoal_calendar::{calendar, cron};
 use shoal_ledger::{
     Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
     Violation, Writer,

@@ -14,9 +14,9 @@ use shoal_api::task::Demand;
 use shoal_api::{Plant, Timestamp};
 use shoal_ledger::Proto;
 
-use super::cursor::Cursor;
 use super::row::Demands;
 use super::{JobRow, Jobs, Moment, Past, calendar};
+use shoal_calendar::cursor::Cursor;
 
 /// What a write means for a job that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -170,7 +170,7 @@ impl Cron {
 
 /// Rewrites the spellings that [`field`] and release 0.1 do not read: full names of months and weekdays, ranges that wrap
 /// around such as `SAT-SUN`, and `@DAILY` in upper case. Returns `None` if `text` has none.
-pub(super) fn expand(text: &str) -> Option<String> {
+pub fn expand(text: &str) -> Option<String> {
     if text.trim_start().starts_with('@') {
         return Some(text.to_ascii_lowercase()).filter(|lower| lower != text);
     }

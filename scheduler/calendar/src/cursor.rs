@@ -16,7 +16,7 @@ const NEAR_CHANGE: SignedDuration = SignedDuration::from_hours(2);
 
 /// The times of a schedule that were not taken yet.
 #[derive(Clone, Debug)]
-pub(super) struct Cursor<'a> {
+pub struct Cursor<'a> {
     schedule: &'a Schedule,
     cron: Option<(Cron, TimeZone)>,
     next: Option<Timestamp>,
@@ -27,7 +27,7 @@ pub(super) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(schedule: &'a Schedule, next: Option<Timestamp>, left: Option<u32>) -> Self {
+    pub fn new(schedule: &'a Schedule, next: Option<Timestamp>, left: Option<u32>) -> Self {
         let cron = match &schedule.step {
             Step::Cron(text) => Cron::parse(text).ok(),
             Step::Period { .. } | Step::PeriodFromGap { .. } => None,
@@ -43,19 +43,19 @@ impl<'a> Cursor<'a> {
     }
 
     /// The first time that was not taken.
-    pub(super) fn upcoming(&self) -> Option<Timestamp> {
+    pub fn upcoming(&self) -> Option<Timestamp> {
         self.next.filter(|_| self.left != Some(0))
     }
 
     /// Takes the next time, if it has come.
-    pub(super) fn take_one(&mut self, now: Timestamp) -> Option<Timestamp> {
+    pub fn take_one(&mut self, now: Timestamp) -> Option<Timestamp> {
         let at = self.upcoming_before(just_after(now))?;
         self.pass(Series::of(at));
         Some(at)
     }
 
     /// Takes the times that have come, except the latest one.
-    pub(super) fn take_all_but_last(&mut self, now: Timestamp) -> Option<Series> {
+    pub fn take_all_but_last(&mut self, now: Timestamp) -> Option<Series> {
         let mut probe = self.clone();
         let all = probe.take_before(just_after(now))?;
         if probe.is_cut_short {
@@ -66,7 +66,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Takes the times before `end`.
-    pub(super) fn take_before(&mut self, end: Timestamp) -> Option<Series> {
+    pub fn take_before(&mut self, end: Timestamp) -> Option<Series> {
         let mut taken: Option<Series> = None;
         for _ in 0..CALENDAR_STEPS {
             let Some(first) = self.upcoming_before(end) else {

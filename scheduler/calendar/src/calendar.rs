@@ -331,7 +331,7 @@ fn earlier(at: Timestamp, by: Duration) -> Timestamp {
 }
 
 /// A time so much later.
-pub(super) fn later(at: Timestamp, by: Duration) -> Timestamp {
+pub fn later(at: Timestamp, by: Duration) -> Timestamp {
     let nanos = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
     Timestamp::from_nanos(at.as_nanos().saturating_add(nanos))
 }
@@ -349,7 +349,7 @@ pub fn due(
 }
 
 /// Sorts the times from the cursor until `now` by their fates.
-pub(super) fn due_by(
+pub fn due_by(
     catch_up: CatchUp,
     lateness: Option<Duration>,
     mut cursor: Cursor<'_>,
@@ -404,7 +404,7 @@ pub fn just_after(at: Timestamp) -> Timestamp {
 }
 
 /// The previous moment.
-pub(super) fn just_before(at: Timestamp) -> Timestamp {
+pub fn just_before(at: Timestamp) -> Timestamp {
     Timestamp::from_nanos(at.as_nanos().saturating_sub(1))
 }
 
@@ -450,7 +450,7 @@ pub fn between(schedule: &Schedule, from: Timestamp, to: Timestamp, most: usize)
 
 /// How many times a schedule has from one moment to another, both included; of those by days and by cron ten thousand
 /// at most.
-pub(super) fn count(schedule: &Schedule, from: Timestamp, to: Timestamp) -> u32 {
+pub fn count(schedule: &Schedule, from: Timestamp, to: Timestamp) -> u32 {
     let Step::Period {
         months: 0,
         days: 0,
