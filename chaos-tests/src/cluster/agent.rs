@@ -10,12 +10,12 @@ use shoal_agent::{
     Agent, BootId, Config, ConnectionId, End, Input, KeeperEvent, Output, Record, Recovered, Share,
     Start, Ticket,
 };
+use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::{
     AgentInfo, Dice, Fence, Generation, HostPort, Name, NodeId, Reason, Resources, Room,
     StatusUpdate, TaskKey, TaskState, UpdateId,
 };
-use shoal_master::ring::Ring;
 
 use super::gossip::host_of;
 use super::processes::Keeper;

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use shoal_api::member::{Member, MemberStatus};
+use shoal_api::ring::Ring;
 use shoal_api::{FormatLevel, HostPort, NodeId};
-use shoal_master::ring::Ring;
 use tokio::sync::watch;
 
 use crate::tags;

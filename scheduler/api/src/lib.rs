@@ -69,6 +69,7 @@ pub mod quota;
 pub mod resource;
 mod resource_bytes;
 mod resource_text;
+pub mod ring;
 pub mod run;
 pub mod scaling;
 pub mod secret;

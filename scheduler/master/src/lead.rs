@@ -11,6 +11,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use shoal_api::job::JobRunId;
 use shoal_api::operation::{Operation, Step};
+use shoal_api::ring::Ring;
 use shoal_api::{
     AgentId, Dice, FormatLevel, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, StreamId,
     Timestamp,
@@ -34,7 +35,6 @@ use crate::limits::COMMAND_BYTES;
 use crate::master::Master;
 use crate::proposals::{Decision, Waiter};
 use crate::queue::Queue;
-use crate::ring::Ring;
 use crate::state::{LedgerCommand, Outcome, State, claim_of};
 
 /// How often the leader looks at what is due by the clock. Ours.

@@ -44,7 +44,6 @@ mod recovery;
 mod replicate;
 mod requests;
 mod required_level;
-pub mod ring;
 mod sessions;
 pub mod state;
 mod streams;
