@@ -27,6 +27,7 @@ pub(super) fn fence_of(message: &mut MasterMessage) -> Option<&mut Fence> {
         | MasterMessage::Kill { fence, .. }
         | MasterMessage::KillAloud { fence, .. }
         | MasterMessage::Forget { fence, .. }
+        | MasterMessage::SitePlan { fence, .. }
         | MasterMessage::TrashVolume { fence, .. }
         | MasterMessage::RemoveVolume { fence, .. } => Some(fence),
         MasterMessage::Welcome { .. }

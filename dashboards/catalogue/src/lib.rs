@@ -338,6 +338,24 @@ catalogue! {
         "Open file descriptors.";
     PROCESS_MAX_FILES = Kind::Scraped, "process_max_fds", [],
         "Maximum number of open file descriptors.";
+    SITE_DARK = Kind::Gauge, "shoal_site_dark", ["site"],
+        "1 if fewer than half of the site's agents are connected to a master.";
+    SITE_STANDBYS_MISSING = Kind::Gauge, "shoal_site_standbys_missing", ["site"],
+        "Standbys that the site's services declare, and that are not ready for a takeover.";
+    SITE_MEMBERS = Kind::Gauge, "shoal_site_members", ["state"],
+        "Members of this agent's site, by state: up or down.";
+    SITE_STANDBYS = Kind::Gauge, "shoal_site_standbys", ["state"],
+        "Standbys on this agent, by state: preparing, idle or serving.";
+    SITE_TAKEOVERS = Kind::Counter, "shoal_site_takeovers_total", [],
+        "Standbys that this agent started.";
+    LANE_SLOTS = Kind::Gauge, "shoal_lane_slots", ["lane", "state"],
+        "Slots of a lane on this agent, by state: free or busy.";
+    LANE_QUEUED = Kind::Gauge, "shoal_lane_queued_reservations", ["lane"],
+        "Reservations that wait for a slot of a lane on this agent.";
+    LANE_TASKS = Kind::Counter, "shoal_lane_tasks_total", ["result"],
+        "Lane tasks submitted to this node, by result: ended, not_started or unknown.";
+    LANE_WAIT = Kind::Histogram(SECONDS), "shoal_lane_wait_seconds", [],
+        "Time from the submission of a lane task to this node until an agent took it.";
 }
 
 #[cfg(test)]

@@ -388,6 +388,7 @@ impl Agent {
                     self.output(Output::RemoveVolume { terms });
                 }
             }
+            MasterMessage::SitePlan { .. } => self.counters.ignored += 1,
             MasterMessage::TrashVolume { fence, volume } => {
                 if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
                     self.output(Output::TrashVolume(volume));
@@ -449,6 +450,7 @@ impl Agent {
             | MasterMessage::ReadFile(_)
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_)
+            | MasterMessage::SitePlan { .. }
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::RemoveVolume { .. } => {
                 self.counters.ignored += 1;

@@ -210,6 +210,7 @@ impl Played {
                 | MasterMessage::ReadFile(_)
                 | MasterMessage::Words(_)
                 | MasterMessage::OpenTunnel(_)
+                | MasterMessage::SitePlan { .. }
                 | MasterMessage::TrashVolume { .. }
                 | MasterMessage::RemoveVolume { .. } => {}
             }

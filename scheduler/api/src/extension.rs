@@ -31,6 +31,15 @@ pub struct Extension {
     /// A job's parameters, each with its default. One without a default is required.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub parameters: BTreeMap<String, Option<String>>,
+    /// The site that keeps it running without a master.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// The number of standbys of a site service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<u32>,
+    /// How long a member of the site must be silent before a takeover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub takeover_after_ms: Option<u64>,
 }
 
 impl Extension {

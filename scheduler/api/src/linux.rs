@@ -84,7 +84,11 @@ impl Demand {
             Demand::Terminal(_)
             | Demand::Ipc(_)
             | Demand::SeccompProfile(_)
-            | Demand::Lifecycle(_) => FormatLevel(2),
+            | Demand::Lifecycle(_)
+            | Demand::Site(_)
+            | Demand::SiteTask(_)
+            | Demand::Lane(_)
+            | Demand::LaneTask(_) => FormatLevel(2),
             Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
             Demand::HealthCheck(_)
             | Demand::Check(_)

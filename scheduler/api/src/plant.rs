@@ -72,6 +72,18 @@ pub enum Plant {
     IgnoreOrphans,
     /// An adopted orphan gets any free index instead of its own.
     ForgetOrphanIndex,
+    /// A lane ticket stays valid after its stream has closed.
+    TicketOutlivesStream,
+    /// A lane task starts before its launch is on disk.
+    LaneSpawnBeforeSync,
+    /// A lane's pin ends while its tasks still run.
+    PinFreedBeforeTasks,
+    /// Masters replace and expunge the instances of a dark site.
+    TimersRunInTheDark,
+    /// An agent starts standbys before it has had time to hear its neighbours.
+    DecideRightAfterBoot,
+    /// An agent does not store the job times that its neighbours took.
+    ForgetJobMarks,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

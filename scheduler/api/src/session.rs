@@ -232,6 +232,13 @@ pub enum MasterMessage {
         /// The volume and its former owner.
         volume: Box<OwnedVolume>,
     },
+    /// The members, services and jobs of the agent's site. It replaces the previous plan.
+    SitePlan {
+        /// Checked before anything else.
+        fence: Fence,
+        /// An encoded `shoal_site::Plan`.
+        plan: Bytes,
+    },
 }
 
 impl MasterMessage {
@@ -251,7 +258,7 @@ impl MasterMessage {
             | MasterMessage::KillAloud { .. }
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
-            MasterMessage::TrashVolume { .. } => Protocol(2),
+            MasterMessage::TrashVolume { .. } | MasterMessage::SitePlan { .. } => Protocol(2),
         }
     }
 }

@@ -129,6 +129,14 @@ pub enum Demand {
     SeccompProfile(Arc<str>),
     /// Render its templates, and run its init steps and its pre-stop hook.
     Lifecycle(Arc<crate::lifecycle::Lifecycle>),
+    /// Its service or job belongs to this site.
+    Site(Arc<crate::site::SitePolicy>),
+    /// It is an instance or a standby of a site service.
+    SiteTask(Arc<crate::site::SiteTask>),
+    /// It has no process, and holds the slots of this lane.
+    Lane(Arc<crate::lane::LanePin>),
+    /// It runs in one of those slots.
+    LaneTask(Arc<crate::lane::LaneTask>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

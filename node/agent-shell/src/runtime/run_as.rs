@@ -11,7 +11,12 @@ use shoal_keeper::protocol::Identity;
 use super::user;
 
 /// The ids of the built-in frameworks.
-const BUILT_IN: [&str; 3] = ["shoal-services", "shoal-runs", job::FRAMEWORK_ID];
+const BUILT_IN: [&str; 4] = [
+    "shoal-services",
+    "shoal-runs",
+    job::FRAMEWORK_ID,
+    shoal_api::site::PINS_FRAMEWORK,
+];
 
 /// What an agent does with the user of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,1 @@
+//! Runs the placer of lanes, and carries its streams to the agents' workers.

@@ -1,0 +1,38 @@
+//! A lane as the ledger stores it.
+
+use shoal_api::lane::LaneSpec;
+use shoal_ledger::records::Record;
+
+/// A lane, stored under its name.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LaneRecord {
+    /// Changes whenever `spec` does, and is never reused for the name. The leader then replaces the lane's pins.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    spec: Vec<u8>,
+    /// The definition in the native format, as JSON.
+    #[prost(string, tag = "3")]
+    pub definition: String,
+}
+
+impl Record for LaneRecord {
+    const KIND: u32 = 10;
+}
+
+impl LaneRecord {
+    /// A record of this version of a lane.
+    pub fn new(version: u64, spec: &LaneSpec, definition: String) -> LaneRecord {
+        let spec = postcard::to_allocvec(spec).expect("a lane is always encodable");
+        LaneRecord {
+            version,
+            spec,
+            definition,
+        }
+    }
+
+    /// The lane; `None` if this build cannot decode it.
+    pub fn spec(&self) -> Option<LaneSpec> {
+        postcard::from_bytes(&self.spec).ok()
+    }
+}

@@ -1,0 +1,1 @@
+//! The `/shoal/v1` routes of sites, lanes and rollouts across sites.

@@ -1,0 +1,1 @@
+//! Connects an agent's site state machine to gossip, published ports and metrics.

@@ -1,0 +1,5 @@
+//! The state machine by which the agents of a site cover for each other without a master.
+
+pub mod plan;
+
+pub use plan::Plan;

@@ -1,0 +1,140 @@
+//! The site plan: what masters delegate to the members of a site. Each member stores the newest one.
+
+use std::time::Duration;
+
+use shoal_api::NodeId;
+
+/// The members, services and jobs of one site.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Plan {
+    /// The site's name.
+    #[prost(string, tag = "1")]
+    pub site: String,
+    /// The incarnation of the ledger from which it was derived.
+    #[prost(uint64, tag = "2")]
+    pub incarnation: u64,
+    /// The index of that ledger. Members may hold equal plans with different indexes.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    /// The site's agents, connected or not, ordered by node id.
+    #[prost(message, repeated, tag = "4")]
+    pub members: Vec<Member>,
+    /// Its services, oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub services: Vec<Service>,
+    /// Its jobs.
+    #[prost(message, repeated, tag = "6")]
+    pub jobs: Vec<Job>,
+    /// The images of the current and the previous version of its services and jobs. Agents never collect them.
+    #[prost(string, repeated, tag = "7")]
+    pub images: Vec<String>,
+}
+
+impl Plan {
+    /// Orders plans: a greater version is newer.
+    pub fn version(&self) -> (u64, u64) {
+        (self.incarnation, self.index)
+    }
+}
+
+/// A node id in protobuf.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Node {
+    #[prost(fixed64, tag = "1")]
+    high: u64,
+    #[prost(fixed64, tag = "2")]
+    low: u64,
+}
+
+impl From<NodeId> for Node {
+    fn from(NodeId(id): NodeId) -> Node {
+        let (high, low) = ((id >> 64) as u64, id as u64);
+        Node { high, low }
+    }
+}
+
+impl From<Node> for NodeId {
+    fn from(node: Node) -> NodeId {
+        NodeId(u128::from(node.high) << 64 | u128::from(node.low))
+    }
+}
+
+/// One agent of a site.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Member {
+    /// Its node.
+    #[prost(message, required, tag = "1")]
+    pub node: Node,
+    /// The node's name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The address of its tasks and of its HTTP port.
+    #[prost(string, tag = "3")]
+    pub host: String,
+    /// Its HTTP port.
+    #[prost(uint32, tag = "4")]
+    pub http_port: u32,
+}
+
+/// One service of a site.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Service {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// The wanted number of instances.
+    #[prost(uint32, tag = "2")]
+    pub instances: u32,
+    /// The wanted number of standbys.
+    #[prost(uint32, tag = "3")]
+    pub standby: u32,
+    /// Its current definition, as `SiteTask::configured` in nanoseconds.
+    #[prost(int64, tag = "4")]
+    pub configured: i64,
+    /// See [`Service::takeover_after`].
+    #[prost(uint64, tag = "5")]
+    pub takeover_after_ms: u64,
+    /// Its published ports.
+    #[prost(message, repeated, tag = "6")]
+    pub published: Vec<Published>,
+}
+
+impl Service {
+    /// How long a member must be silent before a standby replaces its instances.
+    pub fn takeover_after(&self) -> Duration {
+        Duration::from_millis(self.takeover_after_ms)
+    }
+}
+
+/// A port that the members of a site publish.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Published {
+    /// The name of the service's port.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The port on the agents.
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
+    /// The constraints that select the members which publish it. Empty for all.
+    #[prost(message, repeated, tag = "3")]
+    pub publish_on: Vec<Selector>,
+}
+
+/// A Marathon constraint.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Selector {
+    /// The field, the operator and the value.
+    #[prost(string, repeated, tag = "1")]
+    pub words: Vec<String>,
+}
+
+/// One job of a site.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Job {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The members that hold a pin of it, in the order of the hash ring. The first one usually runs it.
+    #[prost(message, repeated, tag = "2")]
+    pub holders: Vec<Node>,
+}

@@ -1,0 +1,81 @@
+//! Lanes: slots that the ledger reserves on agents, and that any node fills with short tasks without a master.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{Role, TaskKey};
+use crate::resource::Resources;
+use crate::service::TaskTemplate;
+use crate::task::{Demand, TaskSpec};
+
+/// The definition of a lane.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaneSpec {
+    /// The number of slots on each matching agent.
+    pub slots: u32,
+    /// What each task inherits. Its resources are those of one slot.
+    pub task: TaskTemplate,
+    /// Whether callers only append arguments to the command of `task`. Otherwise they replace it.
+    pub is_command_fixed: bool,
+    /// The secrets, limits and mounts of each task.
+    pub demands: Vec<Demand>,
+    /// The role whose quota the slots count for.
+    pub role: Role,
+    /// How long a task may run.
+    pub timeout: Duration,
+}
+
+/// A task without a process that holds a lane's slots on one agent. Its command, user, environment and other demands
+/// are those of the lane's tasks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LanePin {
+    /// The lane's name.
+    pub lane: Arc<str>,
+    /// Changes with the lane's definition.
+    pub version: u64,
+    /// The number of slots.
+    pub slots: u32,
+    /// The resources of one slot.
+    pub slot: Resources,
+    /// See [`LaneSpec::is_command_fixed`].
+    pub is_command_fixed: bool,
+    /// How long a task may run.
+    pub timeout: Duration,
+}
+
+/// One attempt of a lane task. Only its agent stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaneTask {
+    /// The pin whose slot it occupies.
+    pub pin: TaskKey,
+    /// The random id of its batch.
+    pub batch: u128,
+    /// Its position in the batch, from 0.
+    pub index: u32,
+    /// From 0.
+    pub attempt: u32,
+}
+
+impl TaskSpec {
+    /// The slots that it holds, if it is the pin of a lane.
+    pub fn lane_pin(&self) -> Option<&Arc<LanePin>> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::Lane(pin) = demand else {
+                return None;
+            };
+            Some(pin)
+        })
+    }
+
+    /// Which lane task it is, if it is one.
+    pub fn lane_task(&self) -> Option<&Arc<LaneTask>> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::LaneTask(task) = demand else {
+                return None;
+            };
+            Some(task)
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! Sites: groups of agents that replace each other's instances and keep their jobs running without a master.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::agent::{AgentInfo, AttributeValue};
+use crate::service::{ServiceId, ServiceSpec};
+use crate::task::{Demand, TaskSpec};
+use crate::time::Timestamp;
+
+/// The attribute that names an agent's site.
+pub const ATTRIBUTE: &str = "site";
+/// An agent with this attribute receives only work that names its site.
+pub const CONFINED: &str = "shoal_site_only";
+
+/// The built-in framework whose tasks are standbys and the pins of lanes.
+pub const PINS_FRAMEWORK: &str = "shoal-pins";
+
+/// The site of a service or a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SitePolicy {
+    /// The site's name.
+    pub site: Arc<str>,
+    /// The number of standbys of a service. A job has none.
+    pub standby: u32,
+    /// How long a member must be silent before a standby replaces its instances.
+    pub takeover_after: Duration,
+}
+
+/// What an agent needs to report one instance or standby of a site service to its neighbours.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteTask {
+    /// The service.
+    pub service: ServiceId,
+    /// Identifies the definition that the task runs. Later is newer.
+    pub configured: Timestamp,
+    /// Whether it is a standby, whose process starts only in a takeover.
+    pub is_standby: bool,
+    /// Its ports on the agent's address, each with its name. An unnamed port has an empty name.
+    pub ports: Vec<(Arc<str>, u16)>,
+    /// The HTTP statuses with which its readiness check passes. Empty if it has no such check.
+    pub ready_statuses: Vec<u16>,
+}
+
+/// The site that these demands of a service, a job or a task declare.
+pub fn policy_in(demands: &[Demand]) -> Option<&SitePolicy> {
+    demands.iter().find_map(|demand| {
+        let Demand::Site(policy) = demand else {
+            return None;
+        };
+        Some(&**policy)
+    })
+}
+
+impl ServiceSpec {
+    /// Its site, if it declares one.
+    pub fn site(&self) -> Option<&SitePolicy> {
+        policy_in(&self.demands)
+    }
+}
+
+impl TaskSpec {
+    /// The site of its service or job, as declared when the task was launched.
+    pub fn site(&self) -> Option<&SitePolicy> {
+        policy_in(&self.demands)
+    }
+
+    /// Its part in a site service, if it is an instance or a standby of one.
+    pub fn site_task(&self) -> Option<&Arc<SiteTask>> {
+        self.demands.iter().find_map(|demand| {
+            let Demand::SiteTask(task) = demand else {
+                return None;
+            };
+            Some(task)
+        })
+    }
+
+    /// Whether it is a standby.
+    pub fn is_standby(&self) -> bool {
+        self.site_task().is_some_and(|task| task.is_standby)
+    }
+}
+
+impl AgentInfo {
+    /// The value of its `site` attribute.
+    pub fn site(&self) -> Option<Arc<str>> {
+        let mut attributes = self.attributes.iter();
+        match &attributes.find(|own| &*own.name == ATTRIBUTE)?.value {
+            AttributeValue::Text(text) => Some(Arc::clone(text)),
+            AttributeValue::Scalar(number) => Some(Arc::from(number.to_string())),
+            AttributeValue::Ranges(_) | AttributeValue::Domain(_) => None,
+        }
+    }
+
+    /// Whether it receives only work that names its site.
+    pub fn is_confined(&self) -> bool {
+        self.attributes.iter().any(|own| &*own.name == CONFINED)
+    }
+}
