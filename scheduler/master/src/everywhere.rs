@@ -66,6 +66,7 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         | ServicesCommand::Measured(_)
         | ServicesCommand::MakeRoom(_)
         | ServicesCommand::SyncAgents(_)
+        | ServicesCommand::SetDark(_)
         | ServicesCommand::ChangeIndexes { .. }
         | ServicesCommand::VolumeTrashed { .. }
         | ServicesCommand::Tick => false,

@@ -127,7 +127,7 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         | ServicesCommand::Measured(..)
         | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
         ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => FormatLevel(2),
-        ServicesCommand::VolumeTrashed { .. } => FormatLevel(2),
+        ServicesCommand::VolumeTrashed { .. } | ServicesCommand::SetDark(_) => FormatLevel(2),
     }
 }
 

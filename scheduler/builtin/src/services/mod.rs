@@ -39,6 +39,7 @@ mod rollout;
 mod row;
 mod scale;
 mod settle;
+mod site;
 mod steps;
 mod system;
 #[cfg(test)]
@@ -55,8 +56,7 @@ use serde::{Deserialize, Serialize};
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::trash::VolumeKey;
 use shoal_api::{
-    AgentId, InstanceId, Instant, Plant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot,
-    Timestamp,
+    AgentId, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot, Timestamp,
 };
 use shoal_ledger::{
     Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
@@ -88,6 +88,7 @@ pub use row::{
 };
 use row::{Count, Due, Mark, Named, RootRow};
 pub use scale::{Leaning, Measurement, Resized, ScaleRow};
+pub use site::Standby;
 pub use trash::TrashMoves;
 
 /// A command to this module.
@@ -151,6 +152,8 @@ pub enum ServicesCommand {
         /// The volume.
         volume: VolumeKey,
     },
+    /// For each of these services, by its number, whether its site is dark.
+    SetDark(Vec<(u64, bool)>),
 }
 
 /// What somebody wants of one service.
@@ -306,6 +309,8 @@ pub struct Services {
     /// The volumes of removed services that are on their way to a trash.
     pub trash: TrashMoves,
     recovery: Recovery,
+    /// The services that are paused because their site is dark.
+    dark: Table<u64, Mark>,
 }
 
 impl Default for Services {
@@ -328,6 +333,7 @@ impl Default for Services {
             indexes: IndexTables::default(),
             trash: TrashMoves::default(),
             recovery: Recovery::default(),
+            dark: Table::new(section(29)),
         }
     }
 }
@@ -504,12 +510,12 @@ impl Services {
                 self.change(now, order, out).map(Some)
             }
             ServicesCommand::SyncAgents(services) => {
-                for service in services {
-                    if now.plants.has(Plant::IgnoreAgentChanges) {
-                        continue;
-                    }
-                    self.sync_agents(service, now, out);
-                    self.settle(service, now, out);
+                self.sync_all_agents(services, now, out);
+                Ok(None)
+            }
+            ServicesCommand::SetDark(services) => {
+                for (service, is_dark) in services {
+                    self.set_dark(service, is_dark, now, out);
                 }
                 Ok(None)
             }
@@ -606,6 +612,7 @@ impl Module for Services {
             .with(self.indexes.hash())
             .with(self.trash.hash())
             .with(self.recovery.hash())
+            .with(self.dark.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -626,6 +633,7 @@ impl Module for Services {
         self.version_records.write_unless_empty(1, writer);
         self.trash.write(writer);
         self.recovery.write(writer);
+        self.dark.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -659,6 +667,7 @@ impl Module for Services {
             indexes: IndexTables::read(snapshot)?,
             trash: TrashMoves::read(snapshot)?,
             recovery: Recovery::read(snapshot)?,
+            dark: Table::read_or_empty(section(29), VERSION, snapshot)?,
         })
     }
 

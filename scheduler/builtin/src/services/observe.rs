@@ -206,7 +206,8 @@ impl Services {
             self.remind(since + watch, Due::Service(id.service));
         }
         let is_lost = seen.state == TaskState::Unreachable;
-        placed.lost = is_lost.then(|| placed.lost.unwrap_or(now.time));
+        let since = placed.lost.unwrap_or(self.lost_since(id.service, now));
+        placed.lost = is_lost.then_some(since);
         if let (Some(since), None, Some(spec)) = (placed.lost, was.lost, &spec) {
             self.remind_of_lost(id.service, since, spec);
         }

@@ -403,6 +403,7 @@ fn task_spec(
     demands.extend(spec.task.image.clone().map(Demand::Image));
     demands.extend(spec.demands.iter().cloned());
     demands.extend(spec.restart_demand());
+    demands.extend(super::site::demand(service, definition, ports));
     demands.extend(networks::demand(spec, ports));
     // Agents look at an instance from where it is.
     let inside = networks::all_inside(spec, ports);

@@ -21,8 +21,10 @@ impl Services {
         if self.is_on_hold(*now) {
             return;
         }
-        self.judge(service, now, out);
-        self.begin_batch(service, now);
+        if !self.is_dark(service) {
+            self.judge(service, now, out);
+            self.begin_batch(service, now);
+        }
         self.keep(service, now, out);
         self.advance_with(service, now, out);
     }
@@ -94,6 +96,7 @@ impl Services {
             let migrating = members.iter().filter(|member| member.is_migrating);
             actions.stop.extend(migrating.map(|member| member.id));
         }
+        self.spare_site(row, &members, &mut actions);
         let mut active = self.indexes_of(service).peekable();
         let strays = members.iter().filter(|member| {
             while active.next_if(|index| *index < member.index).is_some() {}
@@ -260,7 +263,9 @@ impl Services {
 
     /// A service is looked at again when an instance that cannot be reached is to be replaced.
     pub(super) fn remind_of_lost(&mut self, service: u64, since: Instant, spec: &ServiceSpec) {
-        if let Unreachable::Replace { inactive, expunge } = spec.unreachable {
+        if let Unreachable::Replace { inactive, expunge } = spec.unreachable
+            && since != Instant::NEVER
+        {
             self.remind(since + inactive, Due::Service(service));
             self.remind(since + expunge, Due::Service(service));
         }

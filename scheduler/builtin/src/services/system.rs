@@ -75,6 +75,22 @@ impl Services {
         outdated.map(|row| row.number).collect()
     }
 
+    /// Matches these system services to the current agents.
+    pub(super) fn sync_all_agents(
+        &mut self,
+        services: Vec<u64>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        if now.plants.has(shoal_api::Plant::IgnoreAgentChanges) {
+            return;
+        }
+        for service in services {
+            self.sync_agents(service, now, out);
+            self.settle(service, now, out);
+        }
+    }
+
     /// Stores the layout of a system service, and stops the instances on agents that no longer match.
     pub(super) fn sync_agents(
         &mut self,

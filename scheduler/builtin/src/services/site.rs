@@ -1,0 +1,156 @@
+//! Site services: their pause while the site is dark, and the tasks of their standbys.
+//!
+//! The instances of a dark site most likely still run. Its services therefore neither replace them nor update them.
+
+use std::sync::Arc;
+
+use shoal_api::call::Launch;
+use shoal_api::site::SiteTask;
+use shoal_api::task::Demand;
+use shoal_api::{AgentId, AgentInfo, InstanceId, Instant, Plant, Resources, ServiceId, TaskId};
+
+use super::plan::{self, Definition};
+use super::rolling::{Actions, Member};
+use super::row::Mark;
+use super::settle::is_inactive;
+use super::{Consequence, Context, Moment, ServiceRow, Services, Stage, reserved};
+
+/// The environment variable that is set in a standby.
+const STANDBY_VARIABLE: &str = "SHOAL_STANDBY";
+
+impl Services {
+    /// Whether a service is paused because its site is dark.
+    pub fn is_dark(&self, service: u64) -> bool {
+        self.dark.contains(&service)
+    }
+
+    /// The numbers of those services, including removed ones.
+    pub fn dark_services(&self) -> impl Iterator<Item = u64> {
+        self.dark.iter().map(|(service, _)| *service)
+    }
+
+    /// Pauses or resumes a service. Its timers for unreachable instances and for its update restart when it resumes.
+    pub(super) fn set_dark(
+        &mut self,
+        service: u64,
+        is_dark: bool,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let was_dark = match is_dark {
+            true => self.dark.insert(service, Mark),
+            false => self.dark.remove(&service),
+        };
+        let found = self.service_of(InstanceId { service, number: 0 });
+        let Some((id, row)) = found.filter(|_| was_dark.is_some() != is_dark) else {
+            return;
+        };
+        let (id, spec) = (id.clone(), Arc::clone(&row.goal.spec));
+        let since = self.lost_since(service, *now);
+        let awaited = self.instances_of(service).filter(|(_, one)| {
+            let lost = one.placed().filter(|placed| placed.lost.is_some());
+            lost.is_some_and(|placed| !is_inactive(placed, &spec, now.time))
+        });
+        for instance in awaited.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.instances.update(&instance, |row| {
+                if let Stage::Placed(placed) = &mut row.stage {
+                    placed.lost = Some(since);
+                }
+            });
+            self.remind_of_lost(service, since, &spec);
+        }
+        if !is_dark {
+            self.services.update(&id, |row| row.goal.since = now.time);
+            self.remind_of_limit(service);
+            self.settle(service, now, out);
+        }
+    }
+
+    /// When the timers start for an instance that becomes unreachable now.
+    pub(super) fn lost_since(&self, service: u64, now: Moment) -> Instant {
+        match self.is_dark(service) && !now.plants.has(Plant::TimersRunInTheDark) {
+            true => Instant::NEVER,
+            false => now.time,
+        }
+    }
+
+    /// Drops the actions that would interrupt a site service when its agents reconnect.
+    pub(super) fn spare_site(&self, row: &ServiceRow, members: &[Member], actions: &mut Actions) {
+        if row.goal.spec.site().is_none() {
+            return;
+        }
+        let is_dark = self.is_dark(row.number);
+        actions.stop.retain(|id| {
+            let placed = self.instance(*id).and_then(|one| one.placed());
+            placed.is_none_or(|placed| !is_dark && placed.lost.is_none())
+        });
+        let is_vacant = |index: u32| members.iter().all(|member| member.index != index);
+        (actions.start).retain(|(index, _)| !is_dark || is_vacant(*index));
+    }
+}
+
+/// What the agent of a site service's task reports about it. `None` for other services.
+pub(super) fn demand(
+    service: &ServiceId,
+    definition: Definition<'_>,
+    ports: &[u16],
+) -> Option<Demand> {
+    let spec = definition.spec;
+    spec.site()?;
+    let on_host = spec.ports.iter().zip(ports);
+    let on_host = on_host.filter(|(wanted, _)| wanted.is_of_machine());
+    let ports = on_host.map(|(wanted, port)| (wanted.name.clone().unwrap_or_default(), *port));
+    let statuses = spec.readiness.iter().flat_map(|ready| &ready.statuses);
+    Some(Demand::SiteTask(Arc::new(SiteTask {
+        service: service.clone(),
+        configured: definition.configured,
+        is_standby: false,
+        ports: ports.collect(),
+        ready_statuses: statuses.copied().collect(),
+    })))
+}
+
+/// A standby that is to be launched.
+#[derive(Clone, Copy, Debug)]
+pub struct Standby<'a> {
+    /// Its service.
+    pub service: (&'a ServiceId, &'a ServiceRow),
+    /// Its value of `SHOAL_INSTANCE_INDEX`.
+    pub index: u32,
+    /// Makes its task id unique.
+    pub serial: u64,
+}
+
+impl Standby<'_> {
+    /// Its task on an agent, with resources and ports out of `free`. `None` if it does not fit.
+    pub fn launch(self, agent: (AgentId, &AgentInfo), free: &Resources) -> Option<Launch> {
+        let (id, row) = self.service;
+        let instance = InstanceId {
+            service: row.number,
+            number: self.serial,
+        };
+        let definition = Definition {
+            spec: &row.goal.spec,
+            version: row.goal.version,
+            configured: row.goal.configured,
+            index: Some(self.index),
+        };
+        let (ports, taken) = reserved::fit(free, definition.spec, instance)?;
+        let launch = plan::launch(id, definition, instance, &ports, taken, agent)?;
+        let Launch::Task { agent, mut spec } = launch else {
+            return None;
+        };
+        let task = Arc::make_mut(&mut spec);
+        let path = id.as_str().trim_start_matches('/').replace('/', "_");
+        task.id = TaskId::new(&format!("{path}.standby-{}-{}", self.serial, self.index)).ok()?;
+        let variables = [("MESOS_TASK_ID", task.id.as_str()), (STANDBY_VARIABLE, "1")];
+        let variables = variables.map(|(name, value)| (Arc::from(name), Arc::from(value)));
+        task.environment.extend(variables);
+        for demand in &mut task.demands {
+            if let Demand::SiteTask(own) = demand {
+                Arc::make_mut(own).is_standby = true;
+            }
+        }
+        Some(Launch::Task { agent, spec })
+    }
+}
