@@ -11,6 +11,7 @@ use bytes::Bytes;
 use shoal_api::call::{AgentName, Filters, Subscribe};
 use shoal_api::job::JobRunId;
 use shoal_api::notice::{Notice, TaskStatus};
+use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{
     AgentId, FrameworkId, FrameworkInfo, InstanceId, NodeId, Reason, Role, Slot, Source, StreamId,
     TaskId, TaskState,
@@ -42,7 +43,10 @@ pub fn jobs_framework() -> FrameworkId {
 /// Whether nobody outside speaks for a framework.
 pub fn is_built_in(framework: &FrameworkId) -> bool {
     let id = framework.as_str();
-    matches!(id, "shoal-runs" | "shoal-services" | "shoal-jobs")
+    matches!(
+        id,
+        "shoal-runs" | "shoal-services" | "shoal-jobs" | PINS_FRAMEWORK
+    )
 }
 
 /// The stream of runs: a built-in framework has one for ever, held by no master.
@@ -270,6 +274,7 @@ impl Join<'_> {
                 self.observe_job(&status);
                 JOBS_STREAM
             }
+            PINS_FRAMEWORK => crate::edge::PINS_STREAM,
             _ => {
                 self.observe_run(&status);
                 RUNS_STREAM

@@ -131,6 +131,7 @@ impl Join<'_> {
         for (framework, stream) in [
             (services_framework(), SERVICES_STREAM),
             (jobs_framework(), JOBS_STREAM),
+            (crate::pins_framework(), crate::edge::PINS_STREAM),
         ] {
             let row = self.state.offers.framework(&framework);
             let Some(row) = row.filter(|row| !row.info.can(Capability::RegionAware)) else {

@@ -7,7 +7,7 @@ use shoal_api::call::FrameworkUpdate;
 use shoal_api::constraint::OfferConstraints;
 use shoal_api::limits::ROLES_PER_FRAMEWORK;
 use shoal_api::operation::Change;
-use shoal_api::{AgentId, ExecutorId, InstanceId, Resources, Role};
+use shoal_api::{AgentId, ExecutorId, FrameworkId, InstanceId, Resources, Role, StreamId};
 use shoal_builtin::services::{Claim, kept};
 use shoal_offers::OffersCommand;
 
@@ -24,8 +24,17 @@ impl Join<'_> {
             self.want_offers(services_framework(), SERVICES_STREAM, true);
             return;
         }
-        self.join_roles(&waiting);
-        let (framework, stream) = (services_framework(), SERVICES_STREAM);
+        self.want_roles(services_framework(), SERVICES_STREAM, waiting);
+    }
+
+    /// A built-in framework asks for offers in these roles, and in no other.
+    pub(crate) fn want_roles(
+        &mut self,
+        framework: FrameworkId,
+        stream: StreamId,
+        waiting: BTreeSet<Role>,
+    ) {
+        self.join_roles(framework.clone(), stream, &waiting);
         let row = self.state.offers.framework(&framework);
         let asking = row.into_iter();
         let asking = asking.flat_map(|row| row.info.roles.difference(&row.suppressed));
@@ -46,9 +55,8 @@ impl Join<'_> {
         });
     }
 
-    /// The framework of services has these roles from here on, and those that it had as far as there is room.
-    fn join_roles(&mut self, wanted: &BTreeSet<Role>) {
-        let framework = services_framework();
+    /// A built-in framework has these roles from here on, and those that it had as far as there is room.
+    fn join_roles(&mut self, framework: FrameworkId, stream: StreamId, wanted: &BTreeSet<Role>) {
         let Some(row) = self.state.offers.framework(&framework) else {
             return;
         };
@@ -69,7 +77,7 @@ impl Join<'_> {
         // Only its roles are other ones, which nothing forbids.
         let _ = self.offers(OffersCommand::FrameworkUpdated {
             framework,
-            stream: SERVICES_STREAM,
+            stream,
             update: Box::new(update),
         });
     }

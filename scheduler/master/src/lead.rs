@@ -50,6 +50,7 @@ pub(crate) struct Lead {
     /// Askers that do not apply the ledger.
     pub(crate) guests: Guests,
     pub(crate) migrations: Supervisor,
+    pub(crate) edge: crate::edge::Supervisor,
     allocator: Option<Allocator>,
     dice: Dice,
     promised: BTreeMap<RequestId, Vec<AgentId>>,
@@ -86,6 +87,7 @@ impl Lead {
             leases: Leases::default(),
             guests: Guests::default(),
             migrations: Supervisor::default(),
+            edge: crate::edge::Supervisor::default(),
             allocator: None,
             dice,
             promised: BTreeMap::new(),
@@ -110,6 +112,16 @@ impl Lead {
     /// Ledger time at that moment: it goes on from where the ledger stands, by this leader's clock.
     pub(crate) fn ledger_time(&self, now: Instant) -> Instant {
         self.base + now.since(self.since)
+    }
+
+    /// Whether an accept or a decline of a built-in framework has yet to be applied.
+    pub(crate) fn is_placing(&self) -> bool {
+        self.placing > 0
+    }
+
+    /// Has the offers of the built-in frameworks answered again.
+    pub(crate) fn look_at_offers(&mut self) {
+        self.built_in_dirty = true;
     }
 
     /// Why a framework is offered what it is offered; `None` before this leadership has begun.
@@ -225,6 +237,7 @@ impl Master {
             self.make_room();
             self.supervise_migrations();
             self.pin_jobs();
+            self.supervise_edge();
         }
         self.fire_jobs();
         self.place_built_in();
@@ -479,6 +492,16 @@ impl Master {
             self.answer_offers(&framework, SERVICES_STREAM, plan);
         }
         self.place_jobs();
+        self.place_pins();
+    }
+
+    /// Submits an accept or a decline of a built-in framework. No offer is answered until it has been applied.
+    pub(crate) fn decide_placement(&mut self, command: LedgerCommand) {
+        if self.decide(command, Decision::BuiltIn).is_some()
+            && let Some(lead) = &mut self.lead
+        {
+            lead.placing += 1;
+        }
     }
 
     pub(crate) fn answer_offers<C: Serialize>(
@@ -503,13 +526,7 @@ impl Master {
                 filters: shoal_api::call::Filters::default(),
             };
             // Until then they look as if they were still out, and the next plan would use them.
-            if self
-                .decide(LedgerCommand::Offers(command), Decision::BuiltIn)
-                .is_some()
-                && let Some(lead) = &mut self.lead
-            {
-                lead.placing += 1;
-            }
+            self.decide_placement(LedgerCommand::Offers(command));
         }
     }
 

@@ -60,6 +60,21 @@ pub const UPDATES_PER_COMMAND: usize = 1_024;
 /// Bytes of executor status updates after which a command accepts no more updates. Ours.
 pub const UPDATE_BYTES_PER_COMMAND: usize = 1 << 20;
 
+/// Agents of one site that cover for each other. Further agents run the site's tasks, but take no part in takeovers.
+pub const SITE_MEMBERS: usize = 32;
+/// How often a master looks for changes to the plans of sites.
+pub const SITE_PLAN_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the services of a site stay paused after half of its agents have reconnected, unless all of them have.
+pub const SITE_RECOVERY: Duration = Duration::from_secs(30);
+/// How long an instance waits for room before an idle standby of its service is killed for it.
+pub const STANDBY_YIELD: Duration = Duration::from_secs(3);
+/// The first wait before a standby or the pin of a lane is launched again on the same agent. It then doubles.
+pub const PIN_RETRY_MIN: Duration = Duration::from_secs(2);
+/// The longest such wait.
+pub const PIN_RETRY_MAX: Duration = Duration::from_secs(120);
+/// Standbys and pins of lanes that the leader kills per second. The others follow.
+pub const PIN_KILLS: usize = 256;
+
 const _: () = assert!(COMMAND_BYTES <= shoal_ledger::limits::COMMAND_BODY_BYTES);
 const _: () = assert!(ENTRY_BYTES + COMMANDS_PER_ENTRY * HEADER_BYTES <= COMMAND_BYTES);
 const _: () = assert!(COMMANDS_WORTH_ENTRY <= COMMANDS_PER_ENTRY);

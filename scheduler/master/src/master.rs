@@ -44,6 +44,7 @@ pub struct Master {
     pub(crate) state: State,
     pub(crate) proposals: Proposals,
     pub(crate) sessions: Sessions,
+    pub(crate) plans: crate::edge::SentPlans,
     pub(crate) protocols: Protocols,
     pub(crate) streams: Streams,
     pub(crate) reads: Reads,
@@ -144,6 +145,7 @@ impl Master {
             now,
             wall: Timestamp::default(),
             sessions: Sessions::default(),
+            plans: crate::edge::SentPlans::default(),
             protocols: Protocols::default(),
             streams: Streams::default(),
             reads: Reads::default(),
@@ -494,6 +496,7 @@ impl Master {
         self.expire_explanations();
         self.keep_files();
         self.keep_sessions();
+        self.send_site_plans();
         self.keep_streams();
         self.announce();
         self.watch_voters();

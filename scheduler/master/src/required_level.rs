@@ -28,7 +28,9 @@ impl LedgerCommand {
             LedgerCommand::Jobs(command) => of_jobs(command),
             LedgerCommand::Charter(command) => of_charter(command),
             LedgerCommand::LevelRaised(level) => *level,
-            LedgerCommand::Drains(_) | LedgerCommand::Records(_) => FormatLevel(2),
+            LedgerCommand::Drains(_) | LedgerCommand::Records(_) | LedgerCommand::PinsWanted(_) => {
+                FormatLevel(2)
+            }
         }
     }
 }

@@ -30,6 +30,7 @@ use shoal_offers::{AgentOrder, Context, DisconnectCause, Effect, Offers, OffersC
 use crate::built_in::{Claims, RUNS_STREAM, of_built_in, runs_framework};
 use crate::charter::{Charter, CharterChange, CharterCommand};
 use crate::drains::{DrainCommand, Drains};
+use crate::edge::PINS_MODULE;
 use crate::event::{Event, What};
 use crate::format::Format;
 use crate::narrate::{Cue, Story};
@@ -61,6 +62,8 @@ pub enum LedgerCommand {
     Drains(DrainCommand),
     /// Certificates, tokens and secrets.
     Records(Transaction),
+    /// The framework of pins asks for offers in exactly these roles.
+    PinsWanted(std::collections::BTreeSet<shoal_api::Role>),
 }
 
 impl LedgerCommand {
@@ -83,6 +86,7 @@ impl LedgerCommand {
             Records::NUMBER => Transaction::decode(body.clone())
                 .ok()
                 .map(LedgerCommand::Records),
+            PINS_MODULE => decoded(level, body).map(LedgerCommand::PinsWanted),
             ModuleNumber(_) => None,
         };
         // The release of that level cannot decode a newer command, and all replicas must agree.
@@ -123,6 +127,7 @@ impl LedgerCommand {
             LedgerCommand::LevelRaised(level) => (Format::NUMBER, Format::encode(level)),
             LedgerCommand::Drains(command) => (Drains::NUMBER, command.encode()),
             LedgerCommand::Records(writes) => (Records::NUMBER, writes.encode_to_vec().into()),
+            LedgerCommand::PinsWanted(roles) => (PINS_MODULE, encoded(&roles)),
         }
     }
 }
@@ -517,6 +522,7 @@ impl Join<'_> {
             Some(LedgerCommand::Records(writes)) => {
                 Outcome::RecordsChanged(self.state.records.apply(writes))
             }
+            Some(LedgerCommand::PinsWanted(roles)) => self.want_pins(roles),
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
             Some(LedgerCommand::LevelRaised(level)) => {
                 self.state.format.raise(level);

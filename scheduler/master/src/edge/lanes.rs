@@ -1,0 +1,104 @@
+//! Which agents should hold the slots of which lanes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::lane::{LanePin, LaneSpec};
+use shoal_api::task::Demand;
+use shoal_api::{FormatLevel, Resources, TaskId, TaskSpec};
+use shoal_builtin::{Fleet, Spread};
+use shoal_lanes::LaneRecord;
+use shoal_offers::TaskRef;
+
+use super::pins::{Changes, Missing, pins_framework};
+use crate::state::State;
+
+impl State {
+    /// The pins of each lane that hold resources, including those that are being killed.
+    pub fn lane_pins(&self) -> BTreeMap<Arc<str>, Vec<TaskRef<'_>>> {
+        let mut lanes = BTreeMap::<_, Vec<_>>::new();
+        for task in self.offers.tasks_of_framework(&pins_framework()) {
+            let pin = task.row.assignment.spec.lane_pin();
+            if let Some(pin) = pin.filter(|_| task.row.holds()) {
+                lanes.entry(Arc::clone(&pin.lane)).or_default().push(task);
+            }
+        }
+        lanes
+    }
+}
+
+/// Adds the pins of lanes that are missing, outdated or on agents that no longer match.
+pub(super) fn compare(state: &State, changes: &mut Changes) {
+    let (fleet, mut all) = (state.fleet(), state.lane_pins());
+    all.values_mut()
+        .for_each(|pins| pins.retain(|task| task.row.kill.is_none()));
+    for (name, record) in state.records.list::<LaneRecord>() {
+        let pins = all.remove(name).unwrap_or_default();
+        let Some(lane) = record.spec() else { continue };
+        let Some(wanted) = task_of(name, record.version, &lane).map(Arc::new) else {
+            continue;
+        };
+        let mut spread = Spread::new(&lane.task.constraints, []).in_region(fleet.home_region());
+        let mut served = std::collections::BTreeSet::new();
+        for task in pins {
+            let (agent, pin) = (
+                task.row.assignment.agent,
+                task.row.assignment.spec.lane_pin(),
+            );
+            let is_current = pin.is_some_and(|pin| pin.version == record.version);
+            match fleet
+                .agent(agent)
+                .filter(|info| is_current && spread.allows(info))
+            {
+                Some(info) if served.insert(agent) => spread.add(info),
+                Some(_) | None => changes.kill.push(task.key.clone()),
+            }
+        }
+        for (agent, row) in state.offers.agents() {
+            if !served.contains(&agent)
+                && fleet.is_schedulable(agent)
+                && FormatLevel::of_agent(&row.info.version) > FormatLevel::FIRST
+                && spread.allows(&row.info)
+                && fleet.available(agent, None).contains(&wanted.resources)
+            {
+                spread.add(&row.info);
+                let pin = Missing::Lane(Arc::clone(&wanted));
+                changes.launch.push((agent, lane.role.clone(), pin));
+            }
+        }
+    }
+    let removed = all.into_values().flatten();
+    changes.kill.extend(removed.map(|task| task.key.clone()));
+}
+
+fn task_of(name: &str, version: u64, lane: &LaneSpec) -> Option<TaskSpec> {
+    let task = &lane.task;
+    let mut resources = Resources::new();
+    for _ in 0..lane.slots {
+        resources.add(&task.resources).ok()?;
+    }
+    let mut demands = lane.demands.clone();
+    demands.extend(task.image.clone().map(Demand::Image));
+    demands.extend((!task.uris.is_empty()).then(|| Demand::Uris(task.uris.clone())));
+    demands.push(Demand::Lane(Arc::new(LanePin {
+        lane: Arc::from(name),
+        version,
+        slots: lane.slots,
+        slot: task.resources.clone(),
+        is_command_fixed: lane.is_command_fixed,
+        timeout: lane.timeout,
+    })));
+    let id = format!("{}.lane-{version}", name.replace('/', "_"));
+    Some(TaskSpec {
+        id: TaskId::new(&id).ok()?,
+        name: Arc::from(name),
+        resources,
+        command: Some(task.command.clone()),
+        environment: [&task.context[..], &task.environment[..]].concat(),
+        user: task.user.clone(),
+        kill_grace: task.kill_grace,
+        unsupported: None,
+        raw: bytes::Bytes::new(),
+        demands,
+    })
+}

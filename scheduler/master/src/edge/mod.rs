@@ -1,0 +1,43 @@
+//! The masters' part in sites and lanes: what the ledger delegates to agents in advance.
+//!
+//! Standbys and the slots of lanes are *pins*: tasks of a built-in framework that hold resources without a process.
+//! That framework has no rows of its own. The leader compares the wanted pins with its tasks.
+
+mod lanes;
+mod pins;
+mod plans;
+mod sites;
+mod standbys;
+
+pub use pins::pins_framework;
+pub(crate) use pins::{PINS_MODULE, PINS_STREAM};
+pub(crate) use plans::SentPlans;
+pub use sites::Site;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::{FormatLevel, Instant};
+
+use crate::master::Master;
+
+/// The leader's timers. A new leader restarts them.
+#[derive(Debug, Default)]
+pub(crate) struct Supervisor {
+    /// Since when each site with paused services has had at least half of its agents connected.
+    recovering: BTreeMap<Arc<str>, Instant>,
+    pins: pins::Pins,
+}
+
+impl Master {
+    /// Pauses the services of dark sites, and launches and kills pins.
+    pub(crate) fn supervise_edge(&mut self) {
+        if self.state.level() == FormatLevel::FIRST {
+            return;
+        }
+        let state = self.state.clone();
+        let sites = state.sites_with_work();
+        self.mark_dark_sites(&sites);
+        self.keep_pins(&state, &sites);
+    }
+}

@@ -1,0 +1,157 @@
+//! Derives the plan of each site from the ledger, and sends it to the members whose sessions this master holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prost::Message;
+use shoal_api::ring::Ring;
+use shoal_api::session::MasterMessage;
+use shoal_api::{AgentId, FormatLevel, Index, Instant, ServiceId};
+use shoal_builtin::extension;
+use shoal_builtin::services::ServiceRow;
+use shoal_offers::AgentRow;
+use shoal_site::plan::{Job, Member, Plan, Published, Selector, Service};
+
+use super::Site;
+use crate::input::Conn;
+use crate::limits::{SITE_MEMBERS, SITE_PLAN_INTERVAL};
+use crate::master::Master;
+use crate::state::State;
+
+/// The plans that this master has sent.
+#[derive(Debug, Default)]
+pub(crate) struct SentPlans {
+    /// The last plan on each connection, without its version.
+    by_conn: BTreeMap<Conn, Arc<Plan>>,
+    /// The ledger index that they are current for.
+    index: Index,
+    next: Instant,
+}
+
+impl State {
+    /// The plan of a site, with an index of 0.
+    pub fn site_plan(&self, name: &str, site: &Site<'_>) -> Plan {
+        let services = site.services.iter();
+        Plan {
+            site: name.to_owned(),
+            incarnation: self.incarnation().0,
+            index: 0,
+            members: self.plan_members(site),
+            services: services.map(|(id, row)| service(id, row)).collect(),
+            jobs: self.plan_jobs(site),
+            images: self.plan_images(site),
+        }
+    }
+
+    /// Of a site that is too large, the agents that have its work come first.
+    fn plan_members(&self, site: &Site<'_>) -> Vec<Member> {
+        let mut members = site.members.clone();
+        members.retain(|(_, row)| supports_sites(row));
+        if members.len() > SITE_MEMBERS {
+            members.sort_by_cached_key(|(agent, _)| {
+                let mut tasks = self.offers.tasks_of_agent(*agent);
+                tasks.all(|task| task.row.assignment.spec.site().is_none())
+            });
+            members.truncate(SITE_MEMBERS);
+        }
+        members.sort_by_key(|(_, row)| row.info.node);
+        members.dedup_by_key(|(_, row)| row.info.node);
+        let members = members.iter().map(|(_, row)| Member {
+            node: row.info.node.into(),
+            name: row.info.name.to_string(),
+            host: row.info.http.host.to_string(),
+            http_port: row.info.http.port.into(),
+        });
+        members.collect()
+    }
+
+    fn plan_jobs(&self, site: &Site<'_>) -> Vec<Job> {
+        let jobs = site.jobs.iter().map(|(name, row)| {
+            let pins = self.jobs.pins_of(row.number);
+            let pins = pins.filter(|(_, pin)| pin.run.is_some());
+            let nodes = pins.filter_map(|(agent, _)| Some(self.offers.agent(agent)?.info.node));
+            let name = name.to_string();
+            let holders = Ring::new(nodes).order(&name).map(Into::into).collect();
+            Job { name, holders }
+        });
+        jobs.collect()
+    }
+
+    fn plan_images(&self, site: &Site<'_>) -> Vec<String> {
+        let mut tasks: Vec<_> = site.jobs.iter().map(|(_, row)| &row.spec.task).collect();
+        for (id, row) in &site.services {
+            let versions = self.services.versions(id).map(|(_, one)| &one.spec);
+            let previous = versions.filter(|spec| spec.config != row.spec.config);
+            let former = row.goal.former.iter().map(|former| &former.spec);
+            let specs = former.chain(previous.last()).chain([&row.spec]);
+            tasks.extend(specs.map(|spec| &spec.task));
+        }
+        let images = tasks.iter().filter_map(|task| task.image.as_ref());
+        let names: BTreeSet<String> = images.map(|image| image.name.to_string()).collect();
+        names.into_iter().collect()
+    }
+}
+
+fn supports_sites(agent: &AgentRow) -> bool {
+    FormatLevel::of_agent(&agent.info.version) > FormatLevel::FIRST
+}
+
+fn service(id: &ServiceId, row: &ServiceRow) -> Service {
+    let goal = &row.goal;
+    let policy = goal.spec.site();
+    let extension = extension::of_definition(&row.spec.definition).unwrap_or_default();
+    let published = extension.ports.into_iter().filter_map(|(name, port)| {
+        let selectors = port.publish_on.into_iter();
+        Some(Published {
+            name,
+            port: port.publish?.into(),
+            publish_on: selectors.map(|words| Selector { words }).collect(),
+        })
+    });
+    Service {
+        id: id.to_string(),
+        instances: goal.instances,
+        standby: policy.map_or(0, |policy| policy.standby),
+        configured: goal.configured.as_nanos(),
+        takeover_after_ms: policy.map_or(0, |policy| policy.takeover_after.as_millis() as u64),
+        published: published.collect(),
+    }
+}
+
+impl Master {
+    /// Sends each connected member of a site the plan that it lacks.
+    pub(crate) fn send_site_plans(&mut self) {
+        let index = self.quorum.applied();
+        let is_due = self.plans.next <= self.now && self.plans.index != index;
+        if !is_due || self.state.level() == FormatLevel::FIRST {
+            return;
+        }
+        (self.plans.next, self.plans.index) = (self.now + SITE_PLAN_INTERVAL, index);
+        let members = self.sessions.open().filter_map(|(agent, conn)| {
+            let row = self.state.offers.agent(agent)?;
+            let site = row.info.site().filter(|_| supports_sites(row))?;
+            Some((site, agent, conn))
+        });
+        let members: Vec<(Arc<str>, AgentId, Conn)> = members.collect();
+        let earlier = std::mem::take(&mut self.plans.by_conn);
+        if members.is_empty() {
+            return;
+        }
+        let state = self.state.clone();
+        let (sites, mut plans) = (state.sites(), BTreeMap::new());
+        for (name, agent, conn) in members {
+            let Some(epoch) = self.commanded(agent) else {
+                continue;
+            };
+            let derive = |name: &Arc<str>| Arc::new(state.site_plan(name, &sites[name]));
+            let plan: &Arc<Plan> = plans.entry(name).or_insert_with_key(derive);
+            self.plans.by_conn.insert(conn, Arc::clone(plan));
+            if earlier.get(&conn) != Some(plan) {
+                let mut plan = Plan::clone(plan);
+                plan.index = index.0;
+                let (fence, plan) = (self.fence(epoch), plan.encode_to_vec().into());
+                self.tell_agent(conn, MasterMessage::SitePlan { fence, plan });
+            }
+        }
+    }
+}
