@@ -82,6 +82,13 @@ pub enum Input {
         /// The answer.
         body: AnswerBody,
     },
+    /// Send one datagram to a member, even a failed one. It is dropped if the member is unknown.
+    Direct {
+        /// The receiver.
+        to: NodeId,
+        /// At most [`crate::limits::DIRECT_BYTES`].
+        bytes: Bytes,
+    },
     /// Take a member that failed off the list, everywhere: it counts as left from here on, or is
     /// forgotten at once. Nothing happens to one that lives.
     Remove {
@@ -121,6 +128,13 @@ pub enum Output {
     Close {
         /// The stream, one that the machine opened.
         stream: StreamId,
+    },
+    /// A member sent this node a direct datagram.
+    Direct {
+        /// The sender.
+        from: NodeId,
+        /// The payload.
+        bytes: Bytes,
     },
     /// The list of members changed.
     Event(MemberEvent),

@@ -26,6 +26,7 @@
 mod codec;
 mod config;
 mod coordinate;
+mod direct;
 mod doorstep;
 mod entering;
 mod envelope;

@@ -50,6 +50,12 @@ pub const SWIM_BYTES: usize = DATAGRAM_BYTES
     - (SECTION_HEAD_BYTES + NEWS_BYTES_KEPT)
     - SECTION_HEAD_BYTES;
 
+/// Bytes in the payload of a direct datagram; a longer one is dropped. Ours.
+pub const DIRECT_BYTES: usize = 1_200;
+const _: () = assert!(
+    ENVELOPE_BYTES + 2 * (SECTION_HEAD_BYTES + LIFE_BYTES) + 5 + DIRECT_BYTES <= DATAGRAM_BYTES
+);
+
 /// Tags of one node; more are refused. Ours.
 pub const TAGS: usize = 64;
 /// Bytes in the key of a tag; longer ones are refused. Ours.

@@ -203,6 +203,7 @@ impl Membership {
             Input::TellEvent(body) => self.tell_event(body),
             Input::Ask { token, request } => self.ask(token, request),
             Input::Answer { query, body } => self.answer_query(query, body),
+            Input::Direct { to, bytes } => self.send_direct(to, bytes),
             Input::Remove { node, prune } => self.remove_member(node, prune),
         }
         if self.phase != Phase::Ended {

@@ -47,6 +47,7 @@ pub(crate) mod kind {
     pub const RECEIPT: u8 = 23;
     pub const EVENT_DIGEST: u8 = 24;
     pub const EVENTS: u8 = 25;
+    pub const DIRECT: u8 = 26;
 }
 
 /// A node's life, and the version of what it tells about itself (0: not said).
@@ -176,6 +177,11 @@ pub(crate) enum Part {
     EventDigest(talk::EventDigest),
     /// What the receiver lacked.
     Events(Vec<UserEvent>),
+    /// A payload for one generation of one member.
+    Direct {
+        to: Life,
+        bytes: Bytes,
+    },
 }
 
 /// A datagram that is valid as a whole.
@@ -281,6 +287,7 @@ fn read_part(section: Section) -> Result<Option<Part>, DropReason> {
         kind::RECEIPT => read(body, talk::Receipt::check),
         kind::EVENT_DIGEST => read(body, talk::EventDigest::check),
         kind::EVENTS => read(body, talk::Events::check),
+        kind::DIRECT => read(body, wire::Direct::check),
         _ => return Ok(None),
     };
     part.map(Some).ok_or(DropReason::Body)
@@ -331,6 +338,21 @@ pub(crate) mod wire {
                 generation: Generation(self.generation),
                 version: self.version,
             })
+        }
+    }
+
+    #[derive(Clone, PartialEq, Message)]
+    pub struct Direct {
+        #[prost(message, optional, tag = "1")]
+        pub to: Option<Life>,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub bytes: Bytes,
+    }
+
+    impl Direct {
+        pub fn check(self) -> Option<Part> {
+            let (to, bytes) = (self.to?.check()?, self.bytes);
+            (bytes.len() <= limits::DIRECT_BYTES).then_some(Part::Direct { to, bytes })
         }
     }
 

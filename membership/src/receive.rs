@@ -117,7 +117,8 @@ impl Membership {
                 | Part::Relay { .. }
                 | Part::Receipt { .. }
                 | Part::EventDigest(_)
-                | Part::Events(_) => {}
+                | Part::Events(_)
+                | Part::Direct { .. } => {}
             }
         }
         Ok(())
@@ -213,6 +214,7 @@ impl Membership {
             Part::Receipt { key, answer } => self.take_receipt(key, answer),
             Part::EventDigest(digest) => self.answer_event_digest(via, digest),
             Part::Events(events) => self.take_events(events),
+            Part::Direct { to, bytes } => self.take_direct(sender.node, to, bytes),
         }
     }
 

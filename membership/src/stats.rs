@@ -175,7 +175,8 @@ impl Traffic {
             | kind::RELAY
             | kind::RECEIPT
             | kind::EVENT_DIGEST
-            | kind::EVENTS => Traffic::Talk,
+            | kind::EVENTS
+            | kind::DIRECT => Traffic::Talk,
             _ => Traffic::Gossip,
         }
     }

@@ -183,7 +183,9 @@ impl Cluster {
                     self.step_agent(host, shoal_agent::Input::Witness { node, time });
                 }
                 // A wiped master's name is still its old self's until that one has failed.
-                Output::NameRefused { .. } | Output::SeedAnswered { .. } => {}
+                Output::NameRefused { .. }
+                | Output::SeedAnswered { .. }
+                | Output::Direct { .. } => {}
                 Output::Superseded { by } => {
                     let detail = format!("host {} is superseded by life {by}", host.0);
                     self.tell(&Fact::Unsettled(detail));

@@ -507,6 +507,7 @@ impl World {
             | Output::Reply { .. }
             | Output::QueryEnded { .. }
             | Output::NameRefused { .. }
+            | Output::Direct { .. }
             | Output::SeedAnswered { .. }
             | Output::SealsWith { .. }
             | Output::Time { .. }

@@ -2,6 +2,7 @@
 
 mod chaos;
 mod cluster;
+mod direct;
 mod garbage;
 mod network;
 mod replay;

@@ -272,6 +272,7 @@ impl Network {
                 Output::Reply { reply, .. } => process.replies.push((self.now, reply)),
                 Output::SeedAnswered { seed } => process.answered.push(seed),
                 Output::QueryEnded { .. }
+                | Output::Direct { .. }
                 | Output::SealsWith { .. }
                 | Output::Time { .. }
                 | Output::NameRefused { .. }

@@ -14,6 +14,8 @@ pub const HAPPENINGS: usize = 1_024;
 pub const ANSWERS: usize = shoal_membership::limits::SEEDS;
 /// Clock readings of other members queued for the agent. Full: a new one replaces the oldest. Ours: they go stale.
 pub const TIMES: usize = 1;
+/// Direct datagrams queued for a subscriber. Full: the oldest are dropped. Ours: several from each member of a site.
+pub const DIRECT: usize = 512;
 /// Replies to one query that are queued for its caller. Full: dropped and counted.
 pub const REPLIES: usize = 1_024;
 /// Member addresses saved on disk for rejoining after a restart. Ours: half the limit on seeds.

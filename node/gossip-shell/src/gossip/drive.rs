@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use shoal_api::member::{Member, MemberEvent};
 use shoal_api::{Instant, NodeId, Timestamp};
 use shoal_membership::{Input, KeyId, Membership, Output, Query, Secrecy};
@@ -49,6 +50,7 @@ pub(super) struct Shown {
     pub inner: mpsc::Sender<Query>,
     pub seals_with: watch::Sender<Option<KeyId>>,
     pub times: broadcast::Sender<(NodeId, Timestamp)>,
+    pub direct: broadcast::Sender<(NodeId, Bytes)>,
 }
 
 pub(super) struct Drive {
@@ -217,6 +219,7 @@ impl Drive {
             }
             Request::Picture(answer) => drop(answer.send(self.picture())),
             Request::Tell(event) => self.step(Input::TellEvent(event)),
+            Request::Direct(to, bytes) => self.step(Input::Direct { to, bytes }),
             Request::Ask(request, asker) => {
                 let token = self.waiting.add(asker);
                 self.step(Input::Ask { token, request });
@@ -273,6 +276,7 @@ impl Drive {
             Output::Time { node, time } => {
                 let _nobody = self.shown.times.send((node, time));
             }
+            Output::Direct { from, bytes } => drop(self.shown.direct.send((from, bytes))),
             Output::UserEvent(event) => {
                 debug!(name = %event.name, ltime = %event.ltime, "user event");
                 self.happen(Happening::Event(event));

@@ -24,6 +24,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use shoal_api::member::{Member, MemberEvent, Tags};
 use shoal_api::{Generation, HostPort, Name, NodeId, Timestamp};
 use shoal_membership::{
@@ -130,6 +131,7 @@ enum Request {
     ChangeTags(TagChange, oneshot::Sender<Result<(), TagRefusal>>),
     Picture(oneshot::Sender<Picture>),
     Tell(EventBody),
+    Direct(NodeId, Bytes),
     Ask(QueryRequest, mpsc::Sender<Returned>),
     Answer(QueryKey, AnswerBody),
     Remove(NodeId, Removal),
@@ -156,6 +158,7 @@ pub struct Gossip {
     happenings: broadcast::Sender<Happening>,
     answers: broadcast::Sender<SocketAddr>,
     times: broadcast::Sender<(NodeId, Timestamp)>,
+    direct: broadcast::Sender<(NodeId, Bytes)>,
     secrecy: watch::Sender<Secrecy>,
 }
 
@@ -196,6 +199,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
     let happenings = user_events::happenings();
     let answers = broadcast::channel(limits::ANSWERS).0;
     let times = broadcast::channel(limits::TIMES).0;
+    let direct = broadcast::channel(limits::DIRECT).0;
     let (inner, asked) = mpsc::channel(limits::INNER_QUERIES);
     let (show_key, seals_with) = watch::channel(None);
     let drive = drive::Drive::new(
@@ -213,6 +217,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
             inner,
             seals_with: show_key,
             times: times.clone(),
+            direct: direct.clone(),
         },
         tags,
     );
@@ -225,6 +230,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
             happenings,
             answers,
             times,
+            direct,
             secrecy,
         },
         changes: changed,
@@ -397,6 +403,17 @@ impl Gossip {
     /// What the clocks of other members say from here on, each as it is heard; at most [`limits::TIMES`] waiting.
     pub fn times(&self) -> broadcast::Receiver<(NodeId, Timestamp)> {
         self.times.subscribe()
+    }
+
+    /// Sends one datagram to a member, even a failed one. Delivery is not guaranteed: it is dropped if the member is
+    /// unknown, the request queue is full, or it exceeds [`shoal_membership::limits::DIRECT_BYTES`].
+    pub fn send_direct(&self, to: NodeId, bytes: Bytes) {
+        let _dropped = self.requests.try_send(Request::Direct(to, bytes));
+    }
+
+    /// The direct datagrams that arrive from now on, with their senders; at most [`limits::DIRECT`] waiting.
+    pub fn direct(&self) -> broadcast::Receiver<(NodeId, Bytes)> {
+        self.direct.subscribe()
     }
 
     /// Seals and opens with these keys from soon on; the newest ones win.
