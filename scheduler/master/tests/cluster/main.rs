@@ -22,6 +22,7 @@ mod aside;
 mod commits;
 mod declines;
 mod drains;
+mod edge;
 mod everywhere;
 mod files;
 mod fleet;

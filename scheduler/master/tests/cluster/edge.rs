@@ -1,0 +1,265 @@
+//! Standbys, lane slots and dark sites, with agents whose tasks start and stop at once.
+
+use shoal_api::lane::LaneSpec;
+use shoal_api::service::{Constraint, Field, Rule, ServiceKind, ServicePort, Unreachable};
+use shoal_api::site::SitePolicy;
+use shoal_api::task::Demand;
+use shoal_api::{Protocol, Role};
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::{Others, ServiceChange, Wanted};
+use shoal_lanes::LaneRecord;
+use shoal_ledger::records::Transaction;
+use shoal_master::State;
+use shoal_offers::TaskRef;
+
+use super::*;
+
+const MASTER: RaftId = RaftId(1);
+
+/// One master, and a site of three agents.
+struct Shop {
+    cluster: Cluster,
+    /// The connection of each agent that is not cut off.
+    conns: [Option<Conn>; 3],
+}
+
+fn till(config: u64) -> ServiceSpec {
+    let mut spec = ServiceSpec {
+        instances: 2,
+        kind: ServiceKind::Counted,
+        config,
+        unreachable: Unreachable::Replace {
+            inactive: Duration::from_secs(60),
+            expunge: Duration::from_secs(120),
+        },
+        ..everywhere::everywhere()
+    };
+    spec.task.constraints = vec![Constraint {
+        field: Field::Attribute(Arc::from("site")),
+        rule: Rule::Is(Arc::from("shop")),
+    }];
+    spec.demands = vec![Demand::Site(Arc::new(SitePolicy {
+        site: Arc::from("shop"),
+        standby: 1,
+        takeover_after: Duration::from_secs(30),
+    }))];
+    spec
+}
+
+fn node(at: usize) -> NodeId {
+    NodeId(100 + at as u128)
+}
+
+impl Shop {
+    fn new() -> Shop {
+        let mut cluster = Cluster::new(1);
+        cluster.run(Duration::from_secs(5));
+        let conns = [None; 3];
+        let mut shop = Shop { cluster, conns };
+        (0..3).for_each(|at| shop.connect(at));
+        shop
+    }
+
+    fn state(&self) -> &State {
+        self.cluster.masters[&MASTER].state()
+    }
+
+    fn agent(&self, at: usize) -> Option<AgentId> {
+        let mut agents = self.state().offers.agents();
+        let found = agents.find(|(_, row)| row.info.node == node(at));
+        found.map(|(agent, _)| agent)
+    }
+
+    fn tasks(&self, at: usize) -> impl Iterator<Item = TaskRef<'_>> {
+        let agent = self.agent(at).into_iter();
+        let tasks = agent.flat_map(|agent| self.state().offers.tasks_of_agent(agent));
+        tasks.filter(|task| task.row.holds())
+    }
+
+    /// Opens a session, and reports the tasks that the ledger has for the agent.
+    fn connect(&mut self, at: usize) {
+        let conn = self.cluster.conn();
+        let site = Attribute {
+            name: Arc::from("site"),
+            value: AttributeValue::Text(Arc::from("shop")),
+        };
+        let tasks = self.tasks(at).map(|task| shoal_api::session::TaskReport {
+            assignment: Arc::clone(task.row.assignment.content()),
+            state: task.row.reported,
+            updates: Vec::new(),
+        });
+        let hello = Hello {
+            info: AgentInfo {
+                node: node(at),
+                name: Name::new(&format!("a{at}")).unwrap(),
+                http: HostPort::new(&format!("10.0.0.{at}"), 5051),
+                resources: Resources::parse("cpus:4;mem:1024;ports:[31000-32000]").unwrap(),
+                attributes: vec![site],
+                version: Arc::from(env!("CARGO_PKG_VERSION")),
+            },
+            generation: Generation(1),
+            number: conn.0,
+            cluster: None,
+            agent: self.agent(at),
+            fence: Fence::default(),
+            tasks: tasks.collect(),
+        };
+        let (protocol, message) = (Protocol::NEWEST, AgentMessage::Hello(Box::new(hello)));
+        (self.cluster).step(MASTER, Input::SessionConnected { conn, protocol });
+        self.cluster.step(MASTER, Input::Session { conn, message });
+        self.cluster.run(Duration::from_millis(300));
+        self.conns[at] = Some(conn);
+    }
+
+    fn cut(&mut self, at: usize) {
+        let conn = self.conns[at].take().unwrap();
+        self.cluster.step(MASTER, Input::SessionClosed(conn));
+    }
+
+    fn deploy(&mut self, wanted: Wanted) {
+        let service = ServiceId::new("/till").unwrap();
+        let known = self.state().services.service(&service);
+        let change = ServiceChange {
+            known: known.map(|row| row.version),
+            service,
+            wanted,
+        };
+        let command = ServicesCommand::Change {
+            changes: vec![change],
+            groups: Vec::new(),
+            others: Others::Cancel,
+        };
+        self.cluster.ask(MASTER, Request::ChangeServices(command));
+        self.run(15);
+    }
+
+    fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds * 2 {
+            self.cluster.run(Duration::from_millis(500));
+            let wall = Timestamp::default() + self.cluster.now.since(Instant::ZERO);
+            self.cluster.step(MASTER, Input::Calendar(wall));
+            for (at, conn) in self.conns.into_iter().enumerate() {
+                let Some(conn) = conn else { continue };
+                let updates = self.tasks(at).filter_map(|task| {
+                    let state = match (&task.row.kill, task.row.reported) {
+                        (Some(_), _) => TaskState::Killed,
+                        (None, TaskState::Staging) if task.row.assignment.spec.is_standby() => {
+                            TaskState::Starting
+                        }
+                        (None, TaskState::Staging) => TaskState::Running,
+                        (None, _) => return None,
+                    };
+                    Some(self.cluster.status(task.key, task.row.sequence + 1, state))
+                });
+                let messages: Vec<_> = updates.map(AgentMessage::Update).collect();
+                for message in messages.into_iter().chain([AgentMessage::Pong]) {
+                    self.cluster.step(MASTER, Input::Session { conn, message });
+                }
+            }
+            self.state().check().unwrap();
+        }
+    }
+
+    /// What each agent holds, sorted: `I` for an instance, `S` for a standby and `L` for a lane's slots. A task that
+    /// is being killed, or that runs an outdated definition, is in lower case.
+    fn picture(&self) -> Vec<String> {
+        let service = self.state().services.services().next();
+        let configured = service.map(|(_, row)| row.goal.configured);
+        let letter = |task: TaskRef<'_>| {
+            let own = task.row.assignment.spec.site_task();
+            let letter = own.map_or('L', |own| if own.is_standby { 'S' } else { 'I' });
+            let is_current = own.is_none_or(|own| Some(own.configured) == configured);
+            match is_current && task.row.kill.is_none() {
+                true => letter,
+                false => letter.to_ascii_lowercase(),
+            }
+        };
+        let all = (0..3).map(|at| self.tasks(at).map(letter).collect());
+        let mut all: Vec<String> = all.collect();
+        all.sort();
+        all
+    }
+}
+
+fn deployed(spec: ServiceSpec) -> Shop {
+    let mut shop = Shop::new();
+    shop.deploy(Wanted::Spec(Box::new(spec)));
+    assert_eq!(shop.picture(), ["I", "I", "S"]);
+    shop
+}
+
+#[test]
+fn a_standby_follows_its_service_through_an_update_and_its_removal() {
+    let mut shop = deployed(till(1));
+    let plan = shop
+        .state()
+        .site_plan("shop", &shop.state().sites()["shop"]);
+    assert_eq!((plan.members.len(), plan.services[0].instances), (3, 2));
+    shop.deploy(Wanted::Spec(Box::new(till(2))));
+    assert_eq!(shop.picture(), ["I", "I", "S"]);
+    shop.deploy(Wanted::Nothing);
+    assert_eq!(shop.picture(), ["", "", ""]);
+}
+
+#[test]
+fn an_idle_standby_yields_its_fixed_port_to_an_update() {
+    let fixed = |config| {
+        let mut spec = till(config);
+        spec.ports = vec![ServicePort {
+            port: 31_000,
+            name: None,
+            fixed: true,
+            mapping: None,
+        }];
+        spec
+    };
+    let mut shop = deployed(fixed(1));
+    shop.deploy(Wanted::Spec(Box::new(fixed(2))));
+    shop.run(30);
+    assert_eq!(shop.picture(), ["I", "I", "S"]);
+}
+
+#[test]
+fn a_dark_site_keeps_its_tasks_and_is_updated_after_the_heal() {
+    let mut shop = deployed(till(1));
+    (0..3).for_each(|at| shop.cut(at));
+    shop.run(100);
+    shop.deploy(Wanted::Spec(Box::new(till(2))));
+    shop.run(200);
+    assert!(shop.state().sites()["shop"].is_dark());
+    assert_eq!(shop.picture(), ["i", "i", "s"]);
+    let tasks = shop.state().offers.tasks();
+    assert_eq!(tasks.filter(|task| task.row.kill.is_some()).count(), 0);
+    (0..3).for_each(|at| shop.connect(at));
+    shop.run(30);
+    assert_eq!(shop.picture(), ["I", "I", "S"]);
+}
+
+#[test]
+fn a_lane_holds_its_slots_on_every_agent_until_it_is_removed() {
+    let mut shop = Shop::new();
+    let lane = LaneSpec {
+        slots: 3,
+        task: till(1).task,
+        is_command_fixed: false,
+        demands: Vec::new(),
+        role: Role::new("batch").unwrap(),
+        timeout: Duration::from_secs(60),
+    };
+    let mut writes = Transaction::new(&shop.state().records);
+    writes.put("quick", &LaneRecord::new(1, &lane, String::new()));
+    shop.cluster.ask(MASTER, Request::ChangeRecords(writes));
+    shop.run(5);
+    assert_eq!(shop.picture(), ["L", "L", "L"]);
+    let pin = &shop.state().lane_pins()["quick"][0].row.assignment;
+    assert_eq!(
+        pin.spec.resources,
+        Resources::parse("cpus:3;mem:192").unwrap()
+    );
+    assert_eq!(pin.role, lane.role);
+    let mut writes = Transaction::new(&shop.state().records);
+    writes.delete::<LaneRecord>("quick");
+    shop.cluster.ask(MASTER, Request::ChangeRecords(writes));
+    shop.run(5);
+    assert_eq!(shop.picture(), ["", "", ""]);
+}
