@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 use shoal_api::extension::Extension;
-use shoal_api::job::{JobSpec, Trigger};
+use shoal_api::job::{Completion, Delivery, JobSpec, Overlap, Trigger};
 use shoal_api::task::Demand;
-use shoal_builtin::extension::{self as shared, Invalid, Subject, parameters};
+use shoal_builtin::extension::{self as shared, Invalid, Subject, parameters, site};
 
 /// The native-only fields of a job. They are empty for one that Chronos' API defined.
 pub fn extension(spec: &JobSpec) -> Extension {
@@ -54,9 +54,46 @@ pub(crate) fn apply(
     }
     spec.secrets.extend(additions.secrets);
     demands.extend(additions.demand);
+    apply_site(&extension, spec, demands).map_err(|problem| describe(&problem))?;
     let mut kept: Map<String, Value> = serde_json::from_slice(&spec.definition).unwrap_or_default();
     kept.insert(Extension::KEY.to_owned(), json!(extension));
     spec.definition = Value::Object(kept).to_string().into();
+    Ok(())
+}
+
+/// Makes a job with a site a local job of that site's agents.
+fn apply_site(
+    extension: &Extension,
+    spec: &mut JobSpec,
+    demands: &mut Vec<Demand>,
+) -> Result<(), Invalid> {
+    let Some(policy) = site::policy(extension)? else {
+        return Ok(());
+    };
+    let obstacles = [
+        (
+            !matches!(&spec.trigger, Trigger::Schedule(own) if own.times != Some(0)),
+            "a site job needs a `schedule`; to run another job in the site, use the constraint `site == NAME`",
+        ),
+        (
+            spec.overlap == Overlap::Allow,
+            "a site job has resources for one run on each agent; set `overlap` to skip, queue or replace",
+        ),
+        (
+            spec.completion == Completion::Call,
+            "a site job cannot complete asynchronously, because the call might not reach its site",
+        ),
+        (
+            matches!(spec.delivery, Delivery::AtMostOnce | Delivery::AtLeastOnce),
+            "the site's agents decide where the job runs; remove `delivery`",
+        ),
+    ];
+    if let Some((_, why)) = obstacles.iter().find(|(applies, _)| *applies) {
+        return Err(Invalid::new("site", *why));
+    }
+    spec.delivery = Delivery::Local;
+    spec.task.constraints.push(site::constraint(&policy.site));
+    demands.push(Demand::Site(Arc::new(policy)));
     Ok(())
 }
 
@@ -87,6 +124,19 @@ mod tests {
         let mut posted = Map::from_iter([("shoal".to_owned(), json!({}))]);
         keep_extension(&mut posted, Some(&job.spec));
         assert_eq!(posted["shoal"], given);
+    }
+
+    #[test]
+    fn a_chronos_client_keeps_the_site_of_a_job() {
+        let old = job("0 3 * * *", &json!({ "site": "shop-17" })).unwrap();
+        let posted =
+            json!({ "name": "a", "command": "c", "schedule": "0 4 * * *", "delivery": "once" });
+        let mut posted = posted.as_object().cloned().unwrap();
+        keep_extension(&mut posted, Some(&old.spec));
+        let new = read(&posted, Dialect::Three, Timestamp::from_seconds(1.7e9)).unwrap();
+        assert_eq!(new.spec.delivery, Delivery::Local);
+        assert_eq!(new.spec.task.constraints, [site::constraint("shop-17")]);
+        assert_eq!(new.demands, old.demands);
     }
 
     #[test]

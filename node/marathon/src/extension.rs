@@ -12,6 +12,8 @@ use shoal_api::task::Demand;
 use shoal_builtin::extension::{self as shared, Invalid, Subject};
 
 use crate::app::{Reader, config_of, constraint, stored};
+use crate::site;
+use crate::standing::OFFLINE;
 
 /// The native-only fields of a service. They are empty for one that Marathon's API defined.
 pub fn extension(spec: &ServiceSpec) -> Extension {
@@ -24,10 +26,12 @@ pub fn keep_extension(given: &mut Map<String, Value>, old: Option<&ServiceSpec>)
     given.extend(old.and_then(|old| stored(old).remove_entry(Extension::KEY)));
 }
 
-/// Removes the fields that only affect routing, because changing them replaces no instance.
+/// Removes the fields that only affect routing and standbys, because changing them replaces no instance.
 pub(crate) fn strip_routing(definition: &mut Map<String, Value>) {
     if let Some(Value::Object(mut fields)) = definition.remove(Extension::KEY) {
-        fields.remove("ports");
+        for key in ["ports", "standby", "takeover_after_ms"] {
+            fields.remove(key);
+        }
         if !fields.is_empty() {
             definition.insert(Extension::KEY.to_owned(), Value::Object(fields));
         }
@@ -39,7 +43,13 @@ impl Reader<'_> {
     pub(crate) fn finish(mut self, mut spec: ServiceSpec) -> ServiceSpec {
         if let Some(given) = self.fields.internal(Extension::KEY) {
             let parsed = shared::parse(given).map_err(|problem| vec![problem]);
-            match parsed.and_then(|extension| apply(&extension, &mut spec).map(|()| extension)) {
+            let labels = self.out.get("labels");
+            let sets_offline = labels.is_some_and(|labels| labels.get(OFFLINE).is_some());
+            let applied = parsed.and_then(|extension| {
+                site::apply(&extension, &mut spec, sets_offline).map_err(|one| vec![one])?;
+                apply(&extension, &mut spec).map(|()| extension)
+            });
+            match applied {
                 Ok(extension) => self.put(Extension::KEY, json!(extension)),
                 Err(problems) => problems.into_iter().for_each(|problem| {
                     let at = format!("{}/{}", self.fields.at(Extension::KEY), problem.key);

@@ -35,6 +35,7 @@ mod selector;
 pub mod show;
 pub mod show_pods;
 mod single;
+mod site;
 mod standing;
 mod task_stats;
 mod tree;

@@ -113,3 +113,17 @@ pub const PARAMETER_BYTES: usize = 64 * 1024;
 const _: () = assert!(ROOT_VERSIONS <= SERVICE_VERSIONS);
 const _: () = assert!(JOB_HISTORY <= LOCAL_HISTORY);
 const _: () = assert!(PLACEMENTS_PER_PLAN <= shoal_api::limits::TASKS_PER_ACCEPT);
+/// Bytes in the name of a site; a longer one is refused. Source: a DNS label.
+pub const SITE_NAME_BYTES: usize = 63;
+/// Standbys of one site service; more are refused. Ours.
+pub const SITE_STANDBYS: u32 = 16;
+/// The default of `takeover_after`. Ours.
+pub const TAKEOVER_AFTER: Duration = Duration::from_secs(30);
+/// The shortest `takeover_after`; a shorter one is refused. Ours: three notes of a neighbour.
+pub const TAKEOVER_MIN: Duration = Duration::from_secs(15);
+/// The longest `takeover_after`; a longer one is refused. Ours.
+pub const TAKEOVER_MAX: Duration = Duration::from_secs(86_400);
+/// The shortest time before masters replace an unreachable instance of a site service. Ours.
+pub const SITE_REPLACE_AFTER: Duration = Duration::from_secs(60);
+/// The shortest time before masters give up such an instance. Ours.
+pub const SITE_GIVE_UP_AFTER: Duration = Duration::from_secs(3_600);

@@ -6,6 +6,8 @@ use shoal_api::matcher::Pattern;
 use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::{AgentInfo, Amount, AttributeValue};
 
+use crate::extension::site;
+
 /// Constraints, with the values that the tasks they are of have already.
 #[derive(Debug)]
 pub struct Spread<'a> {
@@ -136,6 +138,8 @@ impl<'a> Spread<'a> {
             Rule::Like(_) => matches(),
             Rule::Unlike(_) => !matches(),
             Rule::MaxPer(most) => count < *most,
+            // Sites `7` and `07` are different sites.
+            Rule::Is(wanted) if is_site_field(&constraint.field) => value == **wanted,
             Rule::Is(wanted) => is_same(&value, wanted),
         }
     }
@@ -147,19 +151,23 @@ pub fn agent_filter(constraints: &[Constraint]) -> impl Fn(&AgentInfo) -> bool {
     move |agent| spread.allows(agent)
 }
 
+fn is_site_field(field: &Field) -> bool {
+    matches!(field, Field::Attribute(name) if **name == *site::FIELD)
+}
+
 fn is_group_by(rule: &Rule) -> bool {
     matches!(rule, Rule::GroupBy(_))
 }
 
 /// Whether a constraint asks for agents outside the masters' region: it is about the region, or it names a
-/// zone or a host.
+/// zone, a host or a site.
 fn selects_location(constraint: &Constraint) -> bool {
     let names_one = matches!(constraint.rule, Rule::Is(_) | Rule::Cluster(Some(_)));
     match constraint.field {
         Field::Region => true,
         Field::Zone => names_one || matches!(constraint.rule, Rule::Like(_)),
         Field::Hostname => names_one,
-        Field::Attribute(_) => false,
+        Field::Attribute(_) => is_site_field(&constraint.field),
     }
 }
 
@@ -184,6 +192,7 @@ fn value_of(field: &Field, agent: &AgentInfo) -> Option<String> {
         Field::Hostname => Some(agent.http.host.to_string()),
         Field::Region => agent.domain().map(|domain| domain.region.to_string()),
         Field::Zone => agent.domain().map(|domain| domain.zone.to_string()),
+        Field::Attribute(_) if is_site_field(field) => agent.site().map(|own| own.to_string()),
         Field::Attribute(name) => {
             let own = agent.attributes.iter().find(|own| own.name == *name)?;
             match &own.value {

@@ -18,13 +18,16 @@ pub fn native_only(extension: &Extension) -> Service {
     service
 }
 
-/// Sets the templates and hooks of a service.
+/// Sets the templates, the hooks and the site of a service.
 pub(super) fn set_lifecycle(extension: &Extension, service: &mut Service) {
     service.templates = templates(extension);
     service.init = extension.init.iter().map(command).collect();
     service.pre_stop = extension.pre_stop.as_ref().map(command);
     service.pre_stop_timeout = extension.pre_stop_timeout_ms.map(Duration);
     service.shutdown_delay = extension.shutdown_delay_ms.map(Duration);
+    service.site.clone_from(&extension.site);
+    service.standby = extension.standby;
+    service.takeover_after = extension.takeover_after_ms.map(Duration);
 }
 
 pub(super) fn command(step: &Step) -> Command {

@@ -29,7 +29,8 @@ pub(super) fn export(spec: &JobSpec) -> Exported<Job> {
     let parameters = extension.parameters.iter();
     let parameters = parameters.map(|(name, default)| (name.clone(), Parameter(default.clone())));
     let mut job = Job {
-        constraints: policy::constraints(&spec.task.constraints),
+        constraints: policy::constraints(&spec.task.constraints, extension.site.is_some()),
+        site: extension.site.clone(),
         templates: extension::templates(&extension),
         init: extension.init.iter().map(extension::command).collect(),
         pre_stop: extension.pre_stop.as_ref().map(extension::command),
@@ -162,6 +163,7 @@ fn policies(spec: &JobSpec, job: &mut Job) {
         parsed::Delivery::Once => None,
         parsed::Delivery::AtMostOnce => Some(Delivery::AtMostOnce),
         parsed::Delivery::AtLeastOnce => Some(Delivery::AtLeastOnce),
+        parsed::Delivery::Local if job.site.is_some() => None,
         parsed::Delivery::Local => Some(Delivery::Local),
     };
     let holds = spec.untrusted_clock == parsed::UntrustedClock::Hold;

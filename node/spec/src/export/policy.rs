@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::de::DeserializeOwned;
 use shoal_api::ServiceSpec;
 use shoal_api::service::{self as parsed, Field, Rule, Victim};
+use shoal_builtin::limits::{SITE_GIVE_UP_AFTER, SITE_REPLACE_AFTER};
 
 use super::source::{duration, unless};
 use crate::model::{
@@ -86,11 +87,15 @@ pub(super) fn export(spec: &ServiceSpec, service: &mut Service) {
     match spec.unreachable {
         parsed::Unreachable::Wait => unreachable.replace = unless(false, !is_persistent),
         parsed::Unreachable::Replace { inactive, expunge } => {
-            unreachable.replace_after = unless(duration(inactive), Duration(0));
-            unreachable.give_up_after = unless(duration(expunge), duration(inactive));
+            let implied = spec
+                .site()
+                .map(|_| (SITE_REPLACE_AFTER, SITE_GIVE_UP_AFTER));
+            let (replace, give_up) = implied.unwrap_or_default();
+            unreachable.replace_after = unless(duration(inactive), duration(replace));
+            unreachable.give_up_after = unless(duration(expunge), duration(inactive.max(give_up)));
         }
     }
-    service.constraints = constraints(&spec.task.constraints);
+    service.constraints = constraints(&spec.task.constraints, spec.site().is_some());
 }
 
 fn update(labels: &mut Labels<'_>) -> Update {
@@ -136,8 +141,10 @@ pub(super) fn backoff(
     }
 }
 
-pub(super) fn constraints(all: &[parsed::Constraint]) -> Vec<Constraint> {
-    all.iter().map(constraint).collect()
+/// The constraints that were written. A site implies the last one.
+pub(super) fn constraints(all: &[parsed::Constraint], has_site: bool) -> Vec<Constraint> {
+    let written = all.len().saturating_sub(usize::from(has_site));
+    all[..written].iter().map(constraint).collect()
 }
 
 /// Converts a constraint. Its `Display` is the text of a native file.

@@ -185,3 +185,20 @@ fn text_that_looks_like_a_variable_is_escaped() {
     assert!(specs.to_toml().contains("echo $${var.a} ${b}"));
     assert!(specs.to_json().contains("echo $${var.a} ${b}"));
 }
+
+#[test]
+fn what_a_site_implies_is_not_exported() {
+    for text in [
+        "command = 'a'\nsite = 'shop-17'\ninstances = 2\nstandby = 1",
+        "command = 'a'\nsite = 'a'\nconstraints = ['site == a']\ntakeover_after = '15s'\nunreachable.replace_after = '5m'",
+        "command = 'a'\nsite = 'a'\nunreachable.give_up_after = '2h'",
+    ] {
+        let native: Service = toml::from_str(text).unwrap();
+        let warnings = Vec::new();
+        assert_eq!(service(&store(&native)), Exported { native, warnings });
+    }
+    let native: Job = toml::from_str("command = 'a'\nsite = 'a'\nschedule = '0 3 * * *'").unwrap();
+    let stored = store_job(&translate::job("a", &native).unwrap().definition, 1);
+    let warnings = Vec::new();
+    assert_eq!(job(&stored), Exported { native, warnings });
+}

@@ -71,7 +71,7 @@ table! {
         pub max_failures: Option<u32>,
         /// The period in which `max_failures` is counted. Default: `"1h"`.
         pub within: Option<Duration>,
-        /// What an agent restarts while it cannot reach a master. Default: `"keep"`.
+        /// What an agent restarts while it cannot reach a master. Default: `"keep"`, or `"restart"` with `site`.
         pub offline: Option<Offline>,
     }
 }
@@ -105,9 +105,10 @@ table! {
     pub struct Unreachable {
         /// Whether the instance is replaced. Default: true, or false with a persistent volume.
         pub replace: Option<bool>,
-        /// The time before a replacement starts. Default: `"0s"`.
+        /// The time before a replacement starts. Default: `"0s"`; with `site`, at least `"1m"`.
         pub replace_after: Option<Duration>,
-        /// The time before the instance is given up, and killed if it returns. Default: `replace_after`.
+        /// The time before the instance is given up, and killed if it returns. Default: `replace_after`; with `site`,
+        /// at least `"1h"`.
         pub give_up_after: Option<Duration>,
     }
 }

@@ -89,6 +89,9 @@ macro_rules! workload {
             pub struct $name {
                 /// Which agents may run it, such as `["rack == r1", "unique hostname"]`. A job takes only comparisons.
                 pub constraints: Vec<Constraint>,
+                /// The site whose agents run it, also while they cannot reach a master: the agents with the attribute
+                /// `site:NAME`. A job with a site needs a `schedule`, and one of those agents runs each due time.
+                pub site: Option<String>,
                 /// `"host"`, `"bridge"`, `"none"`, the name of a CNI network, or a list of such names. Default: `"host"`.
                 pub network: OneOrMany<Short<Network>>,
                 /// Files that the agent renders before the command starts, by path.
@@ -117,6 +120,11 @@ container! {
     pub struct Service {
         /// The number of instances, or `"all"` for one on every agent that the constraints allow. Default: 1.
         pub instances: Option<Instances>,
+        /// How many prepared instances the `site` keeps in reserve, to replace those of failed agents. Default: 0.
+        pub standby: Option<u32>,
+        /// How long an agent of the `site` must be silent before standbys replace its instances. At least `"15s"`.
+        /// Default: `"30s"`.
+        pub takeover_after: Option<Duration>,
         /// The readiness check. An update waits until each new instance passes it.
         pub ready: Option<Ready>,
         /// The time between leaving the routes and `pre_stop` or SIGTERM. Default: `"2s"` if a port is published.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use shoal_api::extension::{Exposure, Extension, Step, TemplateText};
+use shoal_builtin::limits::{SITE_GIVE_UP_AFTER, SITE_REPLACE_AFTER};
 
 use super::output::{At, Output};
-use crate::model::{Command, Constraint, Job, Port, Service, Template};
+use crate::model::{Command, Constraint, Job, Port, Service, Template, Unreachable};
 
 pub(super) fn of_service(out: &mut Output, service: &Service) {
     let mut extension = Extension {
@@ -14,8 +15,14 @@ pub(super) fn of_service(out: &mut Output, service: &Service) {
         pre_stop: service.pre_stop.as_ref().map(step),
         pre_stop_timeout_ms: service.pre_stop_timeout.map(|time| time.0),
         shutdown_delay_ms: service.shutdown_delay.map(|time| time.0),
+        site: service.site.clone(),
+        standby: service.standby,
+        takeover_after_ms: service.takeover_after.map(|time| time.0),
         ..Extension::default()
     };
+    if service.site.is_some() {
+        check_site_times(out, &service.unreachable);
+    }
     exposures(out, &At::default(), &service.ports, &mut extension);
     for (name, sidecar) in &service.sidecars {
         let at = At::default().join("", "sidecars").item(name);
@@ -38,9 +45,30 @@ pub(super) fn of_job(out: &mut Output, job: &Job) {
         pre_stop: job.pre_stop.as_ref().map(step),
         pre_stop_timeout_ms: job.pre_stop_timeout.map(|time| time.0),
         parameters: parameters.collect(),
+        site: job.site.clone(),
         ..Extension::default()
     };
+    if job.site.is_some() && job.delivery.is_some() {
+        let why = "cannot be combined with `site`: one agent of the site runs each due time";
+        out.refuse(&At::default(), "delivery", why);
+    }
     store(out, &extension);
+}
+
+/// Refuses times that the parser would otherwise raise silently.
+fn check_site_times(out: &mut Output, times: &Unreachable) {
+    for (key, time, least) in [
+        ("replace_after", times.replace_after, SITE_REPLACE_AFTER),
+        ("give_up_after", times.give_up_after, SITE_GIVE_UP_AFTER),
+    ] {
+        if time.is_some_and(|time| time.seconds() < least.as_secs_f64()) {
+            let why = format!(
+                "must be at least {}m with `site`; for a faster replacement, set `standby` and `takeover_after`",
+                least.as_secs() / 60
+            );
+            out.refuse(&At::default().join("", "unreachable"), key, why);
+        }
+    }
 }
 
 fn store(out: &mut Output, extension: &Extension) {
@@ -50,7 +78,8 @@ fn store(out: &mut Output, extension: &Extension) {
         out.refuse(&at, "pre_stop_timeout", "has no effect without `pre_stop`");
     }
     // The parsers report these fields by their native names.
-    for key in "templates init pre_stop pre_stop_timeout shutdown_delay parameters".split(' ') {
+    let keys = "templates init pre_stop pre_stop_timeout shutdown_delay parameters site standby takeover_after";
+    for key in keys.split(' ') {
         out.name(&at, key, key);
     }
 }

@@ -135,3 +135,58 @@ fn values_without_a_unit_or_a_known_form_are_refused() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn an_error_about_a_site_names_its_key() {
+    let first = |errors: Vec<KeyError>| errors[0].to_string();
+    for (text, expected) in [
+        ("standby = 1", "`standby`: needs `site`"),
+        ("site = 'a b'", "`site`: invalid site name"),
+        (
+            "site = 'a'\ntakeover_after = '14s'",
+            "`takeover_after`: must be between 15s",
+        ),
+        (
+            "site = 'a'\nstandby = 1\ninstances = 'all'",
+            "`standby`: cannot be",
+        ),
+        (
+            "site = 'a'\nstandby = 1\nunreachable.replace = false",
+            "`standby`: cannot be",
+        ),
+        (
+            "site = 'a'\nstandby = 1\nvolumes = [{ path = 'a', size = '1MiB' }]",
+            "`standby`: cannot be",
+        ),
+        ("site = 'a'\nsidecars.b.command = 'b'", "`site`: cannot be"),
+        (
+            "site = 'a'\nrestart.offline = 'wait'",
+            "`site`: a site service always",
+        ),
+        (
+            "site = 'a'\nunreachable.replace_after = '5s'",
+            "`unreachable.replace_after`: must be at least 1m",
+        ),
+    ] {
+        let error = first(of_service(&format!("command = 'a'\n{text}")).unwrap_err());
+        assert!(error.starts_with(expected), "{error}");
+    }
+    for (text, expected) in [
+        ("", "`site`: a site job needs a `schedule`"),
+        (
+            "depends_on = ['b']",
+            "`site`: a site job needs a `schedule`",
+        ),
+        (
+            "schedule = '* * * * *'\noverlap = 'allow'",
+            "`site`: a site job has",
+        ),
+        (
+            "schedule = '* * * * *'\ndelivery = 'local'",
+            "`delivery`: cannot be",
+        ),
+    ] {
+        let error = first(of_job(&format!("command = 'a'\nsite = 'a'\n{text}")).unwrap_err());
+        assert!(error.starts_with(expected), "{error}");
+    }
+}

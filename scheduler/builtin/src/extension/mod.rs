@@ -4,6 +4,7 @@
 
 mod files;
 pub mod parameters;
+pub mod site;
 pub mod template;
 
 use std::sync::Arc;
@@ -30,7 +31,8 @@ pub struct Invalid {
 }
 
 impl Invalid {
-    fn new(key: impl Into<String>, message: impl Into<String>) -> Invalid {
+    /// A problem with `key`.
+    pub fn new(key: impl Into<String>, message: impl Into<String>) -> Invalid {
         let (key, message) = (key.into(), message.into());
         Invalid { key, message }
     }
