@@ -1,7 +1,7 @@
 //! The written day and hour of a schedule, across short months and clock changes.
 
-use super::super::cursor::Cursor;
 use super::*;
+use shoal_calendar::cursor::Cursor;
 
 fn schedule(start: &str, zone: &str, step: Step) -> Schedule {
     let mut schedule = Schedule {
