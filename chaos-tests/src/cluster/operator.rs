@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{
-    Amount, Dice, Machine, Resources, RunId, RunSpec, Timestamp, Unavailability, Window,
-};
+use shoal_api::{Amount, Dice, Resources, RunId, RunSpec, Timestamp, Unavailability, Window};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_master::{Answer, Ask, Input, Request, State};
 use shoal_offers::{MachineMode, MaintenanceOrder, Offers};
@@ -110,7 +108,7 @@ impl Operator {
                 let at = self.dice.below(agents.len().max(1) as u64) as usize;
                 let (_, row) = agents.get(at)?;
                 Some(MaintenanceOrder::Plan(Window {
-                    machines: vec![Machine::of(&row.info.http)],
+                    machines: vec![row.info.machine()],
                     unavailability: Unavailability {
                         start: Timestamp::from_nanos(self.orders as i64),
                         duration: None,

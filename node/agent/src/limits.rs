@@ -83,6 +83,8 @@ pub const SILENCE: Duration = Duration::from_secs(15);
 pub const REDIAL_FIRST: Duration = Duration::from_millis(100);
 /// The longest reconnect delay. Ours.
 pub const REDIAL_MAX: Duration = Duration::from_secs(3);
+/// The longest reconnect delay in a remote site. Ours: a site's agents return within one `SITE_RECOVERY`.
+pub const REMOTE_REDIAL_MAX: Duration = Duration::from_secs(10);
 /// The longest grace period that an agent may request for a planned restart. Ours.
 pub const RESTART_MAX: Duration = Duration::from_secs(60);
 /// How late a job run may start and still count as on time. Ours.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use shoal_api::session::{
     AgentMessage, FileError, FilePiece, FileRead, Hello, MasterMessage, SessionRefusal, TaskReport,
 };
+use shoal_api::site::{REMOTE_DIAL, REMOTE_SILENCE};
 use shoal_api::task::Assignment;
 use shoal_api::trash::VolumeKey;
 use shoal_api::{
@@ -82,6 +83,14 @@ impl Agent {
         self.dial_soon();
     }
 
+    /// Chooses between the time for an agent near the masters and that for one in a remote site.
+    fn by_link(&self, near: Duration, remote: Duration) -> Duration {
+        match self.config.info.is_confined() {
+            true => remote,
+            false => near,
+        }
+    }
+
     /// Dials at once if there is no session and none is being opened.
     pub(crate) fn dial_soon(&mut self) {
         if self.session.open.is_none() && self.session.attempt.is_none() {
@@ -115,7 +124,7 @@ impl Agent {
             reported: None,
             reported_dead: false,
         });
-        let deadline = self.now + limits::DIAL_TIMEOUT;
+        let deadline = self.now + self.by_link(limits::DIAL_TIMEOUT, REMOTE_DIAL);
         self.timers.set(Timer::Attempt, deadline);
         self.counters.dials += 1;
         self.output(Output::Dial { connection, to });
@@ -134,7 +143,8 @@ impl Agent {
             return;
         }
         let doublings = u32::try_from(rounds - 1).unwrap_or(u32::MAX).min(16);
-        let wait = (limits::REDIAL_FIRST * 2_u32.pow(doublings)).min(limits::REDIAL_MAX);
+        let longest = self.by_link(limits::REDIAL_MAX, limits::REMOTE_REDIAL_MAX);
+        let wait = (limits::REDIAL_FIRST * 2_u32.pow(doublings)).min(longest);
         // Between half and all of it, so that the agents of a dead master do not come as one.
         let half = u64::try_from(wait.as_nanos() / 2).expect("the wait is bounded");
         let jitter = Duration::from_nanos(self.dial_dice.below(half + 1));
@@ -173,7 +183,7 @@ impl Agent {
             connection,
             message: AgentMessage::Hello(Box::new(hello)),
         });
-        let deadline = self.now + limits::WELCOME_TIMEOUT;
+        let deadline = self.now + self.by_link(limits::WELCOME_TIMEOUT, REMOTE_SILENCE);
         self.timers.set(Timer::Attempt, deadline);
     }
 
@@ -399,7 +409,7 @@ impl Agent {
 
     /// The master lives. It pings long before its silence counts.
     fn heard(&mut self) {
-        let deadline = self.now + limits::SILENCE;
+        let deadline = self.now + self.by_link(limits::SILENCE, REMOTE_SILENCE);
         self.timers.set(Timer::Silence, deadline);
     }
 

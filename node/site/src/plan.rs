@@ -28,6 +28,9 @@ pub struct Plan {
     /// The images of the current and the previous version of its services and jobs. Agents never collect them.
     #[prost(string, repeated, tag = "7")]
     pub images: Vec<String>,
+    /// The peer addresses of the masters.
+    #[prost(string, repeated, tag = "15")]
+    pub masters: Vec<String>,
 }
 
 impl Plan {
@@ -74,6 +77,9 @@ pub struct Member {
     /// Its HTTP port.
     #[prost(uint32, tag = "4")]
     pub http_port: u32,
+    /// Its gossip address. Empty unless the site is remote.
+    #[prost(string, tag = "15")]
+    pub gossip: String,
 }
 
 /// One service of a site.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{AgentInfo, AttributeValue};
+use crate::maintenance::Machine;
 use crate::service::{ServiceId, ServiceSpec};
 use crate::task::{Demand, TaskSpec};
 use crate::time::Timestamp;
@@ -14,6 +15,15 @@ use crate::time::Timestamp;
 pub const ATTRIBUTE: &str = "site";
 /// An agent with this attribute receives only work that names its site.
 pub const CONFINED: &str = "shoal_site_only";
+/// The attribute in which an agent of a remote site reports its gossip address.
+pub const GOSSIP: &str = "shoal_gossip";
+
+/// How long the session of an agent in a remote site is idle before the master pings it.
+pub const REMOTE_PING: Duration = Duration::from_secs(10);
+/// How long either end of such a session waits for the other. It allows several TCP retransmissions of a ping.
+pub const REMOTE_SILENCE: Duration = Duration::from_secs(30);
+/// How long such an agent waits for a connection to a master, which takes four round trips.
+pub const REMOTE_DIAL: Duration = Duration::from_secs(15);
 
 /// The built-in framework whose tasks are standbys and the pins of lanes.
 pub const PINS_FRAMEWORK: &str = "shoal-pins";
@@ -91,6 +101,28 @@ impl AgentInfo {
             AttributeValue::Text(text) => Some(Arc::clone(text)),
             AttributeValue::Scalar(number) => Some(Arc::from(number.to_string())),
             AttributeValue::Ranges(_) | AttributeValue::Domain(_) => None,
+        }
+    }
+
+    /// Its machine. Remote sites may share addresses, so there the hostname is `HOST.SITE`.
+    pub fn machine(&self) -> Machine {
+        let mut machine = Machine::of(&self.http);
+        if self.is_confined()
+            && let Some(site) = self.site()
+        {
+            machine.hostname = Arc::from(format!("{}.{site}", machine.hostname));
+        }
+        machine
+    }
+
+    /// Its gossip address, if it is in a remote site.
+    pub fn site_gossip(&self) -> Option<&str> {
+        let mut attributes = self.attributes.iter();
+        match &attributes.find(|own| &*own.name == GOSSIP)?.value {
+            AttributeValue::Text(text) => Some(text),
+            AttributeValue::Scalar(_) | AttributeValue::Ranges(_) | AttributeValue::Domain(_) => {
+                None
+            }
         }
     }
 

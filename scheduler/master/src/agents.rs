@@ -137,6 +137,9 @@ impl Master {
                 theirs,
                 ours: self.config.cluster,
             })
+        } else if hello.info.is_confined() && self.state.level() == shoal_api::FormatLevel::FIRST {
+            let why = "remote sites need format level 2; run `shoal upgrade finalize` first";
+            Some(SessionRefusal::Invalid(why.into()))
         } else if hello.tasks.iter().all(|report| report.state.is_terminal())
             && self.state.offers.must_wait(&hello)
         {
@@ -154,8 +157,7 @@ impl Master {
         for report in &hello.tasks {
             known.insert(&report.assignment.key);
         }
-        let node = hello.info.node;
-        if !self.sessions.begin(conn, node, known, self.now) {
+        if !self.sessions.begin(conn, &hello.info, known, self.now) {
             self.stats.bad_messages += 1;
             self.drop_session(conn);
             return;

@@ -588,7 +588,8 @@ impl Master {
         let Some(row) = self.state.offers.agent(agent) else {
             return;
         };
-        let Some(home) = ring.home(row.info.node) else {
+        // A move would cost an agent of a remote site a second handshake. Those agents spread out by themselves.
+        let Some(home) = ring.home(row.info.node).filter(|_| !row.info.is_confined()) else {
             return;
         };
         if home == self.config.node || !self.members.is_alive(home) {

@@ -134,7 +134,9 @@ impl Master {
             let Some(row) = self.state.offers.agent(*agent) else {
                 continue;
             };
-            let patience = match self.members.status(row.info.node) {
+            // Gossip can only have an outdated entry for an agent of a remote site.
+            let status = self.members.status(row.info.node);
+            let patience = match status.filter(|_| !row.info.is_confined()) {
                 Some(MemberStatus::Failed | MemberStatus::Left) => tuning.lease_failed,
                 Some(MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving)
                 | None => tuning.lease_alive,

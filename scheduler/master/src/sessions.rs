@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shoal_api::member::MemberStatus;
-use shoal_api::{AgentId, Epoch, Instant, LaunchIndex, NodeId, TaskKey};
+use shoal_api::site::{REMOTE_PING, REMOTE_SILENCE};
+use shoal_api::{AgentId, AgentInfo, Epoch, Instant, LaunchIndex, NodeId, TaskKey};
 
 use crate::input::Conn;
 
@@ -53,6 +54,8 @@ pub struct Session {
     /// Tasks that the agent knows: it reported them or was told to launch them.
     pub known: Known,
     node: NodeId,
+    /// Whether the agent is in a remote site: outside the gossip, behind a slow and metered link.
+    is_remote: bool,
     heard: Instant,
     /// When it was pinged, if it has said nothing since.
     pinged: Option<Instant>,
@@ -117,14 +120,15 @@ impl Sessions {
     }
 
     /// A node's hello arrived; false if the connection said one before.
-    pub fn begin(&mut self, conn: Conn, node: NodeId, known: Known, now: Instant) -> bool {
+    pub fn begin(&mut self, conn: Conn, agent: &AgentInfo, known: Known, now: Instant) -> bool {
         if self.by_conn.contains_key(&conn) {
             return false;
         }
         let session = Session {
             phase: Phase::Opening,
             known,
-            node,
+            node: agent.node,
+            is_remote: agent.is_confined(),
             heard: now,
             pinged: None,
             asked: None,
@@ -201,6 +205,15 @@ impl Sessions {
         for (conn, session) in &mut self.by_conn {
             session.excuse(deaf, now);
             let silent = now.since(session.heard);
+            if session.is_remote {
+                if silent >= REMOTE_SILENCE {
+                    due.push(Due::Silent(*conn));
+                } else if silent >= REMOTE_PING && session.pinged.is_none() {
+                    session.pinged = Some(now);
+                    due.push(Due::Ping(*conn));
+                }
+                continue;
+            }
             let unanswered = session.asked.map_or(Duration::ZERO, |at| now.since(at));
             if silent < ANSWER_WITHIN && unanswered < PING_ASKED {
                 continue;
@@ -222,5 +235,31 @@ impl Sessions {
             }
         }
         due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::site::CONFINED;
+    use shoal_api::{Attribute, AttributeValue, Name};
+
+    use super::*;
+
+    #[test]
+    fn a_remote_agent_gets_more_time_whatever_gossip_says() {
+        let mut agent = shoal_offers::sample::hello(NodeId(1), &Name::new("a").unwrap()).info;
+        agent.attributes.push(Attribute {
+            name: CONFINED.into(),
+            value: AttributeValue::Text("true".into()),
+        });
+        let (mut sessions, conn) = (Sessions::default(), Conn(1));
+        sessions.begin(conn, &agent, Known::default(), Instant::ZERO);
+        let ticks = (1..=300).flat_map(|tick| {
+            let now = Instant::ZERO + Duration::from_millis(100 * tick);
+            let due = sessions.due(now, |_| Some(MemberStatus::Left));
+            due.into_iter().map(move |due| (tick, due))
+        });
+        let expected = [(100, Due::Ping(conn)), (300, Due::Silent(conn))];
+        assert_eq!(ticks.collect::<Vec<_>>(), expected);
     }
 }

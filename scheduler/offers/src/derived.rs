@@ -107,7 +107,7 @@ impl Derived {
     pub(crate) fn agent_added(&mut self, id: AgentId, row: &AgentRow) {
         self.nodes.insert(row.info.node, id);
         self.names.insert((row.info.name.clone(), id), ());
-        let machine = Machine::of(&row.info.http).folded();
+        let machine = row.info.machine().folded();
         self.machines.insert((machine, id), ());
         self.reserved_more(row);
     }
@@ -117,7 +117,7 @@ impl Derived {
             self.nodes.remove(&row.info.node);
         }
         self.names.remove(&(row.info.name.clone(), id));
-        let machine = Machine::of(&row.info.http).folded();
+        let machine = row.info.machine().folded();
         self.machines.remove(&(machine, id));
         self.reserved_less(row);
     }

@@ -317,7 +317,7 @@ impl Offers {
     /// Whether an agent gets no session yet: its machine is down, or was, and the agent still runs
     /// something that is lost for everybody else.
     pub fn must_wait(&self, hello: &Hello) -> bool {
-        let machine = Machine::of(&hello.info.http).folded();
+        let machine = hello.info.machine().folded();
         let row = self.machines.get(&machine);
         if row.is_some_and(|row| row.mode == MachineMode::Down) {
             return true;
@@ -354,7 +354,7 @@ impl Offers {
             return None;
         }
         let row = self.agents.get(&agent)?;
-        self.machines.get(&Machine::of(&row.info.http).folded())
+        self.machines.get(&row.info.machine().folded())
     }
 
     /// The agents on a machine, in order of id.

@@ -10,9 +10,7 @@ use shoal_api::call::AgentName;
 use shoal_api::notice::Notice;
 use shoal_api::session::{Hello, SessionRefusal, TaskReport};
 use shoal_api::task::Assignment;
-use shoal_api::{
-    AgentId, Amount, Epoch, Machine, Reason, Resources, TaskKey, TaskState, Timestamp, Value,
-};
+use shoal_api::{AgentId, Amount, Epoch, Reason, Resources, TaskKey, TaskState, Timestamp, Value};
 use shoal_ledger::Sealed;
 
 use crate::apply::Context;
@@ -143,7 +141,7 @@ impl Offers {
         let same_life = hello.fence.incarnation == context.incarnation;
         let obeyed = same_life.then_some(hello.fence.epoch);
         // Who lost its disk while its machine was down brings neither id nor fence along.
-        let machine = Machine::of(&hello.info.http).folded();
+        let machine = hello.info.machine().folded();
         let same_place = self
             .down
             .iter()

@@ -15,9 +15,10 @@ use crate::row::{AgentRow, Report};
 use crate::state::Offers;
 
 impl Offers {
-    /// Other agents with the name and the address of this one.
+    /// Other agents with the name and the address of this one, and in the same remote site.
     fn twins(&self, agent: AgentId, row: &AgentRow) -> Vec<(AgentId, bool)> {
         let (name, http) = (&row.info.name, &row.info.http);
+        let machine = row.info.machine();
         let first = AgentId {
             origin: Origin(0),
             number: 0,
@@ -29,7 +30,8 @@ impl Offers {
             .filter(|((_, other), ())| *other != agent)
             .filter_map(|((_, other), ())| {
                 let row = self.agents.get(other)?;
-                (row.info.http == *http).then(|| (*other, row.is_unreachable()))
+                (row.info.http == *http && row.info.machine() == machine)
+                    .then(|| (*other, row.is_unreachable()))
             })
             .collect()
     }
@@ -45,7 +47,8 @@ impl Offers {
         let twins = self.twins(agent, row);
         let (name, http) = (&row.info.name, &row.info.http);
         // Who lost its disk while its machine was down is another one, and what waited for it waits in vain.
-        let down = self.down.iter();
+        let machine = row.info.machine().folded();
+        let down = self.down.iter().filter(|(_, own)| own.machine == machine);
         let down = down.filter(|(_, own)| own.name == *name && own.http == *http);
         let down: Vec<AgentId> = down.map(|(id, _)| *id).collect();
         for other in down {

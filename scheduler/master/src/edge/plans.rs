@@ -40,6 +40,11 @@ impl State {
             services: services.map(|(id, row)| service(id, row)).collect(),
             jobs: self.plan_jobs(site),
             images: self.plan_images(site),
+            masters: self
+                .charter
+                .masters()
+                .map(|it| it.peer.to_string())
+                .collect(),
         }
     }
 
@@ -61,6 +66,7 @@ impl State {
             name: row.info.name.to_string(),
             host: row.info.http.host.to_string(),
             http_port: row.info.http.port.into(),
+            gossip: row.info.site_gossip().unwrap_or_default().to_owned(),
         });
         members.collect()
     }

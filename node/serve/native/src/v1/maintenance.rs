@@ -151,7 +151,7 @@ fn machine_named(state: &State, text: &str) -> Result<Machine, Box<Reply>> {
         machine.hostname.eq_ignore_ascii_case(text) || (&*machine.ip == text && !text.is_empty())
     };
     let of_agents = offers.agents().filter_map(|(id, row)| {
-        let machine = Machine::of(&row.info.http);
+        let machine = row.info.machine();
         let named = row.info.name.as_str() == text || id.to_string() == text;
         (named || is_it(&machine)).then_some(machine)
     });

@@ -90,7 +90,16 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
     }
     let agents = view.state.offers.agents().map(|(_, row)| {
         let member = by_node.get(&row.info.node).copied();
-        node_version(row.info.name.to_string(), "agent", member)
+        let node = node_version(row.info.name.to_string(), "agent", member);
+        match row.info.is_confined() {
+            true => NodeVersion {
+                status: remote_status(row).to_owned(),
+                version: Some(row.info.version.to_string()),
+                supported_level: Some(FormatLevel::of_agent(&row.info.version)),
+                ..node
+            },
+            false => node,
+        }
     });
     let mut agents: Vec<NodeVersion> = agents.collect();
     masters.sort();
@@ -102,6 +111,14 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
         masters,
         agents,
         blockers,
+    }
+}
+
+/// The member status of an agent in a remote site, which the masters' gossip does not see.
+pub(super) fn remote_status(agent: &shoal_offers::AgentRow) -> &'static str {
+    match agent.is_connected() {
+        true => MemberStatus::Alive.as_str(),
+        false => "disconnected",
     }
 }
 

@@ -41,7 +41,8 @@ impl Call<'_> {
             ClusterRoute::Status => return self.cluster_status(&self.view().await?, key),
             ClusterRoute::Nodes => {
                 let view = self.view().await?;
-                let nodes = nodes(&view.state.records, &self.api.board.members());
+                let mut nodes = nodes(&view.state.records, &self.api.board.members());
+                add_remote_status(&view, &mut nodes);
                 return Ok(document(&view, &NodeList { nodes }));
             }
             ClusterRoute::Evict(node) => return self.evict(&node, key).await,
@@ -244,6 +245,17 @@ fn nodes(records: &Records, members: &[Member]) -> Vec<NodeEntry> {
     }));
     nodes.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
     nodes
+}
+
+fn add_remote_status(view: &View, nodes: &mut [NodeEntry]) {
+    let agents = view.state.offers.agents().map(|(_, row)| row);
+    let remote = agents.filter(|row| row.info.is_confined());
+    let remote: BTreeMap<String, _> = remote.map(|row| (row.info.node.to_string(), row)).collect();
+    for node in nodes {
+        if let Some(agent) = remote.get(&node.id) {
+            node.status = crate::v1::upgrade::remote_status(agent).to_owned();
+        }
+    }
 }
 
 fn is_live(member: &Member) -> bool {
