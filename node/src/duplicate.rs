@@ -25,7 +25,7 @@ pub async fn refuse(config: &NodeConfig, secrecy: Secrecy) -> Result<(), Failure
     }
     let search = Search {
         node: data.identity().node,
-        label: config.cluster.clone(),
+        label: config.gossip_label(),
         secrecy,
         own: config.gossip_advertise,
         previous: data.last_address(),

@@ -19,3 +19,4 @@ mod publish;
 pub mod reload;
 mod security;
 mod standing;
+mod uplink;

@@ -29,6 +29,8 @@ pub const DOCTOR_CLOCK_SECONDS: f64 = 1.0;
 pub const DEV_END: Duration = Duration::from_secs(8);
 /// How often `shoal dev` prints what it is waiting for.
 pub const DEV_WORD: Duration = Duration::from_secs(15);
+/// How often a development cluster checks for `shoal dev cut`, `heal`, `kill` and `start`.
+pub const DEV_CONTROL_POLL: Duration = Duration::from_millis(100);
 /// How often `shoal dev --demo` checks whether its service is healthy.
 pub const DEMO_POLL: Duration = Duration::from_millis(100);
 

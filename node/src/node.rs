@@ -10,7 +10,7 @@ use shoal_agent_shell::runtime::{
 use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
-use shoal_api::{AgentInfo, Attribute, ClusterId, Dice, Timestamp};
+use shoal_api::{AgentInfo, ClusterId, Dice, Timestamp};
 use shoal_auth::authorize::{Policy, Reach};
 use shoal_auth::credentials::Realm;
 use shoal_auth::rate_limits::Limiter;
@@ -20,7 +20,7 @@ use shoal_gossip_shell::gossip::memory::{self, Memory};
 use shoal_gossip_shell::gossip::{self, Given, Gossip};
 use shoal_gossip_shell::handlers::{self, Handlers};
 use shoal_gossip_shell::keyring::{self, Keys};
-use shoal_gossip_shell::{master_tags, masters, tags};
+use shoal_gossip_shell::{master_tags, tags};
 use shoal_host::entropy::{self, mint};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stop, Stopper};
@@ -44,7 +44,7 @@ use tokio::task::JoinHandle;
 
 use crate::listeners::{Listeners, bind, cannot_listen};
 use crate::standing::gossip_over;
-use crate::{duplicate, facts, limits, publish, security};
+use crate::{duplicate, facts, limits, publish, security, uplink};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
 /// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
@@ -52,7 +52,7 @@ use crate::{duplicate, facts, limits, publish, security};
 /// # Errors
 /// What keeps it from running.
 pub async fn run(
-    config: NodeConfig,
+    mut config: NodeConfig,
     lifeline: Option<OwnedFd>,
     mut stop: Stop,
     reload: impl FnOnce(Gossip, Handlers, Arc<Keys>),
@@ -60,6 +60,7 @@ pub async fn run(
     descriptors::raise();
     let isolation = isolation(&config)?;
     let trust = security::open(&config)?;
+    uplink::adopt_site(&mut config, trust.as_ref())?;
     let found = security::gossip_keys(&config, trust.as_ref())?;
     tokio::select! {
         checked = duplicate::refuse(&config, found.secrecy.clone()) => checked?,
@@ -183,6 +184,7 @@ struct Node {
     keys: Arc<Keys>,
     /// Keeps the trust store current, if the node uses TLS.
     local: Option<Local>,
+    masters: uplink::Masters,
     changes: Option<mpsc::Receiver<gossip::Change>>,
     peer: Option<TcpListener>,
     /// Somebody wants the node to leave.
@@ -246,8 +248,10 @@ impl Node {
         discover(&config, &gossip, &dice);
         tracing::info!(name = %config.name, id = %me.node, generation = me.generation.0,
             roles = %config.roles, "node started");
+        let masters = uplink::Masters::watch(&config, &me, &gossip);
         let node = Node {
-            local: security::start_sync(&config, &me, &gossip, &keys, &dice),
+            local: security::start_sync(&config, &me, &masters.addresses, &keys, &dice),
+            masters,
             config,
             isolation,
             data,
@@ -481,8 +485,7 @@ impl Node {
     fn start_agent(&mut self, lifeline: Option<OwnedFd>) -> Result<(), Failure> {
         let program = program::path();
         let (stopper, stopped) = stop::pair();
-        let mut attributes = self.config.attributes.clone();
-        attributes.extend(self.config.domain.clone().map(Attribute::from));
+        let mut attributes = self.config.agent_attributes();
         security::add_site(self.me.trust.as_ref(), &mut attributes);
         let known = self.config.credentials.as_ref();
         let config = ExecutorConfig {
@@ -510,8 +513,7 @@ impl Node {
             storage: self.config.storage.clone(),
         };
         publish::start(&self.config, &config, &self.gossip, &stopped);
-        let masters = masters::watch(self.gossip.watch_members(), self.me.node);
-        let agent = Executor::start(config, masters, stopped);
+        let agent = Executor::start(config, self.masters.addresses.clone(), stopped);
         let mut agent = agent.map_err(|error| refused(&error))?;
         agent.compare_clocks(self.gossip.times());
         if let Some(tunnels) = agent.tunnels.take() {
@@ -604,6 +606,7 @@ fn introduce(
         level: shoal_peer::SharedLevel::new(identity.level),
         trust,
         dev_secrets_key: security::dev_secrets_key(config)?,
+        uplink: uplink::open(config, identity.node),
     })
 }
 
@@ -627,7 +630,7 @@ fn discover(config: &NodeConfig, gossip: &Gossip, dice: &Dice) {
         tokio::spawn(gossip::join_file::watch(gossip.clone(), file.clone()));
     }
     for interface in &config.mdns {
-        let cluster = config.cluster.as_str().to_owned();
+        let cluster = config.gossip_label().as_str().to_owned();
         let dice = dice.child(interface);
         let serving = gossip::mdns::serve(gossip.clone(), interface.clone(), cluster, dice);
         tokio::spawn(serving);
@@ -646,7 +649,7 @@ fn gossip_config(
         me.node,
         me.generation,
         config.name.clone(),
-        config.cluster.clone(),
+        config.gossip_label(),
         config.gossip_advertise,
         seed,
     );

@@ -4,11 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use shoal_agent_shell::runtime::Executor;
-use shoal_api::{Attribute, AttributeValue, Dice};
+use shoal_api::{Attribute, AttributeValue, Dice, HostPort};
 use shoal_config::node::NodeConfig;
-use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::keyring::{Found, Keys, find_managed};
-use shoal_gossip_shell::masters;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{Stop, Stopper};
 use shoal_master_shell::drive::hello::SITE;
@@ -20,7 +18,7 @@ use shoal_security::trust::sync::Syncer;
 use shoal_security::trust::{Local, Standing, keyring};
 use shoal_serve_core::state::Api;
 use shoal_telemetry::metrics::{catalogue, counter};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// Starts the counters of rare events at zero, so that a rate includes the first event.
 pub fn register_metrics() {
@@ -100,7 +98,7 @@ pub fn gossip_keys(config: &NodeConfig, trust: Option<&TrustStore>) -> Result<Fo
 pub fn start_sync(
     config: &NodeConfig,
     me: &Identity,
-    gossip: &Gossip,
+    masters: &watch::Receiver<Vec<HostPort>>,
     keys: &Arc<Keys>,
     dice: &Dice,
 ) -> Option<Local> {
@@ -110,8 +108,9 @@ pub fn start_sync(
         me: me.clone(),
         local: local.clone(),
         own: (config.roles.master).then(|| config.peer.advertise.clone()),
-        join: config.join.clone(),
-        gossiped: masters::watch(gossip.watch_members(), me.node),
+        // In a remote site these are neighbours.
+        join: (config.site.as_ref()).map_or_else(|| config.join.clone(), |_| Vec::new()),
+        gossiped: masters.clone(),
         dice: dice.child("trust"),
     };
     tokio::spawn(syncer.run());

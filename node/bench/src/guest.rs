@@ -46,6 +46,7 @@ impl Guest {
             level: Default::default(),
             trust: None,
             dev_secrets_key: None,
+            uplink: None,
         };
         Ok(Guest {
             identity,
@@ -170,6 +171,7 @@ impl Played {
             level: Default::default(),
             trust: None,
             dev_secrets_key: None,
+            uplink: None,
         };
         Ok(Played {
             identity,

@@ -60,6 +60,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     }
     found.extend(capabilities(settings));
     found.extend(default_user(settings));
+    found.extend(crate::site::contradiction(settings));
     found.extend(crate::https::incomplete(settings));
     if settings.gossip_key.is_some() && settings.gossip_key_file.is_some() {
         found.push((

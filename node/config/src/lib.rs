@@ -31,6 +31,7 @@ pub mod problem;
 pub mod reference;
 pub mod resource_names;
 pub mod settings;
+pub mod site;
 pub mod storage;
 pub mod warnings;
 pub mod zone;

@@ -35,6 +35,7 @@ use shoal_serve_native::dns::zone::Zone;
 use crate::images::Providers;
 use crate::limits::ACLS_BYTES;
 use crate::settings::Settings;
+use crate::site::SiteName;
 use crate::{backups, gossip, gpus, key};
 
 /// A listener: where it binds, and how others reach it.
@@ -61,6 +62,12 @@ pub struct NodeConfig {
     pub join_file: Option<PathBuf>,
     /// Interfaces on which others are found by multicast DNS.
     pub mdns: Vec<String>,
+    /// Its remote site.
+    pub site: Option<SiteName>,
+    /// Peer addresses of masters, in a remote site.
+    pub masters: Vec<HostPort>,
+    /// The file that lists the nodes that `shoal dev cut` has cut off.
+    pub dev_cut_file: Option<PathBuf>,
     /// Gossip binds here.
     pub gossip: SocketAddr,
     /// Gossip is reached here.
@@ -215,7 +222,8 @@ impl NodeConfig {
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
         let roles = NodeRoles::of(&settings.roles);
         let data = data_directory(&settings)?;
-        let (gossip_tuning, storage) = (tuning(&settings), storage(&settings));
+        let (gossip_tuning, storage, ends) =
+            (tuning(&settings), storage(&settings), ends(&settings));
         let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
         let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
         let https_certificate = crate::https::read_certificate(&settings)?.into();
@@ -229,6 +237,9 @@ impl NodeConfig {
             join: settings.join,
             join_file: settings.join_file.map(|file| file.0),
             mdns: settings.mdns.0,
+            site: settings.site,
+            masters: settings.masters,
+            dev_cut_file: settings.dev_cut_file,
             gossip: settings.gossip,
             gossip_advertise: settings.advertise_gossip.unwrap_or(settings.gossip),
             peer: listen(settings.peer, settings.advertise_peer),
@@ -257,10 +268,7 @@ impl NodeConfig {
             resources,
             isolation,
             storage,
-            ends: match settings.task_usage {
-                true => Ends::Measured,
-                false => Ends::Plain,
-            },
+            ends,
             oversubscribe: settings.oversubscribe.map(|percent| percent.0),
             attributes: settings.attributes.map_or(vec![], |it| it.list().to_vec()),
             domain: settings.domain,
@@ -337,6 +345,13 @@ fn holding(settings: &Settings) -> Holding {
             socket: settings.docker_socket.clone(),
             logins: settings.docker_config.clone(),
         }),
+    }
+}
+
+fn ends(settings: &Settings) -> Ends {
+    match settings.task_usage {
+        true => Ends::Measured,
+        false => Ends::Plain,
     }
 }
 

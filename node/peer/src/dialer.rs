@@ -1,9 +1,12 @@
 //! The dialer's side of the handshake, within one time limit.
 
+use std::future::poll_fn;
 use std::io;
+use std::time::Duration;
 
 use prost::Message;
 use shoal_api::agent::HostPort;
+use shoal_api::site::REMOTE_DIAL;
 use shoal_api::{Generation, Name, NodeId};
 use shoal_auth::purpose::Purpose;
 use shoal_host::roles::NodeRoles;
@@ -30,10 +33,12 @@ pub enum DialError {
         error: io::Error,
     },
     /// It took too long.
-    #[error("{to} did not answer within {} s", limits::PEER_HANDSHAKE.as_secs())]
+    #[error("{to} did not answer within {} s", .limit.as_secs())]
     TooSlow {
         /// Where to.
         to: HostPort,
+        /// How long the dialer waited.
+        limit: Duration,
     },
     /// The listener refused the connection.
     #[error("{to} refused: {why}")]
@@ -78,6 +83,7 @@ pub async fn dial_enroll(to: &HostPort, ca_pin: &[u8]) -> Result<Connection, Dia
         level: Default::default(),
         trust: None,
         dev_secrets_key: None,
+        uplink: None,
     };
     let (purpose, anchor) = (Purpose::Enroll, Anchor::Pin(ca_pin.to_vec()));
     Dial { me, to, purpose }.run(Some(anchor)).await
@@ -93,9 +99,14 @@ impl Dial<'_> {
     async fn run(self, anchor: Option<Anchor>) -> Result<Connection, DialError> {
         // On the heap, or every task that dials would keep room for a TLS handshake.
         let opening = Box::pin(self.open(anchor));
-        let opened = tokio::time::timeout(limits::PEER_HANDSHAKE, opening).await;
+        // A machine that enrolls may be in a remote site.
+        let limit = match self.me.uplink.is_some() || self.purpose == Purpose::Enroll {
+            true => REMOTE_DIAL,
+            false => limits::PEER_HANDSHAKE,
+        };
+        let opened = tokio::time::timeout(limit, opening).await;
         let to = self.to.clone();
-        opened.unwrap_or(Err(DialError::TooSlow { to }))
+        opened.unwrap_or(Err(DialError::TooSlow { to, limit }))
     }
 
     async fn open(&self, anchor: Option<Anchor>) -> Result<Connection, DialError> {
@@ -114,6 +125,11 @@ impl Dial<'_> {
             },
         };
         let mut transport = Transport::new(socket);
+        if let Some(uplink) = &self.me.uplink {
+            transport.route_over(uplink.clone());
+            let relaxed = transport.relax_timeouts(self.purpose);
+            relaxed.map_err(|error| self.unreachable(error))?;
+        }
         let welcome = self.introduce(&mut transport).await?;
         let mut peer = identity::read(self.me, &welcome).map_err(|error| self.rejected(error))?;
         if let Some(certificate) = certificate {
@@ -140,6 +156,9 @@ impl Dial<'_> {
     }
 
     async fn connect(&self) -> Result<TcpStream, DialError> {
+        if let Some(uplink) = &self.me.uplink {
+            poll_fn(|context| uplink.poll_up(context)).await;
+        }
         let stream = TcpStream::connect((&*self.to.host, self.to.port)).await;
         let stream = stream.and_then(|stream| prepare(&stream).map(|()| stream));
         stream.map_err(|error| self.unreachable(error))

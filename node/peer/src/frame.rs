@@ -47,6 +47,9 @@ pub struct Handshake {
     /// The node's label, for people.
     #[prost(string, tag = "11")]
     pub name: String,
+    /// Whether the node is in a remote site.
+    #[prost(bool, tag = "12")]
+    pub is_remote: bool,
 }
 
 /// The listener's answer to a handshake.

@@ -53,6 +53,14 @@ impl Acceptor {
         })
     }
 
+    /// How long a handshake may take. With TLS it needs round trips, possibly to a remote site.
+    pub fn time_limit(&self) -> std::time::Duration {
+        match self.tls {
+            Some(_) => shoal_api::site::REMOTE_DIAL,
+            None => limits::PEER_HANDSHAKE,
+        }
+    }
+
     /// Counts a refusal.
     pub fn count(&self, label: &'static str) {
         let of = self.refusals.iter().find(|(known, _)| *known == label);
@@ -157,6 +165,9 @@ impl Acceptor {
         peer: PeerIdentity,
         purpose: Purpose,
     ) -> Option<Connection> {
+        if peer.is_remote {
+            transport.relax_timeouts(purpose).ok()?;
+        }
         let body = Some(AnswerBody::Welcome(self.me.handshake(purpose)));
         let sent = send_first_frame(&mut transport, &Answer { body }).await;
         sent.ok()?;

@@ -11,6 +11,7 @@ use shoal_pki::{CertificateInfo, ClusterKey, TrustStore};
 use crate::frame::{Handshake, MAGIC, PROTOCOL_MAX};
 use crate::level::SharedLevel;
 use crate::methods::{self, Proof};
+use crate::uplink::Uplink;
 
 /// This node, as it introduces itself. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -33,6 +34,8 @@ pub struct Identity {
     pub trust: Option<TrustStore>,
     /// The key of the secrets of a development cluster, which has no TLS and listens on loopback only.
     pub dev_secrets_key: Option<ClusterKey>,
+    /// Its link to the masters, if it is in a remote site.
+    pub uplink: Option<Uplink>,
 }
 
 impl Identity {
@@ -57,6 +60,7 @@ impl Identity {
             auth: Bytes::new(),
             purpose: purpose.number(),
             name: self.name.to_string(),
+            is_remote: self.uplink.is_some(),
         }
     }
 }
@@ -91,6 +95,8 @@ pub struct PeerIdentity {
     /// Whether that certificate is unexpired, signed by a trusted CA and not evicted. Only [`Purpose::Trust`] admits
     /// one that is not, and its service must then check the node's record.
     pub is_verified: bool,
+    /// Whether it is in a remote site, and wants fewer heartbeats.
+    pub is_remote: bool,
 }
 
 /// Why a handshake is refused. The connection is closed.
@@ -249,6 +255,7 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
         name: Name::new(&handshake.name).ok(),
         certificate: None,
         is_verified: false,
+        is_remote: handshake.is_remote,
         cluster,
         protocol: Protocol(max.min(PROTOCOL_MAX)),
     })
@@ -274,6 +281,7 @@ pub mod tests {
             level: SharedLevel::default(),
             trust: None,
             dev_secrets_key: None,
+            uplink: None,
         }
     }
 

@@ -25,6 +25,7 @@ mod slots;
 mod tls;
 mod transport;
 pub mod tunnel;
+mod uplink;
 
 pub use connection::{Connection, FrameReader, FrameWriter, ReadError, Stream};
 pub use dialer::{DialError, dial, dial_enroll};
@@ -32,6 +33,7 @@ pub use identity::{HandshakeError, Identity, PeerIdentity};
 pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};
 pub use listener::serve;
+pub use uplink::Uplink;
 
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ pub const PEER_TLS_READ_BYTES: usize = 64 * 1024;
 /// Open incoming connections. More: refused and counted. Ours: the last surviving master of a large cluster can hold
 /// the session, trust and routes connections of every agent.
 pub const PEER_CONNECTIONS: usize = 32_000;
-/// How long a handshake may take. Longer: closed and counted.
+/// How long a handshake may take; a remote site and a TLS listener allow 15 s. Longer: closed and counted.
 pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
 /// Bytes in a handshake. More: closed and counted.
 pub const PEER_HANDSHAKE_BYTES: usize = 4 * 1024;
@@ -42,6 +42,8 @@ pub const PEER_RETRY_MIN: Duration = Duration::from_millis(20);
 pub const PEER_RETRY_MAX: Duration = Duration::from_millis(500);
 /// How long data sent to a peer may stay unread. Longer: the kernel closes the connection.
 pub const PEER_UNREAD: Duration = Duration::from_secs(15);
+/// How long the session or trust connection of a remote site is idle before TCP probes it. Ours: above their heartbeats.
+pub const PEER_REMOTE_KEEPALIVE: Duration = Duration::from_secs(60);
 
 const _: () = assert!(PEER_FRAME_BYTES > shoal_api::limits::SESSION_MESSAGE_BYTES);
 const _: () = assert!(PEER_FRAME_BYTES >= shoal_quorum::limits::ENTRY_BYTES + (512 << 10));

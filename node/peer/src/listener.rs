@@ -59,7 +59,7 @@ async fn admit(
     mut slot: Slot,
     accepted: mpsc::Sender<Connection>,
 ) {
-    let handshake = tokio::time::timeout(limits::PEER_HANDSHAKE, acceptor.accept(stream, from));
+    let handshake = tokio::time::timeout(acceptor.time_limit(), acceptor.accept(stream, from));
     let connection = tokio::select! {
         result = handshake => match result {
             Ok(Some(connection)) => connection,

@@ -4,14 +4,19 @@ use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use rustix::net::Shutdown;
 use rustls::pki_types::CertificateDer;
+use shoal_api::site::REMOTE_SILENCE;
+use shoal_auth::purpose::Purpose;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio_rustls::TlsStream;
+
+use crate::limits;
+use crate::uplink::Uplink;
 
 /// A connected socket.
 #[derive(Debug)]
@@ -72,6 +77,7 @@ struct Shared {
     watched: Option<oneshot::Sender<()>>,
     /// Its slot among the accepted connections.
     slot: Option<OwnedSemaphorePermit>,
+    uplink: Option<Uplink>,
 }
 
 impl Drop for Shared {
@@ -90,6 +96,7 @@ impl Transport {
             revoked: None,
             watched: None,
             slot: None,
+            uplink: None,
         })))
     }
 
@@ -99,6 +106,24 @@ impl Transport {
 
     pub(crate) fn remote_address(&self) -> io::Result<std::net::SocketAddr> {
         self.lock().socket.tcp().peer_addr()
+    }
+
+    /// Makes the connection stall while the uplink is cut.
+    pub(crate) fn route_over(&self, uplink: Uplink) {
+        self.lock().uplink = Some(uplink);
+    }
+
+    /// Sets the TCP timeouts of a connection with a remote site.
+    pub(crate) fn relax_timeouts(&self, purpose: Purpose) -> io::Result<()> {
+        let mut shared = self.lock();
+        let tcp: &TcpStream = shared.socket.tcp();
+        let unread = u32::try_from(REMOTE_SILENCE.as_millis()).unwrap_or(u32::MAX);
+        rustix::net::sockopt::set_tcp_user_timeout(tcp, unread)?;
+        // These have heartbeats of their own.
+        if matches!(purpose, Purpose::Session | Purpose::Trust) {
+            rustix::net::sockopt::set_tcp_keepidle(tcp, limits::PEER_REMOTE_KEEPALIVE)?;
+        }
+        Ok(())
     }
 
     /// Holds a slot until the socket closes.
@@ -150,12 +175,16 @@ impl Transport {
 
     fn poll<T>(
         &self,
-        poll: impl FnOnce(Pin<&mut dyn Duplex>) -> Poll<io::Result<T>>,
+        context: &mut Context<'_>,
+        poll: impl FnOnce(Pin<&mut dyn Duplex>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let mut shared = self.lock();
+        if let Some(uplink) = &shared.uplink {
+            ready!(uplink.poll_up(context));
+        }
         match shared.revoked {
             Some(reason) => Poll::Ready(Err(io::Error::new(ErrorKind::ConnectionAborted, reason))),
-            None => poll(shared.socket.stream()),
+            None => poll(shared.socket.stream(), context),
         }
     }
 }
@@ -170,7 +199,7 @@ impl AsyncRead for Transport {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.poll(|stream| stream.poll_read(context, buffer)) {
+        match self.poll(context, |stream, context| stream.poll_read(context, buffer)) {
             // A process that was killed sends no closing alert. Frames and HTTP bodies detect truncation themselves.
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                 Poll::Ready(Ok(()))
@@ -186,14 +215,14 @@ impl AsyncWrite for Transport {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll(|stream| stream.poll_write(context, bytes))
+        self.poll(context, |stream, context| stream.poll_write(context, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(|stream| stream.poll_flush(context))
+        self.poll(context, |stream, context| stream.poll_flush(context))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(|stream| stream.poll_shutdown(context))
+        self.poll(context, |stream, context| stream.poll_shutdown(context))
     }
 }

@@ -27,6 +27,11 @@ pub const DIRECTORY: &str = "secret-copies";
 pub trait Source: Send + Sync + 'static {
     /// Makes one attempt, within a bounded time.
     fn ask(&self, request: &Request) -> impl Future<Output = Outcome> + Send;
+
+    /// How often the copy of an agent-local job is refreshed.
+    fn refresh_interval(&self) -> std::time::Duration {
+        limits::REFRESH
+    }
 }
 
 /// The masters, over mutual TLS.
@@ -52,14 +57,21 @@ impl Source for Masters {
     async fn ask(&self, request: &Request) -> Outcome {
         let addresses = self.addresses.borrow().clone();
         let mut last = "no master is reachable".to_owned();
+        let uplink = self.identity.uplink.as_ref();
+        let limit = uplink.map_or(limits::REQUEST, |_| limits::REMOTE_REQUEST);
         for address in addresses {
-            last = match timeout(limits::REQUEST, self.ask_one(&address, request)).await {
+            last = match timeout(limit, self.ask_one(&address, request)).await {
                 Ok(Ok(Outcome::Unavailable(why)) | Err(why)) => format!("master {address}: {why}"),
                 Ok(Ok(outcome @ (Outcome::Delivered(_) | Outcome::Refused(_)))) => return outcome,
                 Err(_) => format!("master {address} did not answer in time"),
             };
         }
         Outcome::Unavailable(last)
+    }
+
+    fn refresh_interval(&self) -> std::time::Duration {
+        let uplink = self.identity.uplink.as_ref();
+        uplink.map_or(limits::REFRESH, |_| limits::REMOTE_REFRESH)
     }
 }
 
@@ -206,7 +218,7 @@ impl<S: Source> Fetcher<S> {
     async fn refresh(self: Arc<Self>, pin: TaskKey) {
         loop {
             let pause = match self.fetch(&pin).await {
-                Outcome::Delivered(_) | Outcome::Refused(_) => limits::REFRESH,
+                Outcome::Delivered(_) | Outcome::Refused(_) => self.source.refresh_interval(),
                 Outcome::Unavailable(_) => limits::REFRESH_RETRY,
             };
             sleep(pause).await;

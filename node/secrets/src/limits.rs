@@ -20,6 +20,10 @@ pub const RETRY: Duration = Duration::from_millis(500);
 pub const LOCAL_RUN_WAIT: Duration = Duration::from_secs(2);
 /// How often an agent refreshes its copy for an agent-local job.
 pub const REFRESH: Duration = Duration::from_secs(300);
+/// [`REQUEST`] in a remote site.
+pub const REMOTE_REQUEST: Duration = Duration::from_secs(20);
+/// [`REFRESH`] in a remote site, where each refresh costs a TLS handshake on the uplink.
+pub const REMOTE_REFRESH: Duration = Duration::from_secs(1_800);
 /// The pause after a failed refresh.
 pub const REFRESH_RETRY: Duration = Duration::from_secs(5);
 

@@ -38,6 +38,12 @@ pub const TRUST_HEARTBEAT: Duration = Duration::from_secs(2);
 pub const TRUST_SILENCE: Duration = Duration::from_secs(5);
 /// How long a node waits for one master before it also dials the next.
 pub const TRUST_STAGGER: Duration = Duration::from_millis(400);
+/// [`TRUST_HEARTBEAT`] for a node in a remote site.
+pub const TRUST_REMOTE_HEARTBEAT: Duration = Duration::from_secs(30);
+/// [`TRUST_SILENCE`] for a node in a remote site.
+pub const TRUST_REMOTE_SILENCE: Duration = Duration::from_secs(50);
+/// [`TRUST_STAGGER`] for a node in a remote site.
+pub const TRUST_REMOTE_STAGGER: Duration = Duration::from_secs(5);
 /// The first pause before a node dials the masters again. It doubles, and up to half of it is random.
 pub const TRUST_RETRY_FIRST: Duration = Duration::from_millis(100);
 /// The longest such pause.

@@ -12,7 +12,7 @@ use shoal_config::node::resolve;
 use shoal_gossip_shell::keyring;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
-use shoal_pki::{ClusterKey, TrustStore};
+use shoal_pki::{CertificateInfo, ClusterKey, TrustStore};
 use shoal_security::enroll::message::{Application, Grant};
 use shoal_security::join_token::JoinToken;
 
@@ -168,17 +168,33 @@ fn application(plan: &Plan, node: NodeId, token: &JoinToken) -> Application {
     }
 }
 
-/// Writes the context, the configuration and the trust store.
-pub(crate) fn install(plan: &mut Plan, grant: Grant) -> Result<TrustStore, Failure> {
-    if matches!(plan.stage, Stage::New) {
-        // Left over on a first master that has lost its data, which would bootstrap a second cluster.
-        plan.file.remove("bootstrap_expect");
+/// Adds the keys by which a new node finds the masters.
+fn locate_masters(plan: &mut Plan, grant: &Grant) -> Result<(), Failure> {
+    let certificate = CertificateInfo::parse(&grant.certificate).map_err(pki_failure)?;
+    if let Some(site) = certificate
+        .identity
+        .site
+        .filter(|_| !plan.node.roles.master)
+    {
+        let comment = "The remote site. The node gossips only within it, and learns the masters from its trust store.";
+        plan.file.set("site", site, comment);
+    } else if plan.node.site.is_none() {
         let mut seeds = grant.gossip.clone();
         let given = plan.original.join.iter().map(ToString::to_string);
         seeds.extend(given.filter(|address| !grant.gossip.contains(address)));
         seeds.truncate(shoal_membership::limits::SEEDS);
         let comment = "Gossip addresses of the masters. The node also remembers the members that it has seen.";
         plan.file.set("join", seeds, comment);
+    }
+    Ok(())
+}
+
+/// Writes the context, the configuration and the trust store.
+pub(crate) fn install(plan: &mut Plan, grant: Grant) -> Result<TrustStore, Failure> {
+    if matches!(plan.stage, Stage::New) {
+        // Left over on a first master that has lost its data, which would bootstrap a second cluster.
+        plan.file.remove("bootstrap_expect");
+        locate_masters(plan, &grant)?;
     }
     let context = plan.layout.node_context();
     files::write_context(&context, &grant.http, &grant.bundle.authority, None)?;

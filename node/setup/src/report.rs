@@ -73,6 +73,11 @@ impl Report {
             (false, _) => format!("Node {node} is already set up."),
         }];
         lines.push(format!("  configuration  {}", self.config.display()));
+        lines.extend(
+            self.site
+                .iter()
+                .map(|site| format!("  site           {site}")),
+        );
         if self.join_tokens.is_some() && self.context.exists() {
             lines.push(format!("  admin context  {}", self.context.display()));
         }

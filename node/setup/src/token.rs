@@ -30,7 +30,7 @@ pub enum TokenCommand {
             default_value = "agent"
         )]
         roles: Vec<NodeRole>,
-        /// The site of the nodes. It goes into their certificates and their `site` attribute.
+        /// The remote site of the nodes. They gossip only within it, and receive only its work and secrets.
         #[arg(long)]
         site: Option<String>,
         /// How long the token is valid, such as 30m, 12h or 7d [default: 1h for masters, 24h for agents]

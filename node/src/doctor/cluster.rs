@@ -61,7 +61,10 @@ pub fn look(
     }
     streams(id.as_deref(), &members, findings);
     findings.extend(full_disks(&members));
-    quorum(client, own, &members, findings);
+    match config.site {
+        Some(_) => findings.push(super::uplink::look(config)),
+        None => quorum(client, own, &members, findings),
+    }
     clocks(client, id.as_deref(), &members, findings);
     Ok(())
 }

@@ -14,6 +14,7 @@ mod networks;
 mod ports;
 mod process;
 mod upgrade;
+mod uplink;
 
 use std::path::{Path, PathBuf};
 

@@ -41,6 +41,7 @@ use crate::key::{
 };
 use crate::problem::Problem;
 use crate::resource_names::ResourceNames;
+use crate::site::SiteName;
 
 macro_rules! settings {
     ($($field:ident: $type:ty, $default:ident($text:literal), $reload:ident, $help:literal;)*) => {
@@ -97,6 +98,10 @@ settings! {
         "a file with gossip addresses to join through, read again whenever it changes";
     mdns: Interfaces, Unset("none"), Restart,
         "interfaces on which to discover members of the same cluster, and announce this node, by multicast DNS";
+    site: Option<SiteName>, Unset("the site in the node's certificate, if any"), Restart,
+        "the remote site of this node, which then gossips only within that site, dials masters by address, and runs only work that names the site";
+    masters: Vec<HostPort>, Unset("those in the trust bundle, with `tls`"), Restart,
+        "the peer addresses of masters, for a node in a remote site; one is enough, and the node learns the others";
     bind: Option<Bind>, Unset("loopback"), Restart,
         "the address to listen on and advertise, for each of `gossip`, `peer`, `http` and `agent_http` that is not set";
     gossip: SocketAddr, Value("127.0.0.1:7946"), Restart,
@@ -261,6 +266,8 @@ settings! {
         "an additional address of the API without TLS, for clients that cannot use it; needs `tls`, and still requires tokens, which travel unencrypted";
     dev_secrets_key_file: Option<PathBuf>, Unset("cluster secrets need `tls`"), Restart,
         "a key that enables cluster secrets without TLS or tokens; set by `shoal dev`, and refused unless the node listens on loopback only";
+    dev_cut_file: Option<PathBuf>, Unset("none"), Restart,
+        "a file with the ids of the remote nodes that `shoal dev cut` has cut off; set by `shoal dev`, and refused unless the node gossips on loopback";
     require_executor_tokens: bool, Value("true"), Restart,
         "whether, with `tls`, Mesos executors on this machine must send their token; some libraries, such as pymesos, cannot";
     tags: GivenTags, Unset("none"), Live,

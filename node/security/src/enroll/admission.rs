@@ -213,7 +213,9 @@ fn name_holder(
     let since = to_seconds(now).saturating_sub_unsigned(limits::NAME_RESERVATION.as_secs());
     let starting = others.iter().find(|(id, record)| {
         let has_started = || named.iter().any(|member| member.id.to_string() == *id);
-        record.name == name && record.joined > since && !has_started()
+        // Gossip never shows a node of a remote site, so its name stays taken until it is evicted.
+        let is_reserved = record.joined > since || record.site.is_some();
+        record.name == name && is_reserved && !has_started()
     });
     let alive = alive.map(|member| member.id.to_string());
     alive.or_else(|| starting.map(|(id, _)| (*id).to_owned()))

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::publisher::{Feed, Published};
 use super::renewal;
 use super::snapshot::{Snapshot, Subscriber};
-use super::wire::{Hello, Verdict};
+use super::wire::{Hello, Pace, Verdict};
 use crate::limits;
 use crate::master::Master;
 
@@ -34,8 +34,12 @@ pub struct Claim<'a> {
 
 /// Sends updates until the node leaves, is evicted, or should move to another master.
 pub async fn serve(master: &Master, mut feed: Feed, mut connection: Connection) {
+    let pace = match connection.peer.is_remote {
+        true => Pace::REMOTE,
+        false => Pace::NEAR,
+    };
     let admitted = admit(master, &mut feed, &mut connection);
-    let Ok(Some(mut node)) = timeout(limits::TRUST_SILENCE, admitted).await else {
+    let Ok(Some(mut node)) = timeout(pace.silence, admitted).await else {
         return;
     };
     loop {
@@ -44,13 +48,13 @@ pub async fn serve(master: &Master, mut feed: Feed, mut connection: Connection) 
         };
         let update = snapshot.update(&mut node, verdict, &master.cluster_key, clock::calendar());
         drop(snapshot);
-        let sent = timeout(limits::TRUST_SILENCE, connection.send(&update)).await;
+        let sent = timeout(pace.silence, connection.send(&update)).await;
         if !matches!(sent, Ok(Ok(()))) || update.verdict() != Verdict::Current {
             return;
         }
         drop(update);
         tokio::select! {
-            changed = timeout(limits::TRUST_HEARTBEAT, feed.changed()) => {
+            changed = timeout(pace.heartbeat, feed.changed()) => {
                 if matches!(changed, Ok(Err(_))) {
                     return;
                 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::wire::{Hello, Update, Verdict};
+use super::wire::{Hello, Pace, Update, Verdict};
 use super::{Local, Standing};
 use crate::limits;
 
@@ -26,7 +26,7 @@ pub struct Syncer {
     pub own: Option<HostPort>,
     /// The gossip addresses in its `join` configuration.
     pub join: Vec<HostPort>,
-    /// The peer addresses of the masters that gossip reports alive.
+    /// The peer addresses of the masters that gossip reports alive; in a remote site, all known ones.
     pub gossiped: watch::Receiver<Vec<HostPort>>,
     /// Spreads nodes over masters and over time.
     pub dice: Dice,
@@ -78,7 +78,7 @@ impl Syncer {
             }
             let ended = tokio::select! {
                 ended = attempts.join_next() => ended,
-                () = sleep(limits::TRUST_STAGGER), if candidates.peek().is_some() => continue,
+                () = sleep(pace(&self.me).stagger), if candidates.peek().is_some() => continue,
             };
             match ended {
                 Some(Ok(Ok((to, connection, update)))) => match self.take(&to, update).await {
@@ -100,7 +100,8 @@ impl Syncer {
     ) -> Result<Infallible, String> {
         tracing::debug!(master = %to, "receiving trust updates");
         loop {
-            self.take(to, receive(to, &mut connection).await?).await?;
+            self.take(to, receive(&self.me, to, &mut connection).await?)
+                .await?;
         }
     }
 
@@ -163,12 +164,20 @@ async fn attempt(
     }
     let sent = connection.send(&hello).await;
     sent.map_err(|error| format!("{to}: {error}"))?;
-    let update = receive(&to, &mut connection).await?;
+    let update = receive(&me, &to, &mut connection).await?;
     Ok((to, connection, update))
 }
 
-async fn receive(from: &HostPort, connection: &mut Connection) -> Result<Update, String> {
-    let received = timeout(limits::TRUST_SILENCE, connection.receive()).await;
+fn pace(me: &Identity) -> Pace {
+    me.uplink.as_ref().map_or(Pace::NEAR, |_| Pace::REMOTE)
+}
+
+async fn receive(
+    me: &Identity,
+    from: &HostPort,
+    connection: &mut Connection,
+) -> Result<Update, String> {
+    let received = timeout(pace(me).silence, connection.receive()).await;
     let received = received.map_err(|_| format!("{from} sends no heartbeat"))?;
     received.map_err(|error| format!("{from}: {error}"))
 }

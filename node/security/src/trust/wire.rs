@@ -1,7 +1,37 @@
 //! The frames of a `Trust` connection: one [`Hello`] from the node, then [`Update`]s from the master.
 
+use std::time::Duration;
+
 use prost::{Enumeration, Message};
 use shoal_pki::Bundle;
+
+use crate::limits;
+
+/// The timing of a trust connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// The interval between heartbeats.
+    pub heartbeat: Duration,
+    /// How long either end waits for the other.
+    pub silence: Duration,
+    /// How long the node waits for one master before it also dials the next.
+    pub stagger: Duration,
+}
+
+impl Pace {
+    /// For a node near the masters.
+    pub const NEAR: Pace = Pace {
+        heartbeat: limits::TRUST_HEARTBEAT,
+        silence: limits::TRUST_SILENCE,
+        stagger: limits::TRUST_STAGGER,
+    };
+    /// For a node in a remote site.
+    pub const REMOTE: Pace = Pace {
+        heartbeat: limits::TRUST_REMOTE_HEARTBEAT,
+        silence: limits::TRUST_REMOTE_SILENCE,
+        stagger: limits::TRUST_REMOTE_STAGGER,
+    };
+}
 
 /// The node's only frame.
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -1,0 +1,138 @@
+//! Finds the masters and the neighbours of a node in a site.
+//!
+//! A node in a remote site sees no master in its gossip, so it dials addresses from its configuration, its trust
+//! bundle and its site plan. The agent stores the plan, which therefore also works after a power cut.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use shoal_api::{HostPort, NodeId};
+use shoal_config::node::NodeConfig;
+use shoal_config::site::SiteName;
+use shoal_gossip_shell::gossip::Gossip;
+use shoal_gossip_shell::masters;
+use shoal_host::address::parse_host_port;
+use shoal_host::failure::{Exit, Failure};
+use shoal_peer::{Identity, Uplink};
+use shoal_pki::TrustStore;
+use tokio::sync::watch;
+
+use crate::limits;
+
+/// Gives a node the remote site of its certificate, unless it is a master.
+///
+/// # Errors
+/// The configuration contradicts the certificate.
+pub fn adopt_site(config: &mut NodeConfig, trust: Option<&TrustStore>) -> Result<(), Failure> {
+    let certified = trust.and_then(|trust| trust.current().info.identity.site.clone());
+    let certified = certified.filter(|_| !config.roles.master);
+    let certified = certified.and_then(|site| SiteName::parse(&site).ok());
+    if let (Some(own), Some(certified)) = (&config.site, &certified)
+        && own != certified
+    {
+        let error = format!("site is {own}, but the node's certificate is for site {certified}");
+        let hint = "correct site, or reset the node and join with a token for that site";
+        return Err(Failure::new(Exit::Usage, error, hint));
+    }
+    config.site = config.site.take().or(certified);
+    if config.site.is_none() && !config.masters.is_empty() {
+        let error = "masters is set, but neither site nor the node's certificate names a site";
+        let hint = "set site, or list the masters' gossip addresses in join";
+        return Err(Failure::new(Exit::Usage, error, hint));
+    }
+    Ok(())
+}
+
+/// The uplink of a node in a remote site. In a development cluster it obeys `dev_cut_file`.
+pub fn open(config: &NodeConfig, node: NodeId) -> Option<Uplink> {
+    let uplink = config.site.as_ref().map(|_| Uplink::default())?;
+    if let Some(file) = &config.dev_cut_file {
+        apply_cut(&uplink, file, node);
+        tokio::spawn(follow_cut(uplink.clone(), file.clone(), node));
+    }
+    Some(uplink)
+}
+
+fn apply_cut(uplink: &Uplink, file: &Path, node: NodeId) {
+    let listed = std::fs::read_to_string(file).unwrap_or_default();
+    match listed.lines().any(|line| line.parse().ok() == Some(node)) {
+        true => uplink.cut(),
+        false => uplink.heal(),
+    }
+}
+
+async fn follow_cut(uplink: Uplink, file: PathBuf, node: NodeId) {
+    loop {
+        tokio::time::sleep(limits::DEV_CONTROL_POLL).await;
+        apply_cut(&uplink, &file, node);
+    }
+}
+
+/// The peer addresses that a node dials, the preferred one first.
+#[derive(Debug)]
+pub struct Masters {
+    /// The current list.
+    pub addresses: watch::Receiver<Vec<HostPort>>,
+    /// Those in the site plan.
+    planned: watch::Sender<Vec<String>>,
+}
+
+impl Masters {
+    /// Keeps the list current, on the current runtime.
+    pub fn watch(config: &NodeConfig, me: &Identity, gossip: &Gossip) -> Masters {
+        let (planned, mut plans) = watch::channel(Vec::new());
+        if config.site.is_none() {
+            let addresses = masters::watch(gossip.watch_members(), me.node);
+            return Masters { addresses, planned };
+        }
+        let (configured, node) = (config.masters.clone(), me.node);
+        let (sender, addresses) = watch::channel(in_order(node, &configured, &[]));
+        let mut trust = me.trust.as_ref().map(TrustStore::watch);
+        tokio::spawn(async move {
+            loop {
+                let mut learned: Vec<String> = plans.borrow_and_update().clone();
+                if let Some(trust) = &mut trust {
+                    learned.extend_from_slice(&trust.borrow_and_update().bundle.masters);
+                }
+                let list = in_order(node, &configured, &learned);
+                sender.send_if_modified(|old| std::mem::replace(old, list) != *old);
+                tokio::select! {
+                    changed = plans.changed() => if changed.is_err() { return },
+                    Some(()) = async { trust.as_mut()?.changed().await.ok() } => {}
+                }
+            }
+        });
+        Masters { addresses, planned }
+    }
+}
+
+/// The configured addresses, then the learned ones. The node id rotates both, which spreads nodes over masters.
+fn in_order(node: NodeId, configured: &[HostPort], learned: &[String]) -> Vec<HostPort> {
+    let learned = learned.iter().filter_map(|it| parse_host_port(it).ok());
+    let learned: BTreeSet<HostPort> = learned.filter(|it| !configured.contains(it)).collect();
+    let rotated = |mut list: Vec<HostPort>| {
+        let first = node.0.checked_rem(list.len() as u128).unwrap_or(0);
+        list.rotate_left(first as usize);
+        list
+    };
+    let groups = [configured.to_vec(), learned.into_iter().collect()];
+    groups.into_iter().flat_map(rotated).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configured_masters_come_first_and_nodes_spread_over_them() {
+        let configured = [HostPort::new("a", 1), HostPort::new("b", 1)];
+        let learned = ["b:1", "c:1", "c:1", "no port"].map(String::from);
+        let hosts = |node, configured| {
+            let list = in_order(NodeId(node), configured, &learned);
+            list.iter().map(|it| &*it.host).collect::<String>()
+        };
+        assert_eq!(hosts(4, &configured), "abc");
+        assert_eq!(hosts(5, &configured), "bac");
+        assert_eq!(hosts(5, &[]), "cb");
+    }
+}
