@@ -100,8 +100,16 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal dev",
             "shoal dev --demo",
             "shoal dev --masters 3 --agents 3",
+            "shoal dev --sites 2",
         ],
     ),
+    (&["dev", "cut"], &["shoal dev cut site-1"]),
+    (
+        &["dev", "heal"],
+        &["shoal dev heal", "shoal dev heal site-1"],
+    ),
+    (&["dev", "kill"], &["shoal dev kill site-1-a"]),
+    (&["dev", "start"], &["shoal dev start site-1-a"]),
     (
         &["members"],
         &[

@@ -169,6 +169,18 @@ impl Node {
         }
     }
 
+    /// Kills it at once, and waits until its keeper has stopped the tasks. It can then be started again.
+    ///
+    /// # Errors
+    /// A process is left over.
+    pub async fn kill(&mut self, patience: Duration) -> io::Result<()> {
+        if let Some(mut process) = self.process.take() {
+            process.kill().await?;
+        }
+        let lifeline = std::mem::replace(&mut self.lifeline, Lifeline::new()?);
+        lifeline.cut(patience).await
+    }
+
     /// Waits for its end, then ends it the hard way, with keeper and tasks.
     ///
     /// # Errors

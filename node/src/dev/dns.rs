@@ -16,7 +16,8 @@ pub fn skip_taken(nodes: &mut [Settings]) {
     }
 }
 
-/// The first address that serves DNS.
+/// The first address of a master that serves DNS.
 pub fn address(nodes: &[Settings]) -> Option<SocketAddr> {
-    nodes.iter().find_map(|node| node.dns)
+    let mut central = nodes.iter().filter(|node| node.site.is_none());
+    central.find_map(|node| node.dns)
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::Resources;
 use shoal_cli::flags::quorum_size;
@@ -12,6 +12,9 @@ use shoal_config::key::ServerUrl;
 /// `shoal dev`.
 #[derive(Args, Clone, Debug)]
 pub struct DevFlags {
+    /// Controls a running cluster instead of starting one.
+    #[command(subcommand)]
+    pub command: Option<DevCommand>,
     /// Also deploy a web service and a cron job; starts 3 masters and 3 agents by default.
     #[arg(long)]
     pub demo: bool,
@@ -21,11 +24,19 @@ pub struct DevFlags {
     /// The number of agents.
     #[arg(long, value_name = "N", default_value = "1", default_value_if("demo", "true", "3"), value_parser = clap::value_parser!(u8).range(0..=100))]
     pub agents: u8,
+    /// The number of remote sites, named site-1, site-2 and so on, each with three agents.
+    #[arg(long, value_name = "N", default_value = "0", value_parser = clap::value_parser!(u8).range(0..=20))]
+    pub sites: u8,
     /// The API address of the first master; the other ports and addresses are derived from it.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5050")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "ADDR",
+        default_value = "127.0.0.1:5050"
+    )]
     pub http: SocketAddr,
     /// The data directory [default: .shoal/dev-PORT].
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, global = true, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Delete the existing cluster first.
     #[arg(long)]
@@ -48,6 +59,31 @@ pub struct DevFlags {
     /// Enforce TLS and tokens, for benchmarks and tests; `admin.toml` in the data directory is the context.
     #[arg(long, hide = true, conflicts_with = "demo")]
     pub tls: bool,
+}
+
+/// A command for a running development cluster.
+#[derive(Clone, Debug, Subcommand)]
+pub enum DevCommand {
+    /// Silently drop all traffic between a site and the masters.
+    Cut {
+        /// The site, such as site-1.
+        site: String,
+    },
+    /// Restore the traffic between a site and the masters.
+    Heal {
+        /// The site [default: all sites].
+        site: Option<String>,
+    },
+    /// Kill a node with its keeper and tasks, like a machine that fails.
+    Kill {
+        /// The node, such as site-1-a or master2.
+        node: String,
+    },
+    /// Start a node that `shoal dev kill` has killed.
+    Start {
+        /// The node, such as site-1-a or master2.
+        node: String,
+    },
 }
 
 fn resources(text: &str) -> Result<Resources, String> {

@@ -16,6 +16,8 @@ const MARK: &str = "shoal-dev";
 pub const KEY: &str = "gossip-key";
 /// The file with the key that encrypts the cluster's secrets.
 pub const SECRETS_KEY: &str = "secrets-key";
+/// The file with the ids of the nodes that are cut off.
+pub const CUT: &str = "cut";
 
 /// Makes the folder usable; with `clean` set, what an earlier cluster left is removed first.
 ///
@@ -76,6 +78,7 @@ fn create_searchable(directory: &Path) -> io::Result<()> {
 pub fn refuse_other_size(folder: &Path, masters: &[&str]) -> Result<(), Failure> {
     let (mut agents, found): (Vec<String>, Vec<String>) = nodes(folder)
         .into_iter()
+        .filter(|name| !name.starts_with("site-"))
         .partition(|name| name.starts_with("agent"));
     if found.is_empty() || found == masters {
         return Ok(());
@@ -105,7 +108,7 @@ fn nodes(folder: &Path) -> Vec<String> {
     let names = names.filter_map(|entry| entry.file_name().into_string().ok());
     let used = |name: &String| folder.join(name).join("identity").exists();
     let mut nodes: Vec<String> = names.filter(used).collect();
-    nodes.sort();
+    nodes.sort_by_key(|name| (!name.starts_with("site-"), name.clone()));
     nodes
 }
 

@@ -7,6 +7,7 @@ use shoal_api::agent::HostPort;
 use shoal_api::{Name, Resources};
 use shoal_config::key::{KeyFile, NotifyFile, QuorumSize};
 use shoal_config::settings::{self, Settings};
+use shoal_config::site::SiteName;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::machine::Machine;
 use shoal_host::roles::NodeRole;
@@ -19,6 +20,9 @@ const API_PORT: u16 = 5050;
 const GOSSIP_PORT: u16 = 7946;
 const PEER_PORT: u16 = 7947;
 const DNS_PORT: u16 = 9953;
+
+/// The suffixes of the names of a site's agents.
+const SITE_AGENTS: [char; 3] = ['a', 'b', 'c'];
 
 /// The ports that every node of one cluster uses, each on an address of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,17 +102,13 @@ pub fn data_folder(flags: &DevFlags) -> Result<PathBuf, Failure> {
 pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Settings>, Failure> {
     let ports = Ports::following(flags.http.port())?;
     let (masters, agents) = (u32::from(flags.masters), u32::from(flags.agents));
-    let single = masters == 1 && agents <= 1;
+    let single = masters == 1 && agents <= 1 && flags.sites == 0;
     let count = if single { 1 } else { masters + agents };
     let addresses = addresses(flags.http.ip(), count)?;
     let seeds: Vec<HostPort> = addresses[..masters.min(count) as usize]
         .iter()
         .map(|ip| HostPort::new(&ip.to_string(), ports.gossip))
         .collect();
-    let resources = |at: u32| match &flags.resources {
-        Some(resources) => resources.clone(),
-        None => machine.share(at, agents),
-    };
     let mut nodes = Vec::new();
     for (at, ip) in (0_u32..).zip(&addresses) {
         let (name, roles, agent) = if single && agents == 1 {
@@ -129,36 +129,97 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
         };
         let master = roles.contains(&NodeRole::Master);
         nodes.push(Settings {
-            data: data.join(&name),
-            name: Some(Name::new(&name).expect("a made-up name is valid")),
             roles,
             join: joins(&seeds, at as usize),
-            gossip: SocketAddr::new(*ip, ports.gossip),
-            peer: SocketAddr::new(*ip, ports.peer),
-            http: SocketAddr::new(*ip, ports.http).into(),
-            agent_http: SocketAddr::new(*ip, ports.agent_http),
             // The first address belongs to a master, and is the one that people try.
             publish_extra_address: (!single && agent == Some(0)).then_some(addresses[0]),
             bootstrap_expect: master.then_some(QuorumSize(flags.masters)),
-            resources: agent.map_or_else(|| Some(Resources::new()), |at| Some(resources(at))),
-            gossip_key_file: Some(KeyFile(data.join(folder::KEY))),
-            isolation: (!flags.isolation.is_empty()).then(|| flags.isolation.clone()),
-            switch_user: flags.switch_user,
-            notify: flags.notify.clone().map(NotifyFile),
-            prometheus: flags.prometheus.clone(),
+            resources: Some(agent.map_or_else(Resources::new, |at| share(flags, machine, at))),
             dns: ports
                 .dns
                 .filter(|_| master)
                 .map(|port| SocketAddr::new(*ip, port)),
-            dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
-            tls: flags.tls,
             // For frameworks without TLS. A node that is no agent does not use that port.
             plain_http: (flags.tls && agent.is_none())
                 .then(|| SocketAddr::new(*ip, ports.agent_http)),
-            ..Settings::default()
+            ..common(flags, data, &name, *ip, ports)
         });
     }
+    let peers = seeds
+        .iter()
+        .map(|seed| HostPort::new(&seed.host, ports.peer));
+    let peers: Vec<HostPort> = peers.collect();
+    for number in 1..=u32::from(flags.sites) {
+        let site = SiteName::parse(&format!("site-{number}")).expect("the name is valid");
+        let addresses = site_addresses(flags.http.ip(), number)?;
+        for (ip, suffix) in addresses.into_iter().zip(SITE_AGENTS) {
+            let at = nodes.len() as u32 - masters;
+            nodes.push(Settings {
+                roles: vec![NodeRole::Agent],
+                site: Some(site.clone()),
+                masters: peers.clone(),
+                resources: Some(share(flags, machine, at)),
+                dns: ports.dns.map(|port| SocketAddr::new(ip, port)),
+                dev_cut_file: Some(data.join(folder::CUT)),
+                ..common(flags, data, &format!("{site}-{suffix}"), ip, ports)
+            });
+        }
+    }
     Ok(nodes)
+}
+
+/// The settings that do not depend on a node's roles.
+fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -> Settings {
+    Settings {
+        data: data.join(name),
+        name: Some(Name::new(name).expect("a made-up name is valid")),
+        gossip: SocketAddr::new(ip, ports.gossip),
+        peer: SocketAddr::new(ip, ports.peer),
+        http: SocketAddr::new(ip, ports.http).into(),
+        agent_http: SocketAddr::new(ip, ports.agent_http),
+        gossip_key_file: Some(KeyFile(data.join(folder::KEY))),
+        isolation: (!flags.isolation.is_empty()).then(|| flags.isolation.clone()),
+        switch_user: flags.switch_user,
+        notify: flags.notify.clone().map(NotifyFile),
+        prometheus: flags.prometheus.clone(),
+        dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
+        tls: flags.tls,
+        ..Settings::default()
+    }
+}
+
+/// The number of agents, including those of sites.
+pub fn agents(flags: &DevFlags) -> u32 {
+    u32::from(flags.agents) + u32::from(flags.sites) * SITE_AGENTS.len() as u32
+}
+
+/// The resources of one agent. Agents never share ports. With sites, each offers all of the machine's other
+/// resources, because equal shares would be too small for most services.
+fn share(flags: &DevFlags, machine: Machine, at: u32) -> Resources {
+    let agents = agents(flags);
+    let copies = if flags.sites == 0 { 1 } else { agents };
+    let machine = Machine {
+        cpus: machine.cpus * copies,
+        mem: machine.mem * u64::from(copies),
+        disk: machine.disk * u64::from(copies),
+    };
+    let given = flags.resources.clone();
+    given.unwrap_or_else(|| machine.share(at, agents))
+}
+
+/// The site of the node with this name.
+pub fn site_of(node: &str) -> Option<&str> {
+    let (site, _) = node.rsplit_once('-')?;
+    site.starts_with("site-").then_some(site)
+}
+
+/// The addresses of a site's agents: 127.0.2.1 to 127.0.2.3 for the second site after 127.0.0.1.
+fn site_addresses(first: IpAddr, number: u32) -> Result<Vec<IpAddr>, Failure> {
+    let first = match first {
+        IpAddr::V4(ip) => IpAddr::V4(Ipv4Addr::from(u32::from(ip) + (number << 8))),
+        IpAddr::V6(_) => first,
+    };
+    addresses(first, SITE_AGENTS.len() as u32)
 }
 
 /// Every master but the node itself.
@@ -270,8 +331,20 @@ mod tests {
     }
 
     #[test]
+    fn sites_have_their_own_addresses_and_join_no_master() {
+        let list = nodes(&dev(&["--sites", "2"]), Path::new("/d"), machine()).unwrap();
+        assert_eq!(list.len(), 8);
+        let last = &list[7];
+        let name = last.name.as_ref().unwrap().as_str();
+        assert_eq!((name, site_of(name)), ("site-2-c", Some("site-2")));
+        assert_eq!(last.agent_http, "127.0.2.3:5051".parse().unwrap());
+        assert_eq!(last.masters, [HostPort::new("127.0.0.1", 7947)]);
+        assert!(last.join.is_empty());
+    }
+
+    #[test]
     fn the_process_gets_what_was_planned() {
-        let flags = dev(&["--masters", "3", "--agents", "1"]);
+        let flags = dev(&["--masters", "3", "--agents", "1", "--sites", "1"]);
         for node in nodes(&flags, Path::new("/d"), machine()).unwrap() {
             let all = std::iter::once("shoal".to_owned()).chain(arguments(&node));
             let Command::Node(read) = Flags::try_parse_from(all).unwrap().command else {

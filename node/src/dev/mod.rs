@@ -4,12 +4,14 @@
 //! does not live here: anything that only development clusters can do. The nodes are ordinary ones.
 
 mod child;
+mod control;
 pub mod demo;
 mod dns;
 pub mod flags;
 mod folder;
 mod layout;
 mod orphans;
+mod sites;
 mod tls;
 mod upgrade;
 
@@ -35,6 +37,7 @@ use tokio::time::Instant;
 
 use crate::{limits, node};
 use child::{Lifeline, Node};
+use control::Switch;
 use flags::DevFlags;
 use folder::Clean;
 use upgrade::Finalizer;
@@ -44,6 +47,9 @@ use upgrade::Finalizer;
 /// # Errors
 /// What keeps the cluster from starting, or from ending cleanly.
 pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
+    if let Some(command) = &flags.command {
+        return control::run(flags, command).map(|()| ExitCode::SUCCESS);
+    }
     if flags.demo && flags.agents == 0 {
         let why = "--demo needs an agent to run its service and job";
         return Err(Failure::new(Exit::Usage, why, "set --agents to 1 or more"));
@@ -58,6 +64,7 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
         leave_networks(&data);
     }
     folder::prepare(&data, if flags.clean { Clean::Yes } else { Clean::No })?;
+    let _running = control::claim(&data)?;
     folder::refuse_other_size(&data, &masters(&nodes))?;
     folder::keys(&data)?;
     folder::secrets_key(&data)?;
@@ -214,6 +221,7 @@ async fn run_children(
         .map(|node| node.http.primary.to_string())
         .collect();
     let dns = dns::address(&nodes);
+    let sites = sites::instructions(flags, &nodes);
     let (end, ended) = stop::pair();
     let mut lives = JoinSet::new();
     for settings in nodes {
@@ -230,6 +238,7 @@ async fn run_children(
             () = signals.wanted() => break,
             result = &mut usable, if !announced => {
                 result?;
+                print_text(&sites)?;
                 announced = true;
             }
             Some(result) = lives.join_next() => {
@@ -250,13 +259,26 @@ fn start(node: &mut Node) -> Result<(), Failure> {
     let pid = node
         .start()
         .map_err(|error| system("start a node", &error))?;
+    Switch::of(&node.settings().data).report(Some(pid))?;
     announce(node.settings(), pid)
 }
 
 /// Starts a node again after each of its deaths, until the end is wanted; not if its agent is gone for ever.
 async fn keep_alive(mut node: Node, mut end: Stop) -> Result<(), Failure> {
+    let switch = Switch::of(&node.settings().data);
     loop {
         let status = tokio::select! {
+            biased;
+            () = switch.killed() => {
+                let killed = node.kill(limits::DEV_END).await;
+                killed.map_err(|error| system("kill a node and its tasks", &error))?;
+                switch.report(None)?;
+                tokio::select! {
+                    () = switch.started() => start(&mut node)?,
+                    () = end.wanted() => break,
+                }
+                continue;
+            }
             status = node.ended() => status.map_err(|error| system("wait for a node", &error))?,
             () = end.wanted() => break,
         };
@@ -315,7 +337,7 @@ async fn announce_usable(
     data: &Path,
 ) -> Result<(), Failure> {
     let first = api.split(',').next().unwrap_or_default().to_owned();
-    let (masters, agents) = (usize::from(flags.masters), usize::from(flags.agents));
+    let (masters, agents) = (usize::from(flags.masters), layout::agents(flags) as usize);
     let (client, scheme) = match flags.tls {
         true => (tls::client(data, &api)?, "https"),
         false => (Client::new(&api)?, "http"),
