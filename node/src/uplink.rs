@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use shoal_api::{HostPort, NodeId};
 use shoal_config::node::NodeConfig;
-use shoal_config::site::SiteName;
+use shoal_config::site_name::SiteName;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::masters;
 use shoal_host::address::parse_host_port;

@@ -35,7 +35,7 @@ use shoal_serve_native::dns::zone::Zone;
 use crate::images::Providers;
 use crate::limits::ACLS_BYTES;
 use crate::settings::Settings;
-use crate::site::SiteName;
+use crate::site_name::SiteName;
 use crate::{backups, gossip, gpus, key};
 
 /// A listener: where it binds, and how others reach it.

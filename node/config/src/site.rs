@@ -1,70 +1,14 @@
 //! The keys that make a node part of a remote site.
 
-use std::fmt;
-use std::sync::Arc;
-
 use shoal_api::site::{ATTRIBUTE, CONFINED, GOSSIP};
-use shoal_api::{Amount, Attribute, AttributeValue};
+use shoal_api::{Attribute, AttributeValue};
 use shoal_host::roles::NodeRoles;
 use shoal_membership::Label;
-use shoal_pki::certificate::is_site;
 use shoal_pki::token::{hex, sha256};
 
-use crate::check::Found;
-use crate::key::{Setting, Shape};
 use crate::node::NodeConfig;
 use crate::settings::Settings;
-
-/// The name of a remote site.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SiteName(Arc<str>);
-
-impl SiteName {
-    /// Validates a name.
-    ///
-    /// # Errors
-    /// The rule that it breaks.
-    pub fn parse(text: &str) -> Result<SiteName, String> {
-        match is_site(text) {
-            true => Ok(SiteName(Arc::from(text))),
-            false => Err(format!("expected {}", SiteName::RANGE)),
-        }
-    }
-
-    fn is(&self, value: &AttributeValue) -> bool {
-        match value {
-            AttributeValue::Text(text) => *text == self.0,
-            AttributeValue::Scalar(number) => {
-                self.0.parse().ok().and_then(Amount::from_f64) == Some(*number)
-            }
-            AttributeValue::Ranges(_) | AttributeValue::Domain(_) => false,
-        }
-    }
-}
-
-impl fmt::Display for SiteName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl Setting for SiteName {
-    const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str =
-        "1 to 63 letters, digits, `-`, `_` and `.`, starting with a letter or a digit";
-    const PLACEHOLDER: &'static str = "NAME";
-
-    fn read(texts: &[String]) -> Result<Self, String> {
-        match texts {
-            [text] => SiteName::parse(text),
-            [] | [_, _, ..] => Err("expected one site".to_owned()),
-        }
-    }
-
-    fn texts(&self) -> Vec<String> {
-        vec![self.to_string()]
-    }
-}
+use crate::site_name::SiteName;
 
 impl NodeConfig {
     /// The label under which the node gossips. Each remote site has its own.
@@ -101,8 +45,8 @@ fn label(cluster: &Label, site: &SiteName) -> Label {
     Label::new(&format!("site-{}", hex(&digest[..12]))).expect("the label is short")
 }
 
-/// The first contradiction among the keys of a site.
-pub(crate) fn contradiction(settings: &Settings) -> Option<Found> {
+/// The first contradiction among the keys of a site: the key, the error and a hint.
+pub(crate) fn contradiction(settings: &Settings) -> Option<(&'static str, String, String)> {
     let found = |key, error: &str, hint: &str| Some((key, error.to_owned(), hint.to_owned()));
     if settings.dev_cut_file.is_some() && !settings.gossip.ip().is_loopback() {
         let error = "dev_cut_file is only for a development cluster on loopback";

@@ -7,7 +7,7 @@ use shoal_api::agent::HostPort;
 use shoal_api::{Name, Resources};
 use shoal_config::key::{KeyFile, NotifyFile, QuorumSize};
 use shoal_config::settings::{self, Settings};
-use shoal_config::site::SiteName;
+use shoal_config::site_name::SiteName;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::machine::Machine;
 use shoal_host::roles::NodeRole;

@@ -41,7 +41,7 @@ use crate::key::{
 };
 use crate::problem::Problem;
 use crate::resource_names::ResourceNames;
-use crate::site::SiteName;
+use crate::site_name::SiteName;
 
 macro_rules! settings {
     ($($field:ident: $type:ty, $default:ident($text:literal), $reload:ident, $help:literal;)*) => {
