@@ -1,12 +1,12 @@
 //! A lane as the ledger stores it.
 
-use shoal_api::lane::LaneSpec;
+use shoal_api::lane::{LaneGuard, LaneSpec};
 use shoal_ledger::records::Record;
 
 /// A lane, stored under its name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LaneRecord {
-    /// Changes whenever `spec` does, and is never reused for the name. The leader then replaces the lane's pins.
+    /// Changes with the lane or its guard, and is never reused for the name. The leader then replaces the lane's pins.
     #[prost(uint64, tag = "1")]
     pub version: u64,
     #[prost(bytes = "vec", tag = "2")]
@@ -14,6 +14,10 @@ pub struct LaneRecord {
     /// The definition in the native format, as JSON.
     #[prost(string, tag = "3")]
     pub definition: String,
+    #[prost(bool, tag = "4")]
+    needs_password: bool,
+    #[prost(bool, tag = "5")]
+    needs_acls: bool,
 }
 
 impl Record for LaneRecord {
@@ -28,7 +32,21 @@ impl LaneRecord {
             version,
             spec,
             definition,
+            ..LaneRecord::default()
         }
+    }
+
+    /// What its agents must check.
+    pub fn guard(&self) -> LaneGuard {
+        LaneGuard {
+            password: self.needs_password,
+            acls: self.needs_acls,
+        }
+    }
+
+    /// Replaces the guard.
+    pub fn set_guard(&mut self, guard: LaneGuard) {
+        (self.needs_password, self.needs_acls) = (guard.password, guard.acls);
     }
 
     /// The lane; `None` if this build cannot decode it.

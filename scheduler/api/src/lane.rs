@@ -43,6 +43,33 @@ pub struct LanePin {
     pub is_command_fixed: bool,
     /// How long a task may run.
     pub timeout: Duration,
+    /// What the agent must check before it accepts a caller without a token.
+    pub guard: LaneGuard,
+}
+
+/// The checks that masters apply to callers without a token. An agent that lacks one of them refuses such callers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaneGuard {
+    /// Whether callers need a password.
+    pub password: bool,
+    /// Whether ACLs apply.
+    pub acls: bool,
+}
+
+impl LaneGuard {
+    /// The checks of both.
+    #[must_use]
+    pub fn union(self, other: LaneGuard) -> LaneGuard {
+        LaneGuard {
+            password: self.password || other.password,
+            acls: self.acls || other.acls,
+        }
+    }
+
+    /// Whether it has every check of `other`.
+    pub fn includes(self, other: LaneGuard) -> bool {
+        self.union(other) == self
+    }
 }
 
 /// One attempt of a lane task. Only its agent stores it.

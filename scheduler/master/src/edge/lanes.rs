@@ -35,7 +35,7 @@ pub(super) fn compare(state: &State, changes: &mut Changes) {
     for (name, record) in state.records.list::<LaneRecord>() {
         let pins = all.remove(name).unwrap_or_default();
         let Some(lane) = record.spec() else { continue };
-        let Some(wanted) = task_of(name, record.version, &lane).map(Arc::new) else {
+        let Some(wanted) = task_of(name, &record, &lane).map(Arc::new) else {
             continue;
         };
         let mut spread = Spread::new(&lane.task.constraints, []).in_region(fleet.home_region());
@@ -71,8 +71,8 @@ pub(super) fn compare(state: &State, changes: &mut Changes) {
     changes.kill.extend(removed.map(|task| task.key.clone()));
 }
 
-fn task_of(name: &str, version: u64, lane: &LaneSpec) -> Option<TaskSpec> {
-    let task = &lane.task;
+fn task_of(name: &str, record: &LaneRecord, lane: &LaneSpec) -> Option<TaskSpec> {
+    let (task, version) = (&lane.task, record.version);
     let mut resources = Resources::new();
     for _ in 0..lane.slots {
         resources.add(&task.resources).ok()?;
@@ -87,6 +87,7 @@ fn task_of(name: &str, version: u64, lane: &LaneSpec) -> Option<TaskSpec> {
         slot: task.resources.clone(),
         is_command_fixed: lane.is_command_fixed,
         timeout: lane.timeout,
+        guard: record.guard(),
     })));
     let id = format!("{}.lane-{version}", name.replace('/', "_"));
     Some(TaskSpec {
