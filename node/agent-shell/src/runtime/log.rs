@@ -126,8 +126,9 @@ impl Log {
                 "truncated an incomplete record that a crash left at the end of the checkpoint log"
             );
             file.set_len(length as u64).map_err(disk)?;
-            file.sync_all().map_err(disk)?;
         }
+        // A crash may have left a frame that was appended but not synced, and the agent is about to act on it.
+        file.sync_all().map_err(disk)?;
         let log = Log {
             io,
             path: path.to_owned(),
