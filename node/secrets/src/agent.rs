@@ -79,7 +79,7 @@ impl Source for Masters {
 #[derive(Debug)]
 pub struct TaskSecrets<S = Masters> {
     fetcher: Arc<Fetcher<S>>,
-    /// Refreshes the copy of each agent-local job, by its pin. Dropping an entry stops that.
+    /// Refreshes the copy of each agent-local job and lane, by its pin. Dropping an entry stops that.
     refreshers: Mutex<BTreeMap<TaskKey, JoinSet<()>>>,
 }
 
@@ -132,12 +132,12 @@ impl<S: Source> TaskSecrets<S> {
     }
 
     fn track(&self, task: &Assignment) {
-        if task.spec.secrets().next().is_none() || task.spec.local_run().is_some() {
+        if task.spec.secrets().next().is_none() || pin_of(task).is_some() {
             return;
         }
         self.fetcher.copies.allow(&task.key);
-        // A pin has no process, and the first run of its job may be due while no master is reachable.
-        if task.spec.local_job().is_some() {
+        // A pin has no process, and its first task may start while no master is reachable.
+        if task.spec.local_job().is_some() || task.spec.lane_pin().is_some() {
             let mut refresher = JoinSet::new();
             refresher.spawn(Arc::clone(&self.fetcher).refresh(task.key.clone()));
             lock(&self.refreshers).insert(task.key.clone(), refresher);
@@ -155,18 +155,18 @@ impl<S: Source> TaskSecrets<S> {
     /// The values for a task that is about to start. A name in `needed` that does not exist is absent from them.
     ///
     /// A task that starts again gets the values of its first start. A run of an agent-local job gets the latest
-    /// values if a master answers promptly, and those of its pin's copy otherwise.
+    /// values if a master answers promptly, and those of its pin's copy otherwise. A lane task gets its pin's copy
+    /// without waiting.
     ///
     /// # Errors
     /// There is no copy, and the masters refuse or do not answer.
     pub async fn load(&self, task: &Assignment, needed: &[SecretName]) -> Result<Values, String> {
-        let pin = task.spec.local_run().map(|run| &run.pin);
-        let holder = pin.unwrap_or(&task.key);
+        let holder = pin_of(task).unwrap_or(&task.key);
         let (copies, key) = (Arc::clone(&self.fetcher.copies), holder.clone());
         let copy = spawn_blocking(move || copies.read(&key)).await;
         let is_complete = |copy: &Values| needed.iter().all(|name| copy.expose(name).is_some());
         let (source, values) = match copy.ok().flatten().filter(is_complete) {
-            Some(copy) if pin.is_none() => ("copy", Ok(copy)),
+            Some(copy) if task.spec.local_run().is_none() => ("copy", Ok(copy)),
             Some(copy) => match timeout(limits::LOCAL_RUN_WAIT, self.fetcher.fetch(holder)).await {
                 Ok(Outcome::Delivered(values)) => ("master", Ok(values)),
                 Ok(Outcome::Refused(_) | Outcome::Unavailable(_)) | Err(_) => ("copy", Ok(copy)),
@@ -179,6 +179,12 @@ impl<S: Source> TaskSecrets<S> {
         counter(&catalogue::SECRET_LOADS, &[source]).increment(1);
         values
     }
+}
+
+/// The pin of a task that the agent launched itself. Masters know only the pin.
+fn pin_of(task: &Assignment) -> Option<&TaskKey> {
+    let job = task.spec.local_run().map(|run| &run.pin);
+    job.or_else(|| Some(&task.spec.lane_task()?.pin))
 }
 
 /// Asks for secrets, and stores what it receives.
