@@ -489,6 +489,7 @@ impl Cluster {
             Output::RemoveVolume { .. }
             | Output::Expect(_)
             | Output::GiveUp { .. }
+            | Output::Lane(_)
             | Output::OpenTunnel(_) => {}
             // Nobody brings a program for executors: agents stand for those of pods.
             Output::Answer { .. }

@@ -35,6 +35,12 @@ pub const VIEWS: usize = 16;
 pub const VISITS: usize = 256;
 /// Events queued for one executor. Full: it is disconnected and subscribes again. Ours.
 pub const EXECUTOR_EVENTS: usize = 8 * 1024;
+/// Replies queued for one lane stream. Full: the stream is closed, and its placer reconnects. Ours.
+pub const LANE_REPLIES: usize = 8 * 1024;
+/// Messages queued in each direction between a lane stream and its connection. Full: senders wait.
+pub const LANE_HANDOVER: usize = 64;
+/// Sandboxes of finished lane tasks on one agent; at the limit, the oldest eighth is removed. Ours.
+pub const LANE_SANDBOXES: usize = 256;
 /// The longest delay before the agent writes a checkpoint record that nothing waits for. Ours.
 pub const WRITE_LATE: Duration = Duration::from_secs(1);
 /// The pause before a write to a full disk is retried. Ours.

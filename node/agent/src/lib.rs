@@ -22,6 +22,7 @@ pub mod frames;
 mod groups;
 mod health;
 pub mod image;
+mod lanes;
 mod lending;
 pub mod limits;
 mod local;

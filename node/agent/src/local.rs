@@ -117,10 +117,11 @@ fn again(job: &JobSpec, run: &LocalRun, ended: Timestamp) -> Option<Again> {
 }
 
 impl Agent {
-    /// Whether a task is the pin of a job.
+    /// Whether a task is the pin of a job or of a lane.
     pub(crate) fn is_pin(&self, task: &TaskKey) -> bool {
         let standing = self.book.tasks.get(task);
         standing.is_some_and(|standing| standing.assignment.spec.local_job().is_some())
+            || self.is_lane_pin(task)
     }
 
     /// What the processes of a task may use, where that is not what the task holds itself: of an executor its tasks'
@@ -130,7 +131,8 @@ impl Agent {
             let pin = self.book.tasks.get(&run.pin)?;
             return Some(pin.assignment.spec.resources.clone());
         }
-        task.task.is_executor().then(|| self.holds(task))
+        let holds = task.task.is_executor().then(|| self.holds(task));
+        holds.or_else(|| self.slot_of(task))
     }
 
     /// The agent has a job from here on, or goes on with it after a restart.
@@ -138,6 +140,9 @@ impl Agent {
         let runtime = self.runtime.get_mut(pin);
         runtime.expect("each task has a runtime").stage = Stage::Running;
         self.say_running(pin, self.timestamp());
+        if self.is_lane_pin(pin) {
+            return self.sync_lane_pin(pin);
+        }
         if let Some(run) = self.pins.runs.get(pin).cloned() {
             self.settle_run(&run);
         }
@@ -151,6 +156,9 @@ impl Agent {
     /// The agent is to give a job up. It takes no more times; the run that is there has the grace of that to end by
     /// itself.
     pub(crate) fn end_pin(&mut self, pin: &TaskKey) {
+        if self.is_lane_pin(pin) {
+            return self.sync_lane_pin(pin);
+        }
         self.pins.held.remove(pin);
         self.timers.stop(&Timer::Job(pin.clone()));
         let standing = &self.book.tasks[pin];

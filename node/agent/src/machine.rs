@@ -14,6 +14,7 @@ use crate::callers::{ExecutorAnswer, ExecutorRequest};
 use crate::clock::{Clock, Company};
 use crate::config::{Config, Recovered};
 use crate::executors::Executors;
+use crate::lanes::Lanes;
 use crate::lending::Lending;
 use crate::limits;
 use crate::local::Pins;
@@ -88,6 +89,7 @@ pub struct Agent {
     pub(crate) evicted: bool,
     /// Whether it can write to its disk.
     pub(crate) room: Room,
+    pub(crate) lanes: Lanes,
     pub(crate) lending: Lending,
     pub(crate) pins: Pins,
     pub(crate) written: Ticket,
@@ -131,6 +133,7 @@ impl Agent {
             clock: Clock::new(now, book.last_time()),
             update_dice: dice.child("update"),
             dial_dice: dice.child("dial"),
+            lanes: Lanes::recovered(now, &book, dice.child("lanes"), config.plants),
             run_dice: dice.child("run"),
             book,
             allocated,
@@ -211,6 +214,7 @@ impl Agent {
                 piece,
             } => self.file_read(connection, request, piece),
             Input::VolumeTrashed(volume) => self.volume_trashed(volume),
+            Input::Lane(input) => self.lane_input(input),
             Input::Evicted => self.evicted = true,
             Input::Shutdown { restarting } => {
                 self.stopping = true;
@@ -218,6 +222,7 @@ impl Agent {
             }
         }
         self.leave_if_evicted();
+        self.settle_lanes();
         self.end_if_over();
     }
 
@@ -307,7 +312,7 @@ impl Agent {
     ) -> impl Iterator<Item = (&Arc<Assignment>, ContainerId, Option<Resources>)> {
         let all = self.book.tasks.iter();
         let all = all.filter(|(_, task)| !task.is_ended() && !task.is_hosted());
-        let all = all.filter(|(_, task)| task.assignment.spec.local_job().is_none());
+        let all = all.filter(|(key, _)| !self.is_pin(key));
         all.map(|(key, task)| {
             let holds = match self.is_stand_in(key) {
                 true => None,
@@ -412,6 +417,7 @@ impl Agent {
         self.send_head(task);
         self.send_tombstone(task);
         self.settle_run(task);
+        self.settle_lane_task(task);
     }
 
     fn expire(&mut self) {
@@ -420,6 +426,8 @@ impl Agent {
                 break;
             };
             match timer {
+                // The end of the step wakes the worker.
+                Timer::Lanes => {}
                 Timer::Dial => self.dial(),
                 Timer::Attempt => self.attempt_timed_out(),
                 Timer::Silence => self.master_silent(),

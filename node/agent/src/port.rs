@@ -143,6 +143,8 @@ pub enum Input {
     },
     /// The answer to [`Output::TrashVolume`], once the move is on disk.
     VolumeTrashed(VolumeKey),
+    /// An event on a stream from a placer of lane tasks.
+    Lane(shoal_lanes::worker::Input),
     /// The cluster revoked this node: kill all tasks. [`Output::Fatal`] follows when none runs.
     Evicted,
     /// Stop: tasks keep running. [`Output::Stopped`] follows once everything said is on disk.
@@ -356,6 +358,8 @@ pub enum Output {
         /// By the number of the subscription.
         stream: RequestNumber,
     },
+    /// An action on a stream from a placer of lane tasks.
+    Lane(shoal_lanes::worker::Output),
     /// Open a connection to a master, and answer what is asked there.
     OpenTunnel(Tunnel),
     /// The session's state changed, for whoever shows it.

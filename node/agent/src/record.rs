@@ -6,8 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use shoal_api::task::Assignment;
 use shoal_api::{
-    AgentId, Amount, ClusterId, ContainerId, Fence, StatusUpdate, TaskKey, Timestamp, UpdateId,
+    AgentId, Amount, ClusterId, ContainerId, Fence, StatusUpdate, TaskKey, TaskState, Timestamp,
+    UpdateId,
 };
+use shoal_lanes::worker::is_lane_task;
 use thiserror::Error;
 
 /// One life of the machine's kernel; processes of another life are gone.
@@ -134,6 +136,10 @@ impl Record {
     pub fn is_urgent(&self) -> bool {
         match self {
             Record::Durable { .. } | Record::Forgotten { .. } | Record::Time(_) => false,
+            // The keeper remembers these. A sync for them would delay the launch of the lane's next task.
+            Record::Updated(update) if is_lane_task(&update.task) => {
+                update.state != TaskState::Running && update.exit.is_none()
+            }
             Record::Booted(_)
             | Record::Bound { .. }
             | Record::Fenced(_)

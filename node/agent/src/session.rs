@@ -14,6 +14,7 @@ use shoal_api::{
     AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
     limits as words,
 };
+use shoal_lanes::worker::is_lane_task;
 
 use crate::limits;
 use crate::machine::{Agent, Keeper};
@@ -196,7 +197,7 @@ impl Agent {
         for key in keys {
             let written = self.written_sequence(&key);
             let standing = &self.book.tasks[&key];
-            if standing.assignment.spec.local_run().is_some() {
+            if standing.assignment.spec.local_run().is_some() || is_lane_task(&key) {
                 continue;
             }
             let mut updates = Vec::new();

@@ -19,11 +19,12 @@ impl Agent {
         !total.contains(&self.allocated.lasting())
     }
 
-    /// The task with which `task` stays or goes: its executor, its local job, or itself.
+    /// The task with which `task` stays or goes: its executor, its local job or lane, or itself.
     fn owner(&self, task: &TaskKey) -> TaskKey {
         let assignment = &self.book.tasks[task].assignment;
         let job = assignment.spec.local_run().map(|run| run.pin.clone());
-        job.or_else(|| assignment.host())
+        job.or_else(|| Some(assignment.spec.lane_task()?.pin.clone()))
+            .or_else(|| assignment.host())
             .unwrap_or_else(|| task.clone())
     }
 

@@ -8,6 +8,8 @@ use shoal_api::{Instant, TaskKey};
 /// What a deadline is for. There is at most one of each.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
+    /// The worker of lanes has a deadline.
+    Lanes,
     /// Dial the next master.
     Dial,
     /// The attempt to open a session takes too long.

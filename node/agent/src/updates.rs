@@ -9,6 +9,7 @@ use shoal_api::{
     Fence, Plant, Reason, Room, Source, StatusUpdate, TaskKey, TaskState, Timestamp, UpdateId,
     limits as words,
 };
+use shoal_lanes::worker::is_lane_task;
 
 use crate::limits;
 use crate::machine::Agent;
@@ -156,6 +157,7 @@ impl Agent {
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.unwritten.push_back((sequence, ticket));
         self.wait_for(ticket, task);
+        self.settle_lane_task(task);
         if self.config.plants.has(Plant::ReportBeforeCheckpoint) {
             self.send_head(task);
         }
@@ -183,7 +185,7 @@ impl Agent {
 
     /// Sends the head of a task's updates if it is on disk and not under way.
     pub(crate) fn send_head(&mut self, task: &TaskKey) {
-        let Some(connection) = self.session.open() else {
+        let Some(connection) = self.session.open().filter(|_| !is_lane_task(task)) else {
             return;
         };
         let mut written = self.written_sequence(task);

@@ -23,6 +23,7 @@ use super::callers::{Caller, Callers, Visit};
 use super::checks::Checks;
 use super::executor_pids::ExecutorPids;
 use super::keeper::{self, KeeperNews, Life, Order};
+use super::lanes::{self, LaneStreams};
 use super::prepare::Preparer;
 use super::storage::{Caretaker, Running};
 use super::store::{Store, StoreEvent};
@@ -52,6 +53,8 @@ pub struct Driver {
     pub callers: Callers,
     /// Whether the machine wants to know what tasks use.
     pub measures: bool,
+    /// The streams from placers of lane tasks.
+    pub lanes: LaneStreams,
     /// Looks after the disk.
     pub caretaker: Caretaker,
     /// Ends of containers about which their daemon is being asked; no more than there are tasks.
@@ -143,6 +146,7 @@ impl Driver {
                     self.keeper_news(news);
                     self.more(&mut ears);
                 }
+                Some(event) = self.lanes.events.recv() => self.lane_event(event),
                 Some(Ok(news)) = self.inquests.join_next() => self.inquired(news),
                 Some(event) = ears.store.recv() => self.stored(event)?,
                 Ok(()) = ears.masters.changed() => {
@@ -205,6 +209,20 @@ impl Driver {
         }
         if self.begin_container(&input) {
             self.take(input);
+        }
+    }
+
+    /// Takes all waiting events of lanes, so that their launches share one sync.
+    fn lane_event(&mut self, first: lanes::Event) {
+        self.take(Input::Calendar(clock::calendar()));
+        for input in self.lanes.admit(first) {
+            self.take(input);
+        }
+    }
+
+    fn lane_output(&mut self, output: shoal_lanes::worker::Output) {
+        if let Some(closed) = self.lanes.perform(output) {
+            self.take(closed);
         }
     }
 
@@ -385,10 +403,8 @@ impl Driver {
                 Output::Expect(spawn) => self.preparer.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),
                 Output::Signal { task, signal } => self.signal(task, signal),
-                Output::Forget { task } => {
-                    let key = keeper::key_text(&task);
-                    self.order(task, Request::Forget { key });
-                }
+                Output::Forget { task } => self.forget(task),
+                Output::Lane(output) => self.lane_output(output),
                 Output::Answer { number, answer } => {
                     let gone = self.callers.answer(number, answer);
                     gone.into_iter().for_each(|gone| self.take(gone));
@@ -516,6 +532,12 @@ impl Driver {
         }
     }
 
+    fn forget(&mut self, task: TaskKey) {
+        self.lanes.forget(self.agent.id(), &task);
+        let key = keeper::key_text(&task);
+        self.order(task, Request::Forget { key });
+    }
+
     fn give_up(&mut self, task: &TaskKey) {
         self.preparer.give_up(task);
         self.checks.cancel(task);
@@ -598,6 +620,7 @@ impl Driver {
 
     /// Shows how the agent is, if that changed.
     fn show(&self) {
+        self.lanes.show(&self.agent);
         let status = Status {
             agent: self.agent.id(),
             connected: self.agent.is_connected(),

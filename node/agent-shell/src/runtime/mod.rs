@@ -29,6 +29,7 @@ mod ipc;
 pub mod isolation;
 mod isolators;
 mod keeper;
+mod lanes;
 mod log;
 mod log_handles;
 mod logs;
@@ -88,6 +89,7 @@ use crate::limits;
 
 pub use isolation::Isolation;
 pub use keeper::{Ends, KeeperProgram};
+pub use lanes::Lanes;
 pub use log::LogError;
 pub use shoal_network as network;
 pub use storage::Storage;
@@ -194,8 +196,7 @@ impl Executor {
         stop: Stop,
     ) -> Result<Executor, ExecutorError> {
         let data = make_home(&config.data).map_err(|error| folder(&config.data, error))?;
-        let path = data.join("keeper");
-        let keeper_dir = make_folder(&path, 0o700).map_err(|error| folder(&path, error))?;
+        let keeper_dir = make_keeper_directory(&data)?;
         let boot = BootId::current().map_err(|error| folder(Path::new("/proc"), error))?;
         let (store_events, store_ears) = mpsc::channel(limits::EVENTS);
         let (checkpoint, io) = (data.join("checkpoint"), Arc::new(shoal_disk::System));
@@ -221,12 +222,13 @@ impl Executor {
         let (keeper, ends) = (config.keeper, config.ends);
         tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_ears, news));
         let caretaker = storage::Caretaker::new(config.storage, &config.info, &preparer.workshop);
-        let (window, asks, visits) =
+        let (window, asks, visits, lanes) =
             Window::new(config.info, &preparer.workshop, status.clone(), &caretaker);
         let (tunnels, opened) = mpsc::channel(limits::TUNNELS);
         let driver = drive::Driver {
             agent,
             caretaker,
+            lanes,
             tunnels,
             wires: wire::Wires::new(config.identity, events.clone()),
             store,
@@ -308,6 +310,11 @@ fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
             "the path must be valid UTF-8, because it is passed to tasks",
         )),
     }
+}
+
+fn make_keeper_directory(data: &Path) -> Result<PathBuf, ExecutorError> {
+    let path = data.join("keeper");
+    make_folder(&path, 0o700).map_err(|error| folder(&path, error))
 }
 
 /// The folder, made if missing, by the name that its tasks see.

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::callers::Visit;
 use super::files::Files;
+use super::lanes::{LaneStreams, Lanes};
 use super::logs::Logs;
 use super::nested::Containers;
 use super::prepare::{Surroundings, Workshop};
@@ -38,6 +39,8 @@ pub struct Window {
     pub files: Files,
     /// The trash of its volumes.
     pub trash: VolumeTrash,
+    /// Its lanes.
+    pub lanes: Lanes,
     /// How it is.
     pub status: watch::Receiver<Status>,
     /// What is known of the output of tasks.
@@ -71,10 +74,12 @@ impl Window {
         workshop: &Workshop,
         status: watch::Receiver<Status>,
         caretaker: &Caretaker,
-    ) -> (Window, Asks, mpsc::Receiver<Visit>) {
+    ) -> (Window, Asks, mpsc::Receiver<Visit>, LaneStreams) {
         let (asks, asked) = mpsc::channel(limits::VIEWS);
         let (executors, visits) = mpsc::channel(limits::VISITS);
+        let (streams, lanes) = LaneStreams::new(&workshop.sandboxes);
         let window = Window {
+            lanes,
             info,
             files: Files::new(&workshop.sandboxes.root),
             status,
@@ -90,7 +95,7 @@ impl Window {
                 Arc::clone(&workshop.around.program),
             ),
         };
-        (window, asked, visits)
+        (window, asked, visits, streams)
     }
 
     /// What the agent shows of its tasks; `None` if it has ended.

@@ -62,6 +62,7 @@ pub fn output(output: &Output) -> String {
             read.offset,
             read.length
         ),
+        Output::Lane(output) => format!("lane {output:?}"),
         Output::OpenTunnel(tunnel) => format!("open tunnel {} to {}", tunnel.number, tunnel.to),
         Output::Session(change) => match change {
             SessionChange::Opened {
