@@ -105,6 +105,15 @@ impl<'a> Spread<'a> {
         regions.is_some_and(|(home, domain)| *home != *domain.region)
     }
 
+    /// Whether the agent is excluded because it is confined to a site that no constraint names.
+    pub fn is_foreign(&self, agent: &AgentInfo) -> bool {
+        let mut named = (self.rules.iter()).filter_map(|(constraint, ..)| named_site(constraint));
+        agent.is_confined()
+            && !agent
+                .site()
+                .is_some_and(|own| named.any(|site| *site == *own))
+    }
+
     /// The positions of the constraints that one more task on the agent would violate.
     pub fn violations(&self, agent: &AgentInfo) -> Vec<usize> {
         let all = 0..self.rules.len();
@@ -113,7 +122,7 @@ impl<'a> Spread<'a> {
 
     fn satisfies(&self, agent: &AgentInfo, applies: impl Fn(&Rule) -> bool) -> bool {
         let holds = |at: usize| !applies(&self.rules[at].0.rule) || self.holds(at, agent);
-        !self.is_remote(agent) && (0..self.rules.len()).all(holds)
+        !self.is_remote(agent) && !self.is_foreign(agent) && (0..self.rules.len()).all(holds)
     }
 
     fn holds(&self, at: usize, agent: &AgentInfo) -> bool {
@@ -145,14 +154,24 @@ impl<'a> Spread<'a> {
     }
 }
 
-/// Tests agents against constraints, as if no task were placed yet.
+/// Tests agents against constraints, as if no task were placed yet. Confinement does not apply.
 pub fn agent_filter(constraints: &[Constraint]) -> impl Fn(&AgentInfo) -> bool {
     let spread = Spread::new(constraints, []);
-    move |agent| spread.allows(agent)
+    move |agent| (0..spread.rules.len()).all(|at| spread.holds(at, agent))
 }
 
 fn is_site_field(field: &Field) -> bool {
     matches!(field, Field::Attribute(name) if **name == *site::FIELD)
+}
+
+/// The site that a constraint selects by its exact name.
+fn named_site(constraint: &Constraint) -> Option<&str> {
+    let (Field::Attribute(field), Rule::Is(site) | Rule::Cluster(Some(site))) =
+        (&constraint.field, &constraint.rule)
+    else {
+        return None;
+    };
+    matches!(&**field, site::FIELD | shoal_api::site::ATTRIBUTE).then_some(site)
 }
 
 fn is_group_by(rule: &Rule) -> bool {
@@ -201,5 +220,46 @@ fn value_of(field: &Field, agent: &AgentInfo) -> Option<String> {
                 AttributeValue::Ranges(_) | AttributeValue::Domain(_) => None,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::site::{ATTRIBUTE, CONFINED};
+    use shoal_api::{Attribute, HostPort, Name, NodeId, Resources};
+
+    use super::*;
+
+    #[test]
+    fn a_confined_agent_allows_only_work_that_names_its_site() {
+        let attribute = |name: &str| Attribute {
+            name: name.into(),
+            value: AttributeValue::Text("7".into()),
+        };
+        let agent = AgentInfo {
+            node: NodeId(1),
+            name: Name::new("a").unwrap(),
+            http: HostPort::new("a", 5051),
+            resources: Resources::new(),
+            attributes: vec![attribute(ATTRIBUTE), attribute(CONFINED)],
+            version: "0.2.0".into(),
+        };
+        let on = |field: &str, rule| Constraint {
+            field: Field::Attribute(field.into()),
+            rule,
+        };
+        for (constraint, is_allowed) in [
+            (site::constraint("7"), true),
+            (on("site", Rule::Is("7".into())), true),
+            (site::constraint("07"), false),
+            (on("site", Rule::Is("07".into())), false),
+            (on("site", Rule::Like(".*".into())), false),
+            (on(CONFINED, Rule::Is("7".into())), false),
+        ] {
+            let all = [constraint];
+            assert_eq!(Spread::new(&all, []).allows(&agent), is_allowed, "{all:?}");
+        }
+        assert!(!Spread::new(&[], []).allows(&agent));
+        assert!(agent_filter(&[])(&agent));
     }
 }

@@ -13,6 +13,10 @@ const REASONS: &[(&str, &str)] = &[
     ("being_offered", "an offer is being made"),
     ("nothing_free", "too few free resources for an offer"),
     (
+        "confined_to_site",
+        "accepts only services, jobs and lanes that name its site",
+    ),
+    (
         "excluded_by_constraints",
         "excluded by the framework's offer constraints",
     ),

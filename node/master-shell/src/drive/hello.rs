@@ -3,13 +3,14 @@
 //! The ledger finds an agent by the node id in its hello, and takes a session's reports only for that agent's tasks.
 //! This check therefore binds everything that a session reports to the certificate.
 
+use shoal_api::site::CONFINED;
 use shoal_api::{AgentInfo, AttributeValue};
 use shoal_pki::NodeIdentity;
 
 /// The attribute that holds the site of an agent's certificate.
 pub const SITE: &str = "site";
 
-/// Verifies the node id and, if the certificate has a site, the attribute [`SITE`].
+/// Verifies the node id and, if the certificate has a site, the attributes [`SITE`] and [`CONFINED`].
 ///
 /// # Errors
 /// A message for the agent's operator.
@@ -26,14 +27,20 @@ pub fn check(info: &AgentInfo, certified: &NodeIdentity) -> Result<(), String> {
     let claims = info.attributes.iter().filter(|it| &*it.name == SITE);
     let mut matches = claims.map(|claim| match &claim.value {
         AttributeValue::Text(text) => **text == **site,
-        AttributeValue::Scalar(number) => site.parse() == Ok(number.as_f64()),
+        AttributeValue::Scalar(number) => number.to_string() == *site,
         AttributeValue::Ranges(_) | AttributeValue::Domain(_) => false,
     });
-    match matches.next() == Some(true) && matches.all(|is_match| is_match) {
-        true => Ok(()),
-        false => Err(format!(
+    if matches.next() != Some(true) || !matches.all(|is_match| is_match) {
+        return Err(format!(
             "the certificate limits this agent to site {site}; remove {SITE} from its attributes, or set \
              {SITE}:{site}"
+        ));
+    }
+    match info.is_confined() {
+        true => Ok(()),
+        false => Err(format!(
+            "the certificate limits this agent to site {site}, but the agent lacks the attribute {CONFINED}; \
+             upgrade the agent"
         )),
     }
 }
@@ -48,7 +55,7 @@ mod tests {
     fn passes(node: u128, claimed: &[&str], site: Option<&str>) -> bool {
         let mut info = shoal_offers::sample::hello(NodeId(node), &Name::new("a").unwrap()).info;
         let attribute = |text: &&str| Attribute {
-            name: SITE.into(),
+            name: if *text == CONFINED { CONFINED } else { SITE }.into(),
             value: AttributeValue::Text((*text).into()),
         };
         info.attributes = claimed.iter().map(attribute).collect();
@@ -66,9 +73,11 @@ mod tests {
         assert!(passes(1, &[], None));
         assert!(!passes(2, &[], None));
         assert!(passes(1, &["oslo"], None));
-        assert!(passes(1, &["oslo"], Some("oslo")));
+        assert!(passes(1, &["oslo", CONFINED], Some("oslo")));
+        assert!(!passes(1, &["oslo"], Some("oslo")));
         for claimed in [&[][..], &["rome"], &["oslo", "rome"], &["rome", "oslo"]] {
-            assert!(!passes(1, claimed, Some("oslo")), "{claimed:?}");
+            let claimed = [claimed, &[CONFINED]].concat();
+            assert!(!passes(1, &claimed, Some("oslo")), "{claimed:?}");
         }
     }
 }

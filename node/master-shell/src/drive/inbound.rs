@@ -36,8 +36,12 @@ pub async fn serve(
             Purpose::Raft | Purpose::Forward => &masters,
             Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap => &here,
             Purpose::Routes => {
-                // The connection closes if the receiver is behind. The agent retries.
-                drop(routes.try_send(connection));
+                // These routes list the instances of the whole cluster, which an agent of a site must not learn.
+                let certificate = connection.peer.certificate.as_ref();
+                if certificate.is_none_or(|info| info.identity.site.is_none()) {
+                    // The connection closes if the receiver is behind. The agent retries.
+                    drop(routes.try_send(connection));
+                }
                 continue;
             }
             Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {

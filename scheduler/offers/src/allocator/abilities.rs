@@ -1,6 +1,7 @@
 //! What clients can take: which of them understand which kinds of resources.
 
-use shoal_api::{Capability, FrameworkInfo, Resources, Role};
+use shoal_api::site::PINS_FRAMEWORK;
+use shoal_api::{Capability, FrameworkId, FrameworkInfo, Resources, Role};
 
 use super::bitset::Bitset;
 
@@ -12,11 +13,18 @@ pub(super) struct Abilities {
     revocable: Bitset,
     refined: Bitset,
     regions: Bitset,
+    sites: Bitset,
 }
 
 impl Abilities {
     /// What a client can take; nothing while it is not connected.
-    pub(super) fn set(&mut self, client: u32, info: Option<&FrameworkInfo>) {
+    pub(super) fn set(&mut self, client: u32, id: &FrameworkId, info: Option<&FrameworkInfo>) {
+        match id.as_str() {
+            "shoal-services" | shoal_api::job::FRAMEWORK_ID | PINS_FRAMEWORK => {
+                self.sites.insert(client)
+            }
+            _ => self.sites.remove(client),
+        }
         let sets = [
             (&mut self.gpus, Capability::GpuResources),
             (&mut self.shared, Capability::SharedResources),
@@ -41,6 +49,11 @@ impl Abilities {
     /// Those that may be offered agents of other regions.
     pub(super) fn of_regions(&self) -> &Bitset {
         &self.regions
+    }
+
+    /// Those that may be offered confined agents: the built-in frameworks whose work can name a site.
+    pub(super) fn of_sites(&self) -> &Bitset {
+        &self.sites
     }
 
     /// What a client may have of what is free on an agent.

@@ -26,6 +26,8 @@ pub(super) struct Agent {
     pub(super) has_gpus: bool,
     /// Whether it is in another region than the leader.
     pub(super) is_remote: bool,
+    /// Whether it receives only work that names its site.
+    pub(super) is_confined: bool,
     /// Whether anybody may have all that is free.
     pub(super) is_plain: bool,
     /// Of what is free neither reserved nor to be taken back, if that is not all.
@@ -125,6 +127,7 @@ impl Agents {
             is_offerable: false,
             has_gpus: false,
             is_remote: false,
+            is_confined: false,
             is_plain: true,
             unreserved_part: None,
             promised: None,

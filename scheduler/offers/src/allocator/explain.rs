@@ -50,7 +50,7 @@ pub struct Reasons {
     pub unsettled: u32,
     /// What tasks and offers leave is less than an offer needs.
     pub too_small: u32,
-    /// They do not meet the framework's offer constraints.
+    /// They do not meet the framework's offer constraints, or are confined to their sites.
     pub constraints: u32,
     /// They have GPUs, and the framework lacks the capability GPU_RESOURCES.
     pub gpus: u32,
@@ -110,6 +110,9 @@ impl Allocator {
     /// The counter of what keeps a client from an offer of an agent.
     fn reason<'a>(&self, slot: u32, client: u32, reasons: &'a mut Reasons) -> &'a mut u32 {
         let agent = self.agents.get(slot).expect("a listed slot is in use");
+        if self.is_closed(agent, client) {
+            return &mut reasons.constraints;
+        }
         if !agent.connected {
             return &mut reasons.not_connected;
         }

@@ -67,7 +67,7 @@ struct Pick {
 /// Why a client is offered nothing of an agent that has something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Obstacle {
-    /// The agent does not meet the constraints of the framework.
+    /// The agent does not meet the constraints of the framework, or is confined to its site.
     Constraints,
     /// The agent has GPUs, which the framework does not ask for.
     Gpus,
@@ -364,6 +364,9 @@ impl Allocator {
         if agent.is_remote {
             self.eligible.intersect(self.abilities.of_regions());
         }
+        if agent.is_confined {
+            self.eligible.intersect(self.abilities.of_sites());
+        }
         self.constraints.apply(slot, &mut self.eligible);
         self.minimums.apply(&agent.free, &mut self.eligible);
         if self.eligible.len() == 0 {
@@ -465,9 +468,14 @@ impl Allocator {
         None
     }
 
+    /// Whether an agent is confined to its site, and the client cannot place work by site.
+    fn is_closed(&self, agent: &Agent, client: u32) -> bool {
+        agent.is_confined && !self.abilities.of_sites().contains(client)
+    }
+
     /// What a client may be offered of an agent, or why that is nothing.
     fn consider(&self, slot: u32, agent: &Agent, client: u32) -> Result<Pick, Obstacle> {
-        if self.constraints.excludes(slot, client) {
+        if self.constraints.excludes(slot, client) || self.is_closed(agent, client) {
             return Err(Obstacle::Constraints);
         }
         if agent.has_gpus && !self.abilities.of_gpus().contains(client) {
@@ -586,6 +594,7 @@ impl Allocator {
         }
         agent.connected = seen.connected;
         agent.is_remote = is_remote(self.region.as_deref(), seen.info);
+        agent.is_confined = seen.info.is_confined();
         agent.has_gpus = seen.info.resources.named("gpus").next().is_some();
         agent.is_plain = is_plain;
         agent.is_offerable = is_offerable(&seen.free);
@@ -638,7 +647,8 @@ impl Allocator {
             let (amounts, unreserved) = used.get(&role).copied().unwrap_or_default();
             self.ranking.set_used(slot, amounts, &self.totals);
             self.quotas.set_used(slot, &role, unreserved);
-            self.abilities.set(slot, connected.map(|seen| seen.info));
+            self.abilities
+                .set(slot, id, connected.map(|seen| seen.info));
             if !subscribed && !self.plants.has(Plant::FiltersOutliveFramework) {
                 self.filters.forget_client(slot);
             }

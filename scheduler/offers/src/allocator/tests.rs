@@ -237,6 +237,23 @@ fn on_rack(rack: &str) -> Vec<RoleConstraints> {
 }
 
 #[test]
+fn a_confined_agent_is_offered_only_to_frameworks_that_place_by_site() {
+    for (name, offers) in [("spark", 0), ("shoal-runs", 0), ("shoal-services", 1)] {
+        let mut fake = Fake::default();
+        let agent = fake.add_agent(1, "cpus:4;mem:100");
+        let info = &mut fake.agents.get_mut(&agent).unwrap().info;
+        Arc::make_mut(info).attributes = vec![shoal_api::Attribute {
+            name: shoal_api::site::CONFINED.into(),
+            value: shoal_api::AttributeValue::Text("true".into()),
+        }];
+        fake.add_framework(name, &["*"]);
+        let mut allocator = Allocator::new(Dice::new(1), &fake);
+        let plan = pass(&mut allocator, seconds(0), &mut fake);
+        assert_eq!(plan.agents().count(), offers, "{name}");
+    }
+}
+
+#[test]
 fn agents_of_other_regions_are_for_those_that_know_regions() {
     let mut fake = Fake::default();
     let agents = [1, 2, 3].map(|number| fake.add_agent(number, "cpus:4;mem:100"));

@@ -211,6 +211,9 @@ impl Agent<'_> {
         let mut found: Vec<Obstacle> = mismatches.into_iter().map(Obstacle::Mismatch).collect();
         found.extend(crowded.into_iter().map(Obstacle::Crowded));
         found.extend(alone.is_remote(self.info).then_some(Obstacle::Remote));
+        // Work of another site already fails its constraint.
+        let is_confined = found.is_empty() && alone.is_foreign(self.info);
+        found.extend(is_confined.then_some(Obstacle::Confined));
         found.extend((!self.supports(workload)).then_some(Obstacle::Outdated));
         found.extend(self.unavailable.map(Obstacle::Unavailable));
         let is_occupied = siblings.occupied.contains(&self.id);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use shoal_api::Amount;
+use shoal_builtin::extension::site;
 use shoal_spec::export;
 
 use super::workload::Workload;
@@ -52,6 +53,7 @@ pub enum Obstacle {
     /// The agent's attributes violate the constraint at this position.
     Mismatch(usize),
     Remote,
+    Confined,
     Outdated,
     Unavailable(Unavailable),
     /// The other instances leave no room under the constraint at this position.
@@ -69,7 +71,9 @@ impl Obstacle {
     /// Whether it would also apply to an idle cluster.
     pub fn is_permanent(&self) -> bool {
         match self {
-            Obstacle::Mismatch(_) | Obstacle::Remote | Obstacle::Outdated => true,
+            Obstacle::Mismatch(_) | Obstacle::Remote | Obstacle::Confined | Obstacle::Outdated => {
+                true
+            }
             Obstacle::Short(scope, ..) | Obstacle::Port(scope, _) => *scope == Scope::Total,
             Obstacle::Unavailable(_)
             | Obstacle::Crowded(_)
@@ -84,6 +88,7 @@ impl Obstacle {
         match self {
             Obstacle::Mismatch(_) | Obstacle::Crowded(_) => "constraint",
             Obstacle::Remote => "region",
+            Obstacle::Confined => "site",
             Obstacle::Outdated => "version",
             Obstacle::Unavailable(_) => "agent_state",
             Obstacle::Occupied => "occupied",
@@ -96,7 +101,11 @@ impl Obstacle {
 
     /// The message for a group of agents, of which the best has `most`.
     pub fn describe(&self, workload: Workload<'_>, most: Amount, is_every_agent: bool) -> String {
-        let constraint = |at: &usize| export::constraint(&workload.constraints()[*at]);
+        // The constraint that `site` implies is shown like the key.
+        let constraint = |at: &usize| {
+            let text = export::constraint(&workload.constraints()[*at]).to_string();
+            text.replacen(site::FIELD, "site", 1)
+        };
         let role = workload.role();
         match self {
             Obstacle::Mismatch(at) => format!("constraint `{}` does not match", constraint(at)),
@@ -106,6 +115,7 @@ impl Obstacle {
             Obstacle::Remote => {
                 "outside the masters' region, and no constraint selects a region".to_owned()
             }
+            Obstacle::Confined => "the agent accepts only work that names its `site`".to_owned(),
             Obstacle::Outdated => "the agent's version is too old for this definition".to_owned(),
             Obstacle::Unavailable(why) => format!("the agent is {}", why.as_str()),
             Obstacle::Occupied => "an instance already runs there".to_owned(),

@@ -4,7 +4,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::{FrameworkId, Role, SlotState, TaskId};
 use shoal_http::reply::{self, Reply};
-use shoal_master::{Answer, Request, State, runs_framework};
+use shoal_master::{Answer, Request, State, is_built_in, runs_framework};
 use shoal_offers::allocator::{Explanation, Reasons, RoleExplanation};
 use shoal_serve_core::visibility::Seen;
 
@@ -148,7 +148,7 @@ fn describe_role(state: &State, framework: &FrameworkId, explained: &RoleExplana
         "ahead": ahead,
         "quota": quota(state, &role.top()),
         "own_minimum": own_minimum(state, framework, role),
-        "agents": counts(agents),
+        "agents": counts(agents, confined(state, framework)),
         "filtered_for_seconds": filtered_for.map(|left| left.as_secs_f64()),
     })
 }
@@ -177,8 +177,17 @@ fn quota(state: &State, top: &Role) -> Value {
     })
 }
 
+/// The number of agents whose confinement excludes a framework. The allocator counts them under its constraints.
+fn confined(state: &State, framework: &FrameworkId) -> u32 {
+    if is_built_in(framework) && *framework != runs_framework() {
+        return 0;
+    }
+    let agents = state.offers.agents();
+    agents.filter(|(_, row)| row.info.is_confined()).count() as u32
+}
+
 /// The agents by reason; those that nothing keeps from it first.
-fn counts(reasons: &Reasons) -> Value {
+fn counts(reasons: &Reasons, confined: u32) -> Value {
     let Reasons {
         offerable,
         not_connected,
@@ -198,7 +207,8 @@ fn counts(reasons: &Reasons) -> Value {
         "not_connected": not_connected,
         "being_offered": unsettled,
         "nothing_free": too_small,
-        "excluded_by_constraints": constraints,
+        "confined_to_site": confined,
+        "excluded_by_constraints": constraints.saturating_sub(confined),
         "gpus_not_asked_for": gpus,
         "other_region": region,
         "reserved_for_others": reserved,
