@@ -79,12 +79,15 @@ impl Cluster<'_> {
         let claims: Vec<Claim<'_>> = claims.collect();
         for claim in claims.iter().filter(|it| changed.contains_key(it.service)) {
             let old = self.services.get(claim.service);
+            let has_moved = old.is_some_and(|old| site_of(old) != site_of(claim.spec));
             let old = old.map_or_else(Exposures::new, |spec| exposures(spec));
             let old = old.get(&claim.name).cloned().unwrap_or_default();
             let others = || claims.iter().filter(|other| !std::ptr::eq(*other, claim));
             if let Some(port) = claim.exposure.publish {
                 self.check_host_ports(claim, port)?;
-                if old.publish != Some(port) || old.publish_on != claim.exposure.publish_on {
+                let is_new =
+                    old.publish != Some(port) || old.publish_on != claim.exposure.publish_on;
+                if is_new || has_moved {
                     self.check_port(claim, port, others())?;
                 }
             }
@@ -105,7 +108,10 @@ impl Cluster<'_> {
     ) -> Result<(), Conflict> {
         let selection = Selection::of(&claim.exposure.publish_on);
         let selects = selection.filter();
-        let selected = || self.agents.iter().filter(|agent| selects(agent.info));
+        let selected = || {
+            let reached = self.agents.iter().filter(|agent| claim.reaches(agent.info));
+            reached.filter(|agent| selects(agent.info))
+        };
         if let Some(agent) = selected().find(|agent| agent.own_ports.contains(&port)) {
             let why = format!("Shoal itself listens on it on {}", agent.info.name);
             return Err(claim.cannot_publish(port, &why, "publish another port"));
@@ -113,11 +119,15 @@ impl Cluster<'_> {
         for other in others.filter(|other| other.exposure.publish == Some(port)) {
             let theirs = Selection::of(&other.exposure.publish_on);
             let they_select = theirs.filter();
-            if selection.is_everywhere()
-                || theirs.is_everywhere()
-                || selection == theirs
-                || selected().any(|agent| they_select(agent.info))
-            {
+            let is_certain = match (site_of(claim.spec), site_of(other.spec)) {
+                (Some(own), Some(foreign)) if own != foreign => continue,
+                (Some(_), None) => theirs.is_everywhere(),
+                (None, Some(_)) => selection.is_everywhere(),
+                (Some(_), Some(_)) | (None, None) => {
+                    selection.is_everywhere() || theirs.is_everywhere() || selection == theirs
+                }
+            };
+            if is_certain || selected().any(|it| other.reaches(it.info) && they_select(it.info)) {
                 let why = format!("{} publishes it on the same agents", self.owner(other));
                 return Err(claim.cannot_publish(port, &why, OTHER_PORT));
             }
@@ -177,9 +187,57 @@ impl Cluster<'_> {
     }
 }
 
+fn site_of(spec: &ServiceSpec) -> Option<&str> {
+    spec.site().map(|policy| &*policy.site)
+}
+
 impl Claim<'_> {
+    /// Whether `publish_on` can select an agent. A site service is published only within its site, and a confined
+    /// agent publishes nothing else.
+    fn reaches(&self, agent: &AgentInfo) -> bool {
+        match site_of(self.spec) {
+            Some(site) => agent.site().as_deref() == Some(site),
+            None => !agent.is_confined(),
+        }
+    }
+
     fn cannot_publish(&self, port: u16, why: &str, hint: &'static str) -> Conflict {
         let error = format!("{} cannot publish port {port}: {why}", self.service);
         Conflict { error, hint }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn service(id: &str, site: Option<&str>) -> shoal_marathon::App {
+        let app = json!({
+            "id": id, "cmd": "true", "portDefinitions": [{ "name": "http" }],
+            "shoal": { "site": site, "ports": { "http": { "publish": 80 } } },
+        });
+        shoal_marathon::App::read_named(app.as_object().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn every_site_can_publish_the_same_port() {
+        for (other, new, is_accepted) in [
+            (Some("a"), Some("b"), true),
+            (Some("a"), Some("a"), false),
+            (Some("a"), None, false),
+            (None, Some("a"), false),
+        ] {
+            let (other, old) = (service("/other", other), service("/till", Some("c")));
+            let cluster = Cluster {
+                services: [(&other.id, &other.spec), (&old.id, &old.spec)].into(),
+                agents: Vec::new(),
+                is_visible: &|_, _| true,
+            };
+            let changed = service("/till", new);
+            let result = cluster.check(&[(&changed.id, Some(&changed.spec))]);
+            assert_eq!(result.is_ok(), is_accepted, "{new:?}");
+        }
     }
 }
