@@ -127,3 +127,9 @@ pub const TAKEOVER_MAX: Duration = Duration::from_secs(86_400);
 pub const SITE_REPLACE_AFTER: Duration = Duration::from_secs(60);
 /// The shortest time before masters give up such an instance. Ours.
 pub const SITE_GIVE_UP_AFTER: Duration = Duration::from_secs(3_600);
+/// Services of one site; more are refused. Ours: each member reports all of them in every note.
+pub const SITE_SERVICES: usize = 100;
+/// Jobs of one site; more are refused. Ours, for the same reason.
+pub const SITE_JOBS: usize = 100;
+/// Agents that hold one site job. Ours: the job survives the loss of two.
+pub const SITE_JOB_HOLDERS: usize = 3;

@@ -70,6 +70,7 @@ impl Services {
         } = order;
         self.count(&mut changes);
         self.check_change(&changes, &groups)?;
+        self.check_site_sizes(&changes)?;
         let layers = self.layers(&changes, &groups)?;
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;

@@ -7,6 +7,7 @@ use shoal_api::{AgentId, AgentInfo, FormatLevel, InstanceId, ServiceSpec};
 
 use super::index::IdentityRow;
 use super::settle::is_inactive;
+use super::system::has_room;
 use super::{Context, Fate, InstanceRow, ServiceRow, Services};
 use crate::limits::BALANCE_WAIT;
 use crate::spread::Spread;
@@ -30,6 +31,9 @@ pub(super) struct Eligibility<'a> {
     /// The agents that hold an instance of a system service.
     occupied: BTreeSet<AgentId>,
     task_level: FormatLevel,
+    /// Of a site service: the agents that have room for an instance, each with its number of instances. The emptiest
+    /// get the next ones. The preference lapses after [`BALANCE_WAIT`].
+    site_loads: BTreeMap<AgentId, (&'a AgentInfo, u32)>,
 }
 
 /// Whether an agent is new enough for tasks of this [level](ServiceSpec::task_level).
@@ -52,12 +56,23 @@ impl<'a> Eligibility<'a> {
             is_pinned: is_system && services.indexes_of(row.number).next().is_some(),
             occupied: BTreeSet::new(),
             task_level: spec.task_level(),
+            site_loads: BTreeMap::new(),
         };
         rules.find_affinities(services, row.number);
         if is_system {
             let placed = services.instances_of(row.number);
             let placed = placed.filter_map(|(_, instance)| instance.placed());
             rules.occupied = placed.map(|placed| placed.agent).collect();
+        }
+        if let Some(policy) = spec.site().filter(|_| !is_system && !spec.is_resident()) {
+            let members = now.fleet.agents().into_iter().filter_map(|agent| {
+                let info = now.fleet.agent(agent)?;
+                let is_open = info.site().as_ref() == Some(&policy.site)
+                    && supports_level(info, rules.task_level)
+                    && has_room(now.fleet, agent, spec, None);
+                is_open.then_some((agent, (info, 0)))
+            });
+            rules.site_loads = members.collect();
         }
         if !rules.is_pinned && !spec.task.constraints.is_empty() {
             rules.count_instances(services, row, now);
@@ -100,6 +115,9 @@ impl<'a> Eligibility<'a> {
         let since = all.iter().filter_map(|(_, one, _)| one.waits_since()).min();
         let waited = since.map_or(0, |since| now.wall.as_nanos() - since.as_nanos());
         let holds_groups = waited < BALANCE_WAIT.as_nanos() as i64;
+        if !holds_groups {
+            self.site_loads.clear();
+        }
         let mut seen = BTreeSet::new();
         for (_, instance, identity) in all.into_iter().rev() {
             let placed = instance.placed();
@@ -113,6 +131,9 @@ impl<'a> Eligibility<'a> {
             };
             if is_final {
                 self.spread.add(info);
+                self.site_loads
+                    .entry(agent)
+                    .and_modify(|(_, load)| *load += 1);
                 continue;
             }
             self.spread.add_to_limits(info);
@@ -156,6 +177,13 @@ impl<'a> Eligibility<'a> {
         is_allowed && !self.occupied.contains(&agent) && self.spread.allows(info)
     }
 
+    /// Whether an instance of a site service should wait for an offer of an agent that has fewer of them.
+    pub(super) fn is_crowded(&self, instance: InstanceId, agent: AgentId) -> bool {
+        let own = self.site_loads.get(&agent).map_or(0, |(_, load)| *load);
+        let mut others = self.site_loads.iter();
+        others.any(|(other, (info, load))| *load < own && self.allows(instance, *other, info))
+    }
+
     /// Whether an agent belongs to a GROUP_BY group that has no instance yet.
     pub(super) fn is_in_empty_group(&self, info: &AgentInfo) -> bool {
         self.spread.is_in_empty_group(info)
@@ -166,6 +194,9 @@ impl<'a> Eligibility<'a> {
         if self.is_system {
             self.occupied.insert(agent);
         }
+        self.site_loads
+            .entry(agent)
+            .and_modify(|(_, load)| *load += 1);
         if !self.is_pinned {
             self.spread.add(info);
         }

@@ -129,7 +129,9 @@ pub fn place<'a>(
             }
             let fits = |one: &Open<'_>| {
                 let agent = one.offer.agent;
-                let is_free = one.is_for(spec) && !closed.contains(&agent);
+                let is_free = one.is_for(spec)
+                    && !closed.contains(&agent)
+                    && !rules.is_crowded(instance, agent);
                 (is_free && rules.allows(instance, agent, one.agent))
                     .then(|| reserved::fit(&one.free, spec, instance))?
             };

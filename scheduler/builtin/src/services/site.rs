@@ -2,18 +2,25 @@
 //!
 //! The instances of a dark site most likely still run. Its services therefore neither replace them nor update them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::call::Launch;
 use shoal_api::site::SiteTask;
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, AgentInfo, InstanceId, Instant, Plant, Resources, ServiceId, TaskId};
+use shoal_api::{
+    AgentId, AgentInfo, InstanceId, Instant, Plant, Resources, ServiceId, ServiceRefusal,
+    ServiceSpec, TaskId,
+};
 
 use super::plan::{self, Definition};
 use super::rolling::{Actions, Member};
 use super::row::Mark;
 use super::settle::is_inactive;
-use super::{Consequence, Context, Moment, ServiceRow, Services, Stage, reserved};
+use super::{
+    Consequence, Context, Moment, ServiceChange, ServiceRow, Services, Stage, Wanted, reserved,
+};
+use crate::limits::SITE_SERVICES;
 
 /// The environment variable that is set in a standby.
 const STANDBY_VARIABLE: &str = "SHOAL_STANDBY";
@@ -72,6 +79,38 @@ impl Services {
             true => Instant::NEVER,
             false => now.time,
         }
+    }
+
+    /// Refuses changes that would bring a site above [`SITE_SERVICES`].
+    pub(super) fn check_site_sizes(&self, changes: &[ServiceChange]) -> Result<(), ServiceRefusal> {
+        let site_of = |spec: &ServiceSpec| spec.site().map(|policy| Arc::clone(&policy.site));
+        let mut sizes: BTreeMap<Arc<str>, isize> = BTreeMap::new();
+        for change in changes.iter().filter(|one| one.wanted != Wanted::Restart) {
+            let old = self.service(&change.service).map(|row| &*row.spec);
+            for (spec, amount) in [(old, -1), (change.wanted.spec(), 1)] {
+                if let Some(site) = spec.and_then(site_of) {
+                    *sizes.entry(site).or_default() += amount;
+                }
+            }
+        }
+        sizes.retain(|_, growth| *growth > 0);
+        let all = (!sizes.is_empty()).then(|| self.services());
+        for site in all
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, row)| site_of(&row.spec))
+        {
+            sizes.entry(site).and_modify(|size| *size += 1);
+        }
+        let full = sizes
+            .iter()
+            .find(|(_, size)| size.unsigned_abs() > SITE_SERVICES);
+        full.map_or(Ok(()), |(site, _)| {
+            Err(ServiceRefusal::TooMany {
+                what: Arc::from(format!("services in site {site}")),
+                limit: SITE_SERVICES as u64,
+            })
+        })
     }
 
     /// Drops the actions that would interrupt a site service when its agents reconnect.
