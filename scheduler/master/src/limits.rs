@@ -72,6 +72,8 @@ pub const STANDBY_YIELD: Duration = Duration::from_secs(3);
 pub const PIN_RETRY_MIN: Duration = Duration::from_secs(2);
 /// The longest such wait.
 pub const PIN_RETRY_MAX: Duration = Duration::from_secs(120);
+/// How long a holder of a site job may be disconnected, while its site is not dark, before it gets a successor.
+pub const SITE_HOLDER_LOST: Duration = Duration::from_secs(300);
 /// Standbys and pins of lanes that the leader kills per second. The others follow.
 pub const PIN_KILLS: usize = 256;
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use shoal_api::AgentId;
 use shoal_builtin::JobsCommand;
 use shoal_builtin::jobs::local::{Candidate, PinOrder};
+use shoal_builtin::jobs::site::Agents;
 
 use crate::master::Master;
 use crate::proposals::Decision;
@@ -14,6 +15,7 @@ use crate::state::LedgerCommand;
 impl Master {
     /// Has such jobs where they should be. An agent that cannot be reached keeps what it has.
     pub(crate) fn pin_jobs(&mut self) {
+        let lost = self.lost_site_members();
         let (offers, jobs) = (&self.state.offers, &self.state.jobs);
         let Some(lead) = self.lead.as_ref() else {
             return;
@@ -31,9 +33,16 @@ impl Master {
         });
         let there: BTreeMap<AgentId, Candidate<'_>> = there.collect();
         let is_known = |agent| offers.agent(agent).is_some();
-        let orders = jobs
-            .locals()
-            .filter_map(|job| jobs.repin(job, &there, is_known, self.state.charter.region(), time));
+        let fleet = self.state.fleet();
+        let agents = Agents {
+            fleet: &fleet,
+            available: &there,
+            lost: &lost,
+        };
+        let orders = jobs.locals().filter_map(|job| match jobs.site_of(job) {
+            Some(_) => jobs.choose_holders(job, &agents, time),
+            None => jobs.repin(job, &there, is_known, self.state.charter.region(), time),
+        });
         let orders: Vec<PinOrder> = orders.collect();
         for order in orders {
             let command = LedgerCommand::Jobs(JobsCommand::Pin(order));

@@ -347,6 +347,10 @@ impl Call<'_> {
     }
 
     async fn commit(&self, view: &View, job: Job, mode: WriteMode, now: Timestamp) -> Outcome {
+        if let Some(policy) = shoal_api::site::policy_in(&job.demands) {
+            let checked = view.state.jobs.check_site_size(&job.name, &policy.site);
+            checked.map_err(|why| self.bad(&why))?;
+        }
         let (jobs, write) = (&view.state.jobs, job.into_write(mode, now));
         match jobs.write_command(write, view.state.level(), now) {
             Some(command) => self.order(command).await,

@@ -552,6 +552,7 @@ impl Jobs {
         if is_ahead {
             self.distrust((id.job, agent), now, out);
         }
+        self.share_progress(id.job);
         // Of a time before that nobody expected a run, nor of one that is to come.
         if report.run.is_none() && (last < written || is_ahead) {
             return;
@@ -656,7 +657,7 @@ impl Jobs {
 impl JobRow {
     /// From where an agent goes on that gets the job, perhaps once more. It begins when the job did, or when it came
     /// itself, and a time that was taken is not taken again, by whatever schedule it comes.
-    fn resume(&self, old: Option<&PinRow>, came: Option<Timestamp>) -> Progress {
+    pub(super) fn resume(&self, old: Option<&PinRow>, came: Option<Timestamp>) -> Progress {
         let before = old.and_then(|pin| pin.progress.taken);
         let taken = came.max(self.beginning.taken).max(before);
         let own = old.filter(|pin| pin.since == self.beginning.written && before == taken);

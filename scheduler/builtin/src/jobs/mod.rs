@@ -18,6 +18,7 @@ mod output;
 mod plan;
 mod restore;
 mod row;
+pub mod site;
 #[cfg(test)]
 mod tests;
 mod waves;

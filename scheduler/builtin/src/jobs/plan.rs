@@ -90,7 +90,7 @@ pub fn place<'a>(
 }
 
 /// The lowest format level at which an agent can decode the tasks of a job.
-fn task_level(spec: &JobSpec, demands: &[Demand]) -> FormatLevel {
+pub(super) fn task_level(spec: &JobSpec, demands: &[Demand]) -> FormatLevel {
     let secrets = Demand::Secrets(spec.secrets.clone());
     let levels = demands.iter().chain([&secrets]).map(Demand::required_level);
     levels.max().unwrap_or_default()

@@ -37,7 +37,7 @@ pub(super) struct Eligibility<'a> {
 }
 
 /// Whether an agent is new enough for tasks of this [level](ServiceSpec::task_level).
-pub(super) fn supports_level(info: &AgentInfo, level: FormatLevel) -> bool {
+pub(crate) fn supports_level(info: &AgentInfo, level: FormatLevel) -> bool {
     level == FormatLevel::FIRST || FormatLevel::of_agent(&info.version) >= level
 }
 

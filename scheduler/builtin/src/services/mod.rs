@@ -66,6 +66,7 @@ use shoal_ledger::{
 use change::Order;
 pub use containers::ContainerRow;
 pub use context::{Context, Moment};
+pub(crate) use eligible::supports_level;
 pub use events::{Heard, News, Part, Story, Turn};
 pub use forecast::{Forecast, NoPlacement};
 pub use groups::{GroupChange, GroupPast, GroupWanted};

@@ -17,7 +17,7 @@ pub use sites::Site;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shoal_api::{FormatLevel, Instant};
+use shoal_api::{AgentId, FormatLevel, Instant};
 
 use crate::master::Master;
 
@@ -26,6 +26,8 @@ use crate::master::Master;
 pub(crate) struct Supervisor {
     /// Since when each site with paused services has had at least half of its agents connected.
     recovering: BTreeMap<Arc<str>, Instant>,
+    /// Since when each member of a site with jobs has been disconnected while its site was not dark.
+    absent: BTreeMap<AgentId, Instant>,
     pins: pins::Pins,
 }
 
@@ -38,6 +40,7 @@ impl Master {
         let state = self.state.clone();
         let sites = state.sites_with_work();
         self.mark_dark_sites(&sites);
+        self.track_absent_members(&sites);
         self.keep_pins(&state, &sites);
     }
 }

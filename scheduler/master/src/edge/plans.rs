@@ -73,9 +73,11 @@ impl State {
 
     fn plan_jobs(&self, site: &Site<'_>) -> Vec<Job> {
         let jobs = site.jobs.iter().map(|(name, row)| {
+            // A holder keeps its rank while its pin is being replaced.
             let pins = self.jobs.pins_of(row.number);
-            let pins = pins.filter(|(_, pin)| pin.run.is_some());
-            let nodes = pins.filter_map(|(agent, _)| Some(self.offers.agent(agent)?.info.node));
+            let members =
+                pins.filter_map(|(agent, _)| site.members.iter().find(|(id, _)| *id == agent));
+            let nodes = members.map(|(_, member)| member.info.node);
             let name = name.to_string();
             let holders = Ring::new(nodes).order(&name).map(Into::into).collect();
             Job { name, holders }

@@ -12,7 +12,7 @@ use shoal_builtin::services::ServiceRow;
 use shoal_offers::{AgentRow, TaskRef};
 
 use super::pins_framework;
-use crate::limits::SITE_RECOVERY;
+use crate::limits::{SITE_HOLDER_LOST, SITE_RECOVERY};
 use crate::master::Master;
 use crate::proposals::Decision;
 use crate::state::{LedgerCommand, State};
@@ -109,6 +109,26 @@ impl State {
 }
 
 impl Master {
+    /// Starts and stops the timers of [`Master::lost_site_members`].
+    pub(super) fn track_absent_members(&mut self, sites: &Sites<'_>) {
+        let Some(lead) = &mut self.lead else { return };
+        let sites = sites
+            .values()
+            .filter(|site| !site.jobs.is_empty() && !site.is_dark());
+        let absent = sites
+            .flat_map(|site| &site.members)
+            .filter(|(_, row)| !row.is_connected());
+        let since = |agent| lead.edge.absent.get(agent).copied().unwrap_or(self.now);
+        lead.edge.absent = absent.map(|(agent, _)| (*agent, since(agent))).collect();
+    }
+
+    /// The agents whose site jobs should get another holder.
+    pub(crate) fn lost_site_members(&self) -> BTreeSet<AgentId> {
+        let absent = self.lead.iter().flat_map(|lead| &lead.edge.absent);
+        let lost = absent.filter(|(_, since)| **since + SITE_HOLDER_LOST <= self.now);
+        lost.map(|(agent, _)| *agent).collect()
+    }
+
     /// Pauses the services of dark sites. They resume once all members are back, or [`SITE_RECOVERY`] after half are.
     pub(super) fn mark_dark_sites(&mut self, sites: &Sites<'_>) {
         let Some(lead) = &mut self.lead else { return };

@@ -14,7 +14,7 @@ use super::super::local::{Candidate, coming};
 use super::*;
 use crate::limits::{CLOCK_AGAIN, JOB_HISTORY, PIN_AGAIN, PIN_GRACE};
 
-fn local(seconds: u64, times: Option<u32>) -> JobSpec {
+pub(super) fn local(seconds: u64, times: Option<u32>) -> JobSpec {
     JobSpec {
         delivery: Delivery::Local,
         ..spec(every(seconds, times))
@@ -28,7 +28,7 @@ fn other() -> AgentId {
     }
 }
 
-fn info(host: &str) -> AgentInfo {
+pub(super) fn info(host: &str) -> AgentInfo {
     AgentInfo {
         node: NodeId(1),
         name: Name::new(host).unwrap(),
@@ -63,7 +63,13 @@ impl World {
         self.told_by(World::agent(), pin, times, result);
     }
 
-    fn told_by(&mut self, agent: AgentId, pin: JobRunId, times: Times, result: LocalResult) {
+    pub(super) fn told_by(
+        &mut self,
+        agent: AgentId,
+        pin: JobRunId,
+        times: Times,
+        result: LocalResult,
+    ) {
         assert!(self.tell(agent, pin, times, result).is_empty());
     }
 
@@ -103,7 +109,7 @@ impl World {
         out
     }
 
-    fn progress(&self, pin: JobRunId) -> Progress {
+    pub(super) fn progress(&self, pin: JobRunId) -> Progress {
         self.jobs
             .local_job(pin, FormatLevel::NEWEST)
             .unwrap()
