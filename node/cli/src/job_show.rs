@@ -63,6 +63,7 @@ fn tell(document: &Value) -> String {
         ("failed", at("/errors")),
         ("last", last),
         ("takes", takes),
+        ("site", at("/site")),
         ("agents", agents.join(", ")),
     ] {
         if !value.is_empty() {

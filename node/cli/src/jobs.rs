@@ -230,6 +230,13 @@ fn at(row: &Value, key: &str) -> String {
     calendar(row[key].as_f64())
 }
 
+fn result(row: &Value) -> String {
+    match row["duplicate"] == true {
+        true => format!("{} (duplicate)", text_at(row, "/state")),
+        false => text_at(row, "/state"),
+    }
+}
+
 fn history(client: &Client, form: OutputForm, flags: &HistoryFlags) -> Result<(), Failure> {
     let columns = [
         Column {
@@ -245,7 +252,7 @@ fn history(client: &Client, form: OutputForm, flags: &HistoryFlags) -> Result<()
         },
         Column {
             heading: "RESULT",
-            cell: |row| text_at(row, "/state"),
+            cell: result,
         },
         Column {
             heading: "LATE",

@@ -185,6 +185,9 @@ pub struct JobStatus {
     pub timezone: Option<String>,
     /// The jobs after which it runs.
     pub depends_on: Vec<String>,
+    /// The site whose agents run it.
+    #[serde(default)]
+    pub site: Option<String>,
     /// Its open and recent runs, newest first.
     pub runs: Vec<RunStatus>,
     /// Present if a run is pending, or if no agent could ever start one.
@@ -206,4 +209,7 @@ pub struct RunStatus {
     pub ended: Option<f64>,
     /// The message of its last state.
     pub message: String,
+    /// Whether another agent of the job's site ran the same time.
+    #[serde(default)]
+    pub duplicate: bool,
 }

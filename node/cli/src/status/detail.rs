@@ -118,6 +118,9 @@ pub fn job(page: &mut Page, status: &JobStatus) {
     page.paragraph();
     page.field("Job", &status.summary.job);
     page.field("State", &status.summary.state);
+    if let Some(site) = &status.site {
+        page.field("Site", site);
+    }
     match (&status.schedule, &status.timezone) {
         (Some(schedule), Some(zone)) if !zone.is_empty() => {
             page.field("Schedule", &format!("{schedule} ({zone})"))
@@ -154,7 +157,10 @@ fn run_row(page: &Page, run: &RunStatus) -> [String; 5] {
         .map(|started| span(run.ended.unwrap_or(page.now) - started));
     [
         page.relative(run.due),
-        run.state.clone(),
+        match run.duplicate {
+            true => format!("{} (duplicate)", run.state),
+            false => run.state.clone(),
+        },
         run.host.clone().unwrap_or_default(),
         duration.unwrap_or_default(),
         run.message.clone(),

@@ -78,12 +78,14 @@ impl Call<'_> {
             Trigger::Parents(_) => Vec::new(),
         };
         let upcoming: Vec<f64> = upcoming.into_iter().map(Timestamp::as_seconds).collect();
-        let ended = jobs.ended_of(row.number);
+        let ended = jobs.history_of(row.number).into_iter();
         // Whoever sees a job need not read what it writes.
         let user = Object::Named(row.spec.task.user.as_deref().unwrap_or_default());
         let may_read = self.may(List::AccessSandboxes, user).is_ok();
-        let ended = ended.map(|(id, run)| {
+        let ended = ended.map(|entry| {
+            let (id, run) = (entry.id, entry.run);
             let mut document = ended_run(&name, id, run);
+            document["duplicate"] = json!(entry.is_duplicate);
             let kept = jobs.output(id).filter(|_| may_read);
             document["output"] = output(&name, id, run, kept);
             document
@@ -293,9 +295,10 @@ fn job(jobs: &Jobs, name: &JobName, row: &JobRow) -> Value {
         .filter(|(_, run)| matches!(run.stage, Stage::Placed { .. }))
         .count();
     let parents: Vec<&str> = row.parents().iter().map(JobName::as_str).collect();
-    let last = jobs.ended_of(row.number).last();
+    let last = jobs.history_of(row.number).pop();
     json!({
         "name": name.as_str(),
+        "site": jobs.site_of(row.number).map(|policy| &*policy.site),
         "enabled": row.spec.switch == Switch::On,
         "parents": parents,
         "next": seconds(row.next),
@@ -303,7 +306,7 @@ fn job(jobs: &Jobs, name: &JobName, row: &JobRow) -> Value {
         "running": running,
         "successes": row.successes,
         "errors": row.errors,
-        "last": last.map(|(_, run)| run.fate.as_str()),
+        "last": last.map(|entry| entry.run.fate.as_str()),
     })
 }
 
@@ -415,6 +418,7 @@ fn open_run(name: &JobName, id: JobRunId, run: &RunRow) -> Value {
         "started": seconds(started),
         "late": started.map(|at| at.as_seconds() - run.since().as_seconds()),
         "ended": null,
+        "duplicate": false,
         "exit_code": null,
         "signal": null,
         "message": "",

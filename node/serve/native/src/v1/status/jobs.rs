@@ -2,7 +2,8 @@
 
 use shoal_api::Timestamp;
 use shoal_api::job::{JobName, Switch, Trigger};
-use shoal_builtin::jobs::{EndedRow, JobRow, RunRow, Stage};
+use shoal_builtin::jobs::site::HistoryEntry;
+use shoal_builtin::jobs::{JobRow, RunRow, Stage};
 use shoal_chronos::show;
 use shoal_client::placement::Placement;
 use shoal_client::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
@@ -50,10 +51,7 @@ impl Inspector<'_> {
             self.placement_alone(Workload::Job(&row.spec.task))
                 .filter(|found| found.permanent)
         };
-        let mut runs: Vec<RunStatus> = jobs
-            .ended_of(row.number)
-            .map(|(_, run)| ended(run))
-            .collect();
+        let mut runs: Vec<RunStatus> = jobs.history_of(row.number).iter().map(ended).collect();
         runs.drain(..runs.len().saturating_sub(STATUS_HISTORY));
         runs.extend(
             jobs.runs_of(row.number)
@@ -76,9 +74,24 @@ impl Inspector<'_> {
             schedule: schedule.and_then(expression),
             timezone: schedule.map(|schedule| schedule.zone.to_string()),
             depends_on: row.parents().iter().map(ToString::to_string).collect(),
+            site: jobs
+                .site_of(row.number)
+                .map(|policy| policy.site.to_string()),
             runs,
             placement: placement.or_else(hopeless),
         })
+    }
+
+    /// Whether a site job should run, but no agent has it.
+    fn lacks_holder(&self, row: &JobRow) -> bool {
+        let jobs = &self.view.state.jobs;
+        let is_wanted = row.spec.switch == Switch::On && !jobs.is_paused() && row.next.is_some();
+        let mut pins = jobs
+            .pins_of(row.number)
+            .filter_map(|(_, pin)| jobs.run(pin.run?));
+        is_wanted
+            && jobs.site_of(row.number).is_some()
+            && !pins.any(|pin| matches!(pin.stage, Stage::Placed { .. }))
     }
 
     fn examine_job(
@@ -89,11 +102,12 @@ impl Inspector<'_> {
     ) -> (JobSummary, Option<Placement>) {
         let jobs = &self.view.state.jobs;
         let stages = || jobs.runs_of(row.number).map(|(_, run)| &run.stage);
-        let is_pending = stages().any(|stage| *stage == Stage::Waiting);
+        let is_unheld = self.lacks_holder(row);
+        let is_pending = is_unheld || stages().any(|stage| *stage == Stage::Waiting);
         let placement = is_pending
             .then(|| self.placement_alone(Workload::Job(&row.spec.task)))
             .flatten();
-        let last = jobs.ended_of(row.number).last().map(|(_, run)| ended(run));
+        let last = jobs.history_of(row.number).last().map(ended);
         let is_enabled = row.spec.switch == Switch::On;
         let argument = shell_word(name.as_str());
         if let Some(reason) = placement.as_ref().and_then(blocker) {
@@ -128,7 +142,7 @@ impl Inspector<'_> {
         let next = row.next.filter(|_| is_enabled && !jobs.is_paused());
         let state = match () {
             () if stages().any(|stage| matches!(stage, Stage::Placed { .. })) => "running",
-            () if stages().next().is_some() => "pending",
+            () if is_unheld || stages().next().is_some() => "pending",
             () if !is_enabled => "disabled",
             () if row.errors_since > 0 => "failing",
             () if jobs.is_paused() => "paused",
@@ -156,8 +170,8 @@ fn shell_word(name: &str) -> String {
     }
 }
 
-fn ended(run: &EndedRow) -> RunStatus {
-    let place = run.place.as_ref();
+fn ended(entry: &HistoryEntry<'_>) -> RunStatus {
+    let (run, place) = (entry.run, entry.run.place.as_ref());
     RunStatus {
         due: run.due.as_seconds(),
         state: run.fate.as_str().to_owned(),
@@ -167,6 +181,7 @@ fn ended(run: &EndedRow) -> RunStatus {
             .map(Timestamp::as_seconds),
         ended: Some(run.ended.as_seconds()),
         message: run.message.to_string(),
+        duplicate: entry.is_duplicate,
     }
 }
 
