@@ -1,5 +1,22 @@
 //! The state machine by which the agents of a site cover for each other without a master.
+//!
+//! Masters delegate in advance, through a [`Plan`] and through standbys. Members send each other [`note`]s about what
+//! they run. From those, [`Site`] decides when a standby of its own agent starts and stops. It never stops an ordinary
+//! instance, and it allocates nothing. `docs/internals/sites.md` gives the reasons.
 
+pub mod coverage;
+pub mod limits;
+mod machine;
+mod neighbour;
+pub mod note;
 pub mod plan;
+mod takeover;
+#[cfg(test)]
+mod tests;
+mod view;
 
+pub use coverage::{Gap, Placement, coverage, needs};
+pub use machine::{Config, Input, Local, Output, Site};
+pub use note::State;
 pub use plan::Plan;
+pub use view::{JobView, MemberState, MemberView, ProcessView, ServiceView, View};

@@ -34,6 +34,21 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns `None` if `bytes` are not an encoded plan.
+    pub fn parse(bytes: &[u8]) -> Option<Plan> {
+        prost::Message::decode(bytes).ok()
+    }
+
+    /// The nodes of its members.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().map(|member| member.node.into())
+    }
+
+    /// Whether it has a job of this name.
+    pub fn has_job(&self, name: &str) -> bool {
+        self.jobs.iter().any(|job| job.name == name)
+    }
+
     /// Orders plans: a greater version is newer.
     pub fn version(&self) -> (u64, u64) {
         (self.incarnation, self.index)

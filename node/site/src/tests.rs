@@ -1,0 +1,1 @@
+//! Several members on one simulated network.
