@@ -108,6 +108,8 @@ fn update_in(record: &Record) -> Option<UpdateId> {
         | Record::Heard { .. }
         | Record::DiskExceeded { .. }
         | Record::PortTaken { .. }
+        | Record::SitePlan { .. }
+        | Record::SiteMark { .. }
         | Record::Time(_) => None,
     }
 }
@@ -491,6 +493,7 @@ impl Cluster {
             | Output::GiveUp { .. }
             | Output::Lane(_)
             | Output::OpenTunnel(_) => {}
+            Output::Prepare(_) | Output::Note { .. } => {}
             // Nobody brings a program for executors: agents stand for those of pods.
             Output::Answer { .. }
             | Output::ToExecutor { .. }

@@ -31,6 +31,8 @@ pub const LOOKS: usize = 16;
 pub const TUNNELS: usize = 64;
 /// Queued requests for the agent's state. Full: the next one waits. Ours.
 pub const VIEWS: usize = 16;
+/// Datagrams of site notes that wait for gossip. Full: the oldest is dropped. Ours.
+pub const NOTES: usize = 4 * 1024;
 /// Executor requests queued for the agent. Full: the next one waits. Ours.
 pub const VISITS: usize = 256;
 /// Events queued for one executor. Full: it is disconnected and subscribes again. Ours.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use shoal_api::local::Progress;
 use shoal_api::task::Assignment;
 use shoal_api::{
@@ -31,6 +32,10 @@ pub(crate) struct Book {
     /// The last time that was noted.
     pub time: Option<Timestamp>,
     pub tasks: BTreeMap<TaskKey, Standing>,
+    /// The encoded plan of the agent's site.
+    pub site_plan: Option<Bytes>,
+    /// The newest time of each site job that another member took.
+    pub site_marks: BTreeMap<String, Timestamp>,
 }
 
 /// One task that is not forgotten.
@@ -172,6 +177,8 @@ impl Book {
             Record::Bound { cluster, agent } => self.bound = Some((*cluster, *agent)),
             Record::Fenced(fence) => self.raise(*fence),
             Record::Time(time) => self.time = Some(*time),
+            Record::SitePlan { fence, plan } => self.set_site_plan(*fence, plan),
+            Record::SiteMark { job, taken } => _ = self.site_marks.insert(job.clone(), *taken),
             Record::Launched {
                 fence,
                 assignment,
@@ -264,6 +271,13 @@ impl Book {
         self.change(task, |task| task.exceeded = Some((excess, Arc::clone(why))));
     }
 
+    fn set_site_plan(&mut self, fence: Fence, bytes: &Bytes) {
+        self.raise(fence);
+        let plan = shoal_site::Plan::parse(bytes).unwrap_or_default();
+        self.site_marks.retain(|job, _| plan.has_job(job));
+        self.site_plan = Some(bytes.clone());
+    }
+
     fn raise(&mut self, fence: Fence) {
         self.fence = self.fence.max(fence);
     }
@@ -278,6 +292,10 @@ impl Book {
         );
         image.push(Record::Fenced(self.fence));
         image.extend(self.time.map(Record::Time));
+        let (fence, plan) = (self.fence, self.site_plan.clone());
+        image.extend(plan.map(|plan| Record::SitePlan { fence, plan }));
+        let marks = self.site_marks.clone().into_iter();
+        image.extend(marks.map(|(job, taken)| Record::SiteMark { job, taken }));
         for standing in self.tasks.values() {
             image.push(Record::Standing {
                 assignment: Arc::clone(&standing.assignment),

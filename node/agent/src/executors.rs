@@ -207,7 +207,12 @@ impl Agent {
                     self.pass_kill_on(task, kill.given);
                 }
             }
-            Stage::Writing | Stage::Asked | Stage::Recovered | Stage::Down | Stage::Ended => {}
+            Stage::Writing
+            | Stage::Asked
+            | Stage::Recovered
+            | Stage::Down
+            | Stage::Dormant
+            | Stage::Ended => {}
         }
     }
 
@@ -300,7 +305,7 @@ impl Agent {
         let wait = match before {
             Stage::Recovered => limits::EXECUTOR_BACK,
             Stage::Writing | Stage::Asked => limits::EXECUTOR_THERE,
-            Stage::Running | Stage::Down | Stage::Ended => return,
+            Stage::Running | Stage::Down | Stage::Dormant | Stage::Ended => return,
         };
         // More may have come while it was being started.
         self.hold(executor);
@@ -491,7 +496,7 @@ impl Agent {
                     self.kill_again(task, written);
                 }
             }
-            Stage::Writing | Stage::Asked | Stage::Down | Stage::Ended => {}
+            Stage::Writing | Stage::Asked | Stage::Down | Stage::Dormant | Stage::Ended => {}
         }
     }
 

@@ -8,7 +8,7 @@
 //!
 //! # Rules that hold at every step
 //! - a task's process is asked for only once its launch is on disk, and never again once it ran, unless the task asks
-//!   for that and no master hears of its end;
+//!   for that and no master hears of its end, or it is a standby;
 //! - an update is sent only once it is on disk, and until the ledger has it;
 //! - a command with a fence below the highest one obeyed changes nothing;
 //! - absence never ends a task: only an explicit kill does.
@@ -36,6 +36,8 @@ mod record;
 mod restart;
 mod session;
 mod shrink;
+mod site;
+mod standby;
 mod text;
 mod timer;
 mod updates;

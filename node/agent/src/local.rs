@@ -275,6 +275,15 @@ impl Agent {
         }
     }
 
+    /// The newest time of a job that this agent reports to its site as taken. A run counts once its launch is on disk.
+    pub(crate) fn job_mark(&self, pin: &TaskKey) -> Option<Timestamp> {
+        let run = self.pins.runs.get(pin);
+        match run.is_some_and(|run| self.runtime[run].stage == Stage::Writing) {
+            true => self.book.tasks[pin].progress()?.taken,
+            false => self.progress(pin).taken,
+        }
+    }
+
     /// Does the next thing about a job.
     fn go_on(&mut self, pin: &TaskKey, job: &LocalJob) -> Next {
         let (mut progress, now) = (self.progress(pin), self.clock.best(self.now));

@@ -23,6 +23,7 @@ use crate::process::Runtime;
 use crate::quota::Excess;
 use crate::record::{Record, Ticket};
 use crate::session::Session;
+use crate::site::{self, SiteTasks};
 use crate::timer::{Timer, Timers};
 use crate::updates::Tombstone;
 use crate::view::TaskView;
@@ -93,6 +94,8 @@ pub struct Agent {
     pub(crate) lending: Lending,
     pub(crate) pins: Pins,
     pub(crate) written: Ticket,
+    pub(crate) site: shoal_site::Site,
+    pub(crate) site_tasks: SiteTasks,
     last: Ticket,
     waiting: BTreeMap<Ticket, TaskKey>,
     stopping: bool,
@@ -135,6 +138,8 @@ impl Agent {
             dial_dice: dice.child("dial"),
             lanes: Lanes::recovered(now, &book, dice.child("lanes"), config.plants),
             run_dice: dice.child("run"),
+            site: site::recover(now, &config, &book),
+            site_tasks: SiteTasks::recovered(&book),
             book,
             allocated,
             running,
@@ -208,6 +213,9 @@ impl Agent {
             } => self.probed(&task, kind, found, &why),
             Input::NotProbed { task, kind } => self.not_probed(&task, kind),
             Input::PreStopped { task } => self.pre_stopped(&task),
+            Input::Prepared { task, result } => self.standby_prepared(&task, result),
+            Input::Note { from, bytes } => self.step_site(shoal_site::Input::Note { from, bytes }),
+            Input::Alive(nodes) => self.step_site(shoal_site::Input::Alive(nodes)),
             Input::FileRead {
                 connection,
                 request,
@@ -216,14 +224,20 @@ impl Agent {
             Input::VolumeTrashed(volume) => self.volume_trashed(volume),
             Input::Lane(input) => self.lane_input(input),
             Input::Evicted => self.evicted = true,
-            Input::Shutdown { restarting } => {
-                self.stopping = true;
-                self.leave(restarting);
-            }
+            Input::Shutdown { restarting } => self.shut_down(restarting),
         }
         self.leave_if_evicted();
         self.settle_lanes();
+        self.report_to_site();
         self.end_if_over();
+    }
+
+    fn shut_down(&mut self, restarting: Option<std::time::Duration>) {
+        if let Some(back_within) = restarting {
+            self.step_site(shoal_site::Input::Restarting { back_within });
+        }
+        self.stopping = true;
+        self.leave(restarting);
     }
 
     /// Says that the agent has stopped, or is gone, once nothing is left to do before that.
@@ -439,6 +453,7 @@ impl Agent {
                 Timer::Executor(executor) => self.executor_late(&executor),
                 Timer::Job(pin) => self.look_at_job(&pin),
                 Timer::Held(task) => self.held_too_long(&task),
+                Timer::Site => self.step_site(shoal_site::Input::Wake),
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use shoal_api::check::{CheckKind, Found};
 use shoal_api::isolation::ResourceLimits;
 use shoal_api::network::Joined;
@@ -132,6 +133,22 @@ pub enum Input {
         /// The task.
         task: TaskKey,
     },
+    /// The answer to [`Output::Prepare`].
+    Prepared {
+        /// The standby.
+        task: TaskKey,
+        /// An error says why it could not start.
+        result: Result<(), Arc<str>>,
+    },
+    /// A datagram of a note from another member of the site.
+    Note {
+        /// The sender.
+        from: NodeId,
+        /// The datagram.
+        bytes: Bytes,
+    },
+    /// The nodes that gossip calls alive or suspect. Only the members of the agent's site matter.
+    Alive(Vec<NodeId>),
     /// The answer to [`Output::ReadFile`].
     FileRead {
         /// On which connection it was asked.
@@ -276,6 +293,16 @@ pub enum Output {
     /// Make the sandbox and have the keeper start the process; the keeper's answer follows as
     /// [`KeeperEvent::Task`]. May be asked twice: a key that the keeper knows is not started again.
     Spawn(Spawn),
+    /// Create a standby's sandbox, and get its image, files and secrets, but start no process. Answer `Prepared`. Each
+    /// takeover is an [`Output::Spawn`] with [`Start::Again`].
+    Prepare(Spawn),
+    /// Send a datagram of at most 1,100 bytes to another member of the site. It may be lost.
+    Note {
+        /// The receiver.
+        to: NodeId,
+        /// The datagram.
+        bytes: Bytes,
+    },
     /// What the processes of an executor may use is this from here on, as its tasks come and go.
     Hold {
         /// Which.
@@ -395,8 +422,8 @@ pub struct Spawn {
 pub enum Start {
     /// The first.
     First,
-    /// A further one, while no master is reached. The sandbox is as the last one left it, and nothing is fetched or
-    /// pulled that is here.
+    /// A further one, while no master is reached, or a takeover. The sandbox is as the last one left it, and
+    /// nothing is fetched or pulled that is here.
     Again,
 }
 

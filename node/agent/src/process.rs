@@ -47,6 +47,8 @@ pub(crate) struct Runtime {
     pub held: Option<Box<Held>>,
     /// Absent until its process has ended, and it has not.
     pub tries: Option<Box<Tries>>,
+    /// It is a standby that becomes idle when its process has stopped.
+    pub is_standing_down: bool,
 }
 
 /// How far a task's process is.
@@ -62,6 +64,8 @@ pub(crate) enum Stage {
     Running,
     /// It has ended, and is started again unless a master hears of that.
     Down,
+    /// It is a standby without a process.
+    Dormant,
     /// It does not run and never will.
     Ended,
 }
@@ -143,6 +147,7 @@ impl Runtime {
             used: None,
             held: None,
             tries: None,
+            is_standing_down: false,
         }
     }
 }
@@ -188,10 +193,11 @@ impl Agent {
                     .add(&assignment.spec.resources.taken())
                     .expect("what fits does not overlap");
                 self.executors.add(&key, &assignment);
+                self.site_tasks.add(&key, &assignment.spec);
                 // One with an image has not begun before that is there. The ledger only notes that the agent has it.
                 let state = match assignment.spec.image() {
-                    Some(_) => TaskState::Staging,
-                    None => TaskState::Starting,
+                    None if !assignment.spec.is_standby() => TaskState::Starting,
+                    Some(_) | None => TaskState::Staging,
                 };
                 let minted = Minted::of(state, Source::Executor, self.timestamp());
                 let ticket = self.mint(&key, minted);
@@ -343,6 +349,7 @@ impl Agent {
             Stage::Running => self.terminate(task),
             Stage::Asked => self.give_up(task),
             Stage::Down => self.end_down(task),
+            Stage::Dormant => self.end_dormant(task),
             Stage::Writing | Stage::Recovered | Stage::Ended => {}
         }
     }
@@ -357,7 +364,10 @@ impl Agent {
             self.begin_pin(task);
             return;
         }
-        self.output(Output::Spawn(self.order(task, start)));
+        match start {
+            Start::First if self.is_standby(task) => self.prepare_standby(task),
+            Start::First | Start::Again => self.output(Output::Spawn(self.order(task, start))),
+        }
     }
 
     /// Whether something is done for a task while its launch is being written.
@@ -365,10 +375,14 @@ impl Agent {
         let has_image = self.book.tasks[task].assignment.spec.image().is_some();
         // What an executor holds changes meanwhile, with each of its tasks.
         let is_own = !self.runtime[task].hosted && !task.task.is_executor();
-        has_image && is_own && !self.is_stand_in(task) && !self.is_pin(task)
+        has_image
+            && is_own
+            && !self.is_standby(task)
+            && !self.is_stand_in(task)
+            && !self.is_pin(task)
     }
 
-    fn order(&self, task: &TaskKey, start: Start) -> Spawn {
+    pub(crate) fn order(&self, task: &TaskKey, start: Start) -> Spawn {
         let standing = &self.book.tasks[task];
         Spawn {
             task: task.clone(),
@@ -472,6 +486,7 @@ impl Agent {
         let mut pins = Vec::new();
         for key in keys {
             match seen.remove(&key) {
+                process if self.standby_listed(&key, process.as_ref()) => {}
                 Some(Process::Ended {
                     end: End::Unknown, ..
                 }) if rebooted => self.lost_in_reboot(&key),
@@ -535,7 +550,7 @@ impl Agent {
         let (now, overcommitted) = (self.timestamp(), self.is_overcommitted());
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         match runtime.stage {
-            Stage::Writing | Stage::Down | Stage::Ended => {}
+            Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => {}
             Stage::Recovered | Stage::Asked | Stage::Running if ran => {
                 let end = End::Unknown;
                 self.observe(task, Process::Ended { end, at: now });
@@ -602,7 +617,8 @@ impl Agent {
         }
         match process {
             Process::Running { since } => self.observe_running(task, since),
-            Process::Ended { .. } | Process::NotStarted { .. } if runtime.stage == Stage::Down => {}
+            Process::Ended { .. } | Process::NotStarted { .. }
+                if matches!(runtime.stage, Stage::Down | Stage::Dormant) => {}
             Process::Ended { end, at } => self.observe_end(task, &end, at),
             Process::NotStarted { failure, at } => self.observe_failure(task, failure, at),
         }
@@ -723,7 +739,7 @@ impl Agent {
     pub(crate) fn end(&mut self, task: &TaskKey, minted: Minted) {
         self.end_tasks_of(task, &minted);
         let is_unborn = matches!(self.runtime[task].stage, Stage::Writing | Stage::Asked);
-        if is_unborn && self.is_expected(task) {
+        if (is_unborn && self.is_expected(task)) || self.runtime[task].stage == Stage::Dormant {
             self.output(Output::GiveUp { task: task.clone() });
         }
         let standing = &self.book.tasks[task];

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shoal_api::task::Assignment;
 use shoal_api::{
@@ -117,6 +118,20 @@ pub enum Record {
     },
     /// It was so late; a clock that says less is wrong.
     Time(Timestamp),
+    /// A master sent the plan of the agent's site.
+    SitePlan {
+        /// The fence of the command.
+        fence: Fence,
+        /// An encoded [`shoal_site::Plan`].
+        plan: Bytes,
+    },
+    /// Another member of the site took a scheduled time of a job.
+    SiteMark {
+        /// The job's name.
+        job: String,
+        /// The time.
+        taken: Timestamp,
+    },
 }
 
 /// Why bytes are not a record. The log is damaged or of a newer version.
@@ -151,6 +166,8 @@ impl Record {
             | Record::Preempted { .. }
             | Record::Heard { .. }
             | Record::DiskExceeded { .. }
+            | Record::SitePlan { .. }
+            | Record::SiteMark { .. }
             | Record::PortTaken { .. } => true,
         }
     }

@@ -84,6 +84,9 @@ impl Agent {
 
     /// A task's process is gone: so is the task, unless it may have to be started again.
     pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Minted) {
+        if self.standby_exited(task) {
+            return;
+        }
         // A task of a group that finishes well has done its part.
         let is_of_group = self.book.tasks[task].assignment.spec.host().is_some();
         let is_done = |policy: &RestartPolicy| {
@@ -189,7 +192,10 @@ impl Agent {
             check: check.map(|check| check.probe.nothing()),
         });
         let minted = Minted::of(TaskState::Running, source, since);
-        let message = "the agent restarted the task because no master was reachable";
+        let message = match self.is_standby(task) {
+            true => "the agent restarted the standby's process",
+            false => "the agent restarted the task because no master was reachable",
+        };
         self.mint(task, minted.saying(message));
     }
 }

@@ -350,6 +350,11 @@ impl Agent {
             return;
         }
         self.heard();
+        self.command(connection, message);
+    }
+
+    /// A message in the open session.
+    fn command(&mut self, connection: ConnectionId, message: MasterMessage) {
         match message {
             MasterMessage::Welcome { .. } | MasterMessage::Refused(_) => {
                 self.counters.ignored += 1;
@@ -399,7 +404,11 @@ impl Agent {
                     self.output(Output::RemoveVolume { terms });
                 }
             }
-            MasterMessage::SitePlan { .. } => self.counters.ignored += 1,
+            MasterMessage::SitePlan { fence, plan } => {
+                if self.obeys(connection, fence) {
+                    self.take_site_plan(fence, plan);
+                }
+            }
             MasterMessage::TrashVolume { fence, volume } => {
                 if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
                     self.output(Output::TrashVolume(volume));

@@ -32,6 +32,8 @@ pub(crate) enum Timer {
     Job(TaskKey),
     /// No master has heard in time what became of a task's process.
     Held(TaskKey),
+    /// The site machine is due.
+    Site,
 }
 
 /// Deadlines by what they are for, and in order.

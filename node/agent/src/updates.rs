@@ -303,7 +303,10 @@ impl Agent {
             runtime.flight = None;
             self.timers.stop(&Timer::Resend(task.clone()));
         }
-        self.heard_of(task, sequence);
+        // Masters do not restart a standby's process, so its agent does, whether or not they have the update.
+        if !self.is_standby(task) {
+            self.heard_of(task, sequence);
+        }
         self.send_head(task);
     }
 

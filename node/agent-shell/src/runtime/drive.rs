@@ -25,6 +25,7 @@ use super::executor_pids::ExecutorPids;
 use super::keeper::{self, KeeperNews, Life, Order};
 use super::lanes::{self, LaneStreams};
 use super::prepare::Preparer;
+use super::site::{self, SiteChannels};
 use super::storage::{Caretaker, Running};
 use super::store::{Store, StoreEvent};
 use super::window::{Asks, Seen};
@@ -55,6 +56,8 @@ pub struct Driver {
     pub measures: bool,
     /// The streams from placers of lane tasks.
     pub lanes: LaneStreams,
+    /// Where notes and the view of the site go.
+    pub site: SiteChannels,
     /// Looks after the disk.
     pub caretaker: Caretaker,
     /// Ends of containers about which their daemon is being asked; no more than there are tasks.
@@ -402,6 +405,8 @@ impl Driver {
                 Output::Checkpoint { ticket, record } => self.checkpoint(ticket, &record),
                 Output::Expect(spawn) => self.preparer.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),
+                Output::Prepare(spawn) => self.preparer.prepare_standby(spawn),
+                Output::Note { to, bytes } => self.site.send(to, bytes),
                 Output::Signal { task, signal } => self.signal(task, signal),
                 Output::Forget { task } => self.forget(task),
                 Output::Lane(output) => self.lane_output(output),
@@ -524,6 +529,10 @@ impl Driver {
     fn spawn(&mut self, spawns: Vec<Spawn>) {
         pass(Point::AgentSpawn);
         for Spawn { task, .. } in spawns.iter().filter(|spawn| spawn.start == Start::Again) {
+            if self.agent.is_standby(task) {
+                tracing::info!(%task, "starting a standby, because its service has too few processes");
+                continue;
+            }
             let why = self.agent.last_message(task);
             tracing::info!(%task, why, "restarting a task locally, because its exit was not reported to a master");
         }
@@ -603,7 +612,10 @@ impl Driver {
 
     fn sweep(&self) {
         let known: BTreeSet<ContainerId> = self.agent.tasks().map(|(_, _, c)| c).collect();
-        self.caretaker.sweep(known);
+        let (view, tasks) = (self.agent.site(), self.agent.running_tasks());
+        let standbys = (tasks.map(|(task, ..)| &**task)).filter(|task| task.spec.is_standby());
+        let kept = site::kept_images(view.as_deref(), standbys);
+        self.caretaker.sweep(known, kept);
         self.sweep_networks();
     }
 
@@ -621,6 +633,7 @@ impl Driver {
     /// Shows how the agent is, if that changed.
     fn show(&self) {
         self.lanes.show(&self.agent);
+        self.site.publish(self.agent.site());
         let status = Status {
             agent: self.agent.id(),
             connected: self.agent.is_connected(),

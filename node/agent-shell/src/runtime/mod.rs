@@ -52,6 +52,8 @@ pub mod sample;
 mod sandbox;
 mod sandboxing;
 mod secrets;
+mod site;
+mod standby;
 pub mod storage;
 mod store;
 mod task_connection;
@@ -92,6 +94,7 @@ pub use keeper::{Ends, KeeperProgram};
 pub use lanes::Lanes;
 pub use log::LogError;
 pub use shoal_network as network;
+pub use site::Notes;
 pub use storage::Storage;
 pub use task_connection::TaskAddress;
 pub use usage::measure;
@@ -122,6 +125,21 @@ pub struct ExecutorConfig {
     pub ends: Ends,
     /// How it looks after its disk.
     pub storage: Storage,
+}
+
+impl ExecutorConfig {
+    /// The configuration of the state machine.
+    fn machine(&self, boot: BootId) -> Config {
+        Config {
+            info: self.info.clone(),
+            generation: self.generation,
+            boot: shoal_agent::BootId(boot.0),
+            lends: self.lends,
+            plants: shoal_api::Plants::NONE,
+            calendar: shoal_builtin::jobs::local::coming,
+            seed: self.seed,
+        }
+    }
 }
 
 /// How the agent is, for whoever shows it.
@@ -205,16 +223,7 @@ impl Executor {
         around.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
         tokio::spawn(network::watch_firewall(Arc::downgrade(&around.networks)));
         let (show, status) = watch::channel(Status::default());
-        let machine = Config {
-            info: config.info.clone(),
-            generation: config.generation,
-            boot: shoal_agent::BootId(boot.0),
-            lends: config.lends,
-            plants: shoal_api::Plants::NONE,
-            calendar: shoal_builtin::jobs::local::coming,
-            seed: config.seed,
-        };
-        let agent = Agent::new(clock::now(), machine, &Recovered { records });
+        let agent = Agent::new(clock::now(), config.machine(boot), &Recovered { records });
         let (events, event_ears) = mpsc::channel(limits::EVENTS);
         let (orders, order_ears) = mpsc::channel(limits::ORDERS);
         let (news, keeper_ears) = mpsc::channel(limits::EVENTS);
@@ -222,13 +231,15 @@ impl Executor {
         let (keeper, ends) = (config.keeper, config.ends);
         tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_ears, news));
         let caretaker = storage::Caretaker::new(config.storage, &config.info, &preparer.workshop);
+        let (site, workshop) = (site::SiteChannels::new(), &preparer.workshop);
         let (window, asks, visits, lanes) =
-            Window::new(config.info, &preparer.workshop, status.clone(), &caretaker);
+            Window::new(config.info, workshop, status.clone(), &caretaker, &site);
         let (tunnels, opened) = mpsc::channel(limits::TUNNELS);
         let driver = drive::Driver {
             agent,
             caretaker,
             lanes,
+            site,
             tunnels,
             wires: wire::Wires::new(config.identity, events.clone()),
             store,

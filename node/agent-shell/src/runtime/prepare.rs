@@ -263,6 +263,25 @@ impl Preparer {
         self.fetches.insert(task, Fetch { cancel, work, go });
     }
 
+    /// Prepares a standby on a thread of its own, and reports the result to the agent.
+    pub fn prepare_standby(&mut self, spawn: Spawn) {
+        let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
+        let (task, cancel) = (spawn.task.clone(), Cancel::default());
+        let (wanted, events) = (cancel.clone(), workshop.events.clone());
+        let work = tokio::spawn(async move {
+            let (task, own) = (spawn.task.clone(), wanted.clone());
+            let work =
+                async { spawn_blocking(move || workshop.prepare_standby(&spawn, &own)).await };
+            // An error means that the agent stops.
+            if let Ok(result) = turns.take(&wanted, work).await {
+                let result = result.map_err(Arc::from);
+                let _stopped = events.send(Input::Prepared { task, result }).await;
+            }
+        });
+        let go = None;
+        self.fetches.insert(task, Fetch { cancel, work, go });
+    }
+
     fn fetch(&mut self, spawn: Spawn, life: Life) {
         let waiting = self.fetches.get(&spawn.task);
         let go = waiting.and_then(|fetch| fetch.go.as_ref());
@@ -523,7 +542,7 @@ impl Workshop {
     }
 
     /// Brings what a task's URIs name into its sandbox.
-    fn fetch(
+    pub(super) fn fetch(
         &self,
         spawn: &Spawn,
         sandbox: &Path,

@@ -266,8 +266,8 @@ impl Caretaker {
         }
     }
 
-    /// Removes old sandboxes of tasks that are not `known`, unless it still does.
-    pub fn sweep(&self, known: BTreeSet<ContainerId>) {
+    /// Removes old sandboxes of tasks that are not `known`, and old images that are not `kept`, unless it still does.
+    pub fn sweep(&self, known: BTreeSet<ContainerId>, kept: BTreeSet<String>) {
         // Not on another thread: `known` would miss the tasks that start meanwhile.
         self.log_handles.sweep(&known);
         let Ok(turn) = Arc::clone(&self.sweeping).try_acquire_owned() else {
@@ -286,7 +286,7 @@ impl Caretaker {
                 if removed > 0 {
                     tracing::info!(removed, ?age, "removed old sandboxes");
                 }
-                if let Err(error) = own.images.prune(age, &BTreeSet::new()) {
+                if let Err(error) = own.images.prune(age, &kept) {
                     tracing::warn!(%error, "cannot remove old images");
                 }
             }

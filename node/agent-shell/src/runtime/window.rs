@@ -22,6 +22,7 @@ use super::nested::Containers;
 use super::prepare::{Surroundings, Workshop};
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
+use super::site::{self, Notes, SiteChannels};
 use super::storage::Caretaker;
 use super::task_connection::{self, TaskAddress};
 use super::tokens::Token;
@@ -43,6 +44,10 @@ pub struct Window {
     pub lanes: Lanes,
     /// How it is.
     pub status: watch::Receiver<Status>,
+    /// Its site, once it has a plan.
+    pub site: watch::Receiver<Option<Arc<shoal_site::View>>>,
+    /// The notes that it exchanges with the other members of its site.
+    pub notes: Notes,
     /// What is known of the output of tasks.
     pub logs: Arc<Mutex<Logs>>,
     pressures: Arc<Mutex<Pressures>>,
@@ -74,15 +79,19 @@ impl Window {
         workshop: &Workshop,
         status: watch::Receiver<Status>,
         caretaker: &Caretaker,
+        site: &SiteChannels,
     ) -> (Window, Asks, mpsc::Receiver<Visit>, LaneStreams) {
         let (asks, asked) = mpsc::channel(limits::VIEWS);
         let (executors, visits) = mpsc::channel(limits::VISITS);
         let (streams, lanes) = LaneStreams::new(&workshop.sandboxes);
+        let (site, notes) = site.ends(workshop.events.clone());
         let window = Window {
             lanes,
             info,
             files: Files::new(&workshop.sandboxes.root),
             status,
+            site,
+            notes,
             trash: caretaker.trash(),
             logs: caretaker.logs(),
             pressures: caretaker.pressures(),
@@ -169,7 +178,8 @@ impl Window {
     pub async fn prune_images(&self, kept: Vec<String>) -> Result<(), String> {
         let images = Arc::clone(&self.around.images);
         let name = |name: &String| ImageName::parse(name).ok().map(|name| name.to_string());
-        let kept: BTreeSet<String> = kept.iter().filter_map(name).collect();
+        let mut kept: BTreeSet<String> = kept.iter().filter_map(name).collect();
+        kept.extend(site::kept_images(self.site.borrow().as_deref(), []));
         let pruned = tokio::task::spawn_blocking(move || images.prune(Duration::ZERO, &kept)).await;
         let pruned = pruned.map_err(|error| error.to_string())?;
         pruned.map_err(|error| format!("cannot remove the images: {error}"))

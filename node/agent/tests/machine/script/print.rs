@@ -37,6 +37,8 @@ pub fn output(output: &Output) -> String {
             ..
         } => format!("hold {} by {resources}", key(executor)),
         Output::Expect(spawn) => format!("expect {}", key(&spawn.task)),
+        Output::Prepare(spawn) => format!("prepare {}", key(&spawn.task)),
+        Output::Note { to, .. } => format!("note to {to}"),
         Output::GiveUp { task } => format!("give up {}", key(task)),
         Output::PreStop { task, .. } => format!("run pre-stop of {}", key(task)),
         Output::Probe { task, kind, .. } => {
@@ -192,6 +194,8 @@ fn record(record: &Record) -> String {
         Record::Booted(boot) => format!("booted {}", boot.0),
         Record::Bound { .. } => "bound".to_owned(),
         Record::Time(time) => format!("time {time}"),
+        Record::SitePlan { fence: of, .. } => format!("site plan by {}", fence(*of)),
+        Record::SiteMark { job, taken } => format!("site mark {job} {taken}"),
         Record::Fenced(to) => format!("fence {}", fence(*to)),
         Record::Launched {
             fence: of,

@@ -1,0 +1,60 @@
+//! Prepares a standby, so that its process can start later without a master, a registry or a file server.
+//!
+//! What lasts is the sandbox with its fetched files, the image and the agent's copy of the secrets. Networks, devices
+//! and the root file system are set up by the takeover, like those of any restarted task.
+
+use std::fs::File;
+use std::io;
+
+use shoal_agent::Spawn;
+use shoal_api::secret::Secret;
+use shoal_fetch as fetch;
+use shoal_host::cancel::Cancel;
+
+use super::prepare::Workshop;
+use super::{image, sandbox};
+
+impl Workshop {
+    /// Does for a standby everything that needs another machine. It blocks.
+    ///
+    /// # Errors
+    /// Says why the standby could not start.
+    pub(super) fn prepare_standby(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
+        let (task, around) = (&spawn.assignment, &self.around);
+        let means = around.isolation.means(&task.spec)?;
+        around.isolation.run_as.check(task)?;
+        let root = image::provide(self, spawn, &means, cancel)?;
+        let own = around.isolation.run_as.identity(task);
+        let own = own.and_then(|own| image::identity(own, task, around, root.as_ref()));
+        if root.is_some() {
+            around.images.leave(spawn.container);
+        }
+        let owner = means.owner(own?)?;
+        let secrets = task.spec.secrets().filter(|one| !one.is_pull_config());
+        let secrets: Vec<&Secret> = secrets.collect();
+        around.load_secrets(task, &secrets, owner.as_ref(), cancel)?;
+
+        let failed = |error: io::Error| format!("cannot create the sandbox: {error}");
+        let make = || (self.sandboxes).make(task.agent, &spawn.task, spawn.container);
+        let path = (self.sandboxes).path(task.agent, &spawn.task, spawn.container);
+        // The agent may have restarted during an earlier attempt.
+        sandbox::take_back(&path).map_err(failed)?;
+        fetch::empty(&path).map_err(failed)?;
+        make().map_err(failed)?;
+        let fetches = !task.spec.uris().is_empty();
+        if fetches && let Err(why) = self.fetch(spawn, &path, owner.as_ref(), cancel) {
+            fetch::empty(&path).map_err(failed)?;
+            make().map_err(failed)?;
+            return Err(why);
+        }
+        sandbox::make_output(&path);
+        let protected = self.sandboxes.protect(spawn, owner.as_ref(), &path);
+        protected.map_err(|error| format!("cannot set the permissions of {error}"))?;
+        // Nothing is fetched again after a power cut.
+        if fetches {
+            let directory = File::open(&path).map_err(failed)?;
+            rustix::fs::syncfs(directory).map_err(|error| failed(error.into()))?;
+        }
+        Ok(())
+    }
+}

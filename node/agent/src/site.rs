@@ -1,0 +1,198 @@
+//! Connects the agent to the [`Site`] machine: reports the agent's site tasks to it, and executes its requests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use shoal_api::check::Found;
+use shoal_api::site::SiteTask;
+use shoal_api::{Fence, Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
+use shoal_site::note::{Mark, Port, Process};
+use shoal_site::{Local, Plan, Site, State, View};
+
+use crate::book::Book;
+use crate::config::Config;
+use crate::machine::{Agent, Keeper};
+use crate::port::Output;
+use crate::process::Stage;
+use crate::record::Record;
+use crate::timer::Timer;
+
+/// The agent's tasks that belong to a site.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SiteTasks {
+    /// Its instances, standbys and pins of site jobs. Ended ones are removed at the end of each step.
+    keys: BTreeSet<TaskKey>,
+    /// What the site machine was given last.
+    reported: Option<Local>,
+}
+
+impl SiteTasks {
+    /// Those of a book.
+    pub fn recovered(book: &Book) -> SiteTasks {
+        let mut tasks = SiteTasks::default();
+        for (key, standing) in &book.tasks {
+            tasks.add(key, &standing.assignment.spec);
+        }
+        tasks
+    }
+
+    /// Adds a task if it belongs to a site.
+    pub fn add(&mut self, key: &TaskKey, spec: &TaskSpec) {
+        if spec.site_task().is_some() || (spec.site().is_some() && spec.local_job().is_some()) {
+            self.keys.insert(key.clone());
+        }
+    }
+}
+
+/// The site machine of an agent, with the stored plan and job marks.
+pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
+    let own = shoal_site::Config {
+        node: config.info.node,
+        generation: config.generation,
+        plants: config.plants,
+    };
+    let mut site = Site::new(own, book.site_marks.clone());
+    let plan = book.site_plan.as_ref();
+    if let Some(plan) = plan.and_then(|bytes| own_plan(config, bytes)) {
+        site.step(now, book.last_time(), shoal_site::Input::Plan(plan));
+    }
+    site
+}
+
+/// Decodes a plan, unless it is that of another site.
+fn own_plan(config: &Config, bytes: &[u8]) -> Option<Arc<Plan>> {
+    let plan = Plan::parse(bytes)?;
+    (*config.info.site()? == *plan.site).then(|| Arc::new(plan))
+}
+
+impl Agent {
+    /// The agent's site, once it has a plan. The `Arc` is replaced only when the view changes.
+    pub fn site(&self) -> Option<Arc<View>> {
+        self.site.view().cloned()
+    }
+
+    /// Stores a plan from a master, unless the stored one is newer. Its fence has been checked.
+    pub(crate) fn take_site_plan(&mut self, fence: Fence, bytes: Bytes) {
+        let known = self.site.plan().map(|plan| plan.version());
+        let plan = own_plan(&self.config, &bytes);
+        let Some(plan) = plan.filter(|plan| Some(plan.version()) >= known) else {
+            self.counters.ignored += 1;
+            return;
+        };
+        self.record(Record::SitePlan { fence, plan: bytes });
+        self.step_site(shoal_site::Input::Plan(plan));
+        self.look_at_jobs();
+    }
+
+    /// Gives the site machine an input, and executes its requests.
+    pub(crate) fn step_site(&mut self, input: shoal_site::Input) {
+        if self.is_stopping() {
+            return;
+        }
+        self.site.step(self.now, self.clock.best(self.now), input);
+        while let Some(output) = self.site.poll_output() {
+            match output {
+                shoal_site::Output::Note { to, bytes } => self.output(Output::Note { to, bytes }),
+                shoal_site::Output::TakeOver(id) => self.with_standby(&id, Agent::take_over),
+                shoal_site::Output::StandDown(id) => self.with_standby(&id, Agent::stand_down),
+                shoal_site::Output::JobTaken { job, taken } => self.job_taken(job, taken),
+            }
+        }
+        match self.site.next_deadline() {
+            Some(at) => self.timers.set(Timer::Site, at),
+            None => self.timers.stop(&Timer::Site),
+        }
+    }
+
+    /// Acts on the standby with this task id. The site machine presumes the result, so the next report is not skipped.
+    fn with_standby(&mut self, id: &str, act: fn(&mut Agent, &TaskKey)) {
+        self.site_tasks.reported = None;
+        let mut keys = self.site_tasks.keys.iter();
+        let key = keys.find(|key| key.task.as_str() == id && self.is_standby(key));
+        if let Some(key) = key.cloned() {
+            act(self, &key);
+        }
+    }
+
+    /// Another member took a time of a job. Only a holder of that job needs it after a restart.
+    fn job_taken(&mut self, job: String, taken: Timestamp) {
+        let keys = self.site_tasks.keys.iter();
+        let mut pins = keys.filter_map(|key| self.book.tasks.get(key)?.assignment.spec.local_job());
+        if !pins.any(|pin| pin.name.as_str() == job) {
+            return;
+        }
+        if !self.config.plants.has(Plant::ForgetJobMarks) {
+            self.record(Record::SiteMark { job, taken });
+        }
+        self.look_at_jobs();
+    }
+
+    /// Reports the agent's site tasks to the site machine if they have changed.
+    pub(crate) fn report_to_site(&mut self) {
+        let tasks = &self.book.tasks;
+        (self.site_tasks.keys).retain(|key| tasks.get(key).is_some_and(|task| !task.is_ended()));
+        if self.keeper == Keeper::Unheard || self.site.plan().is_none() {
+            return;
+        }
+        let keys = self.site_tasks.keys.iter();
+        let local = Local {
+            processes: keys.clone().filter_map(|key| self.process(key)).collect(),
+            marks: keys.filter_map(|key| self.mark(key)).collect(),
+        };
+        if self.site_tasks.reported.as_ref() != Some(&local) {
+            self.site_tasks.reported = Some(local.clone());
+            self.step_site(shoal_site::Input::Local(local));
+        }
+    }
+
+    fn mark(&self, pin: &TaskKey) -> Option<Mark> {
+        let job = self.book.tasks[pin].assignment.spec.local_job()?;
+        Some(Mark {
+            job: job.name.to_string(),
+            taken: self.job_mark(pin)?.as_nanos(),
+        })
+    }
+
+    fn process(&self, task: &TaskKey) -> Option<Process> {
+        let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let ports = own.ports.iter().map(|(name, number)| Port {
+            name: name.to_string(),
+            number: u32::from(*number),
+        });
+        Some(Process {
+            service: own.service.to_string(),
+            task: task.task.as_str().to_owned(),
+            configured: own.configured.as_nanos(),
+            is_standby: own.is_standby,
+            state: self.site_state(task, own).into(),
+            is_ready: false,
+            ports: ports.collect(),
+        })
+    }
+
+    fn site_state(&self, task: &TaskKey, own: &SiteTask) -> State {
+        let (standing, runtime) = (&self.book.tasks[task], &self.runtime[task]);
+        let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
+        match runtime.stage {
+            _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
+            Stage::Dormant if can_start => State::Idle,
+            Stage::Dormant => State::Preparing,
+            Stage::Writing if own.is_standby => State::Preparing,
+            Stage::Writing | Stage::Recovered | Stage::Asked => State::Starting,
+            Stage::Running if self.passes_checks(task, own) => State::Healthy,
+            Stage::Running => State::Unhealthy,
+            Stage::Down => State::Restarting,
+            Stage::Ended => State::Stopping,
+        }
+    }
+
+    fn passes_checks(&self, task: &TaskKey, own: &SiteTask) -> bool {
+        let findings = self.findings(task);
+        let mut checks = self.book.tasks[task].assignment.spec.health_checks();
+        let is_healthy = checks.next().is_none() || findings.healthy == Some(true);
+        let is_ready = own.ready_statuses.is_empty()
+            || (own.ready_statuses.iter()).any(|ok| findings.check == Some(Found::Http(Some(*ok))));
+        is_healthy && is_ready
+    }
+}
