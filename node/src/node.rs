@@ -516,6 +516,7 @@ impl Node {
         let agent = Executor::start(config, self.masters.addresses.clone(), stopped);
         let mut agent = agent.map_err(|error| refused(&error))?;
         agent.compare_clocks(self.gossip.times());
+        self.masters.follow_plans(&agent.window, &self.gossip);
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
             tokio::spawn(relayed::serve(api, window, program, tunnels));

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use shoal_agent_shell::runtime::Window;
 use shoal_api::{HostPort, NodeId};
 use shoal_config::node::NodeConfig;
 use shoal_config::site_name::SiteName;
@@ -15,6 +17,7 @@ use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_peer::{Identity, Uplink};
 use shoal_pki::TrustStore;
+use shoal_site::Plan;
 use tokio::sync::watch;
 
 use crate::limits;
@@ -104,6 +107,46 @@ impl Masters {
         });
         Masters { addresses, planned }
     }
+
+    /// Takes the masters and the neighbours from each site plan that the agent holds.
+    pub fn follow_plans(&self, window: &Window, gossip: &Gossip) {
+        let (mut views, gossip) = (window.site.clone(), gossip.clone());
+        let (planned, is_remote) = (self.planned.clone(), window.info.is_confined());
+        tokio::spawn(async move {
+            let mut joined = Vec::new();
+            loop {
+                let plan = (views.borrow_and_update().as_ref()).map(|view| Arc::clone(&view.plan));
+                if let Some(plan) = plan {
+                    planned.send_if_modified(|old| {
+                        std::mem::replace(old, plan.masters.clone()) != *old
+                    });
+                    let seeds = seeds(&plan, gossip.me().gossip.port(), is_remote);
+                    if seeds != joined && gossip.join(seeds.clone()).await.is_err() {
+                        return;
+                    }
+                    joined = seeds;
+                }
+                if views.changed().await.is_err() {
+                    return;
+                }
+            }
+        });
+    }
+}
+
+/// The gossip addresses of a site's members.
+///
+/// The plan has none for a site in the cluster's own gossip, whose agents may remember only distant members. If such
+/// a site has work, its agents assume that they share a gossip port.
+fn seeds(plan: &Plan, own_port: u16, is_remote: bool) -> Vec<HostPort> {
+    let has_work = !plan.services.is_empty() || !plan.jobs.is_empty();
+    let seeds = plan.members.iter().filter_map(|member| match is_remote {
+        true => parse_host_port(&member.gossip).ok(),
+        false => {
+            (has_work && member.gossip.is_empty()).then(|| HostPort::new(&member.host, own_port))
+        }
+    });
+    seeds.collect()
 }
 
 /// The configured addresses, then the learned ones. The node id rotates both, which spreads nodes over masters.
