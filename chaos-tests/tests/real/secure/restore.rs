@@ -19,9 +19,20 @@ fn deploy(cluster: &SecureCluster) -> Value {
     let (value, file) = (cluster.path("value"), cluster.path("db.json"));
     fs::write(&value, SECRET).unwrap();
     cluster.run(&["secret", "set", "/db", "--file", value.to_str().unwrap()]);
+    let host = until("a1 has registered", SOON, || {
+        let listing = cluster.json(&["agents"])?;
+        let mut agents = listing["agents"].as_array().into_iter().flatten();
+        let http = agents
+            .find(|it| it["name"] == "a1")
+            .and_then(|it| it["http"].as_str());
+        let (host, _) = http
+            .and_then(|it| it.split_once(':'))
+            .ok_or(listing.to_string())?;
+        Ok(host.to_owned())
+    });
     let service = json!({
         "id": "/db", "cmd": "exec sleep 600", "cpus": 0.1, "mem": 32,
-        "constraints": [["site", "IS", "edge"]],
+        "constraints": [["hostname", "IS", host]],
         "env": { "PASSWORD": { "secret": "db" } }, "secrets": { "db": { "source": "/db" } },
     });
     fs::write(&file, service.to_string()).unwrap();
@@ -76,8 +87,8 @@ fn assert_refused(cluster: &mut SecureCluster, backup: &str, key: &str, reason: 
 #[test]
 fn a_backup_and_the_recovery_key_replace_all_masters() {
     let mut cluster = SecureCluster::start(3, 0);
-    let at_site = cluster.run(&["cluster", "token", "create", "--site=edge"]);
-    cluster.set_up("a1", &["join", at_site.trim()]);
+    let agents = cluster.agent_token.clone();
+    cluster.set_up("a1", &["join", &agents]);
     let task = deploy(&cluster);
     let backup = copy_scheduled_backup(&mut cluster);
     let processes = || process::in_folder(&cluster.path("a1/data"));
