@@ -7,6 +7,8 @@ mod batch;
 mod links;
 mod port;
 mod sample;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,6 +8,8 @@ mod pin;
 mod port;
 mod queue;
 mod task;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
