@@ -5,6 +5,7 @@ mod dialects;
 mod files;
 mod http;
 mod joins;
+mod lanes;
 mod ledger;
 mod native;
 mod peers;
@@ -22,7 +23,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 41] = [
+pub const TARGETS: [Target; 42] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -55,6 +56,7 @@ pub const TARGETS: [Target; 41] = [
     peers::LEDGER_MESSAGE,
     peers::AGENT_MESSAGE,
     peers::MASTER_MESSAGE,
+    lanes::MESSAGE,
     joins::JOIN_TOKEN,
     joins::ENROLL_REQUEST,
     ledger::ENTRY,
