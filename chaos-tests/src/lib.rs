@@ -19,6 +19,7 @@ pub mod gossip;
 pub mod hosts;
 pub mod invariants;
 pub mod jepsen;
+pub mod lanes;
 pub mod log;
 pub mod network;
 pub mod plant;

@@ -15,6 +15,7 @@ use crate::invariants::{
     THE_LIVING_ARE_NOT_FAILED, TIMES_ARE_TOLD, TIMES_RUN_ONCE, UPDATES_ARE_KEPT,
     VOLUMES_KEEP_THEIR_INDEX, VOTES_ARE_KEPT,
 };
+use crate::lanes::checks::{ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE, SLOTS_ARE_RESERVED};
 use crate::worlds::World;
 
 /// One deliberate defect.
@@ -83,13 +84,15 @@ const LOST: &[&str] = &[
     NO_FAILED_ASSERTION,
 ];
 
+const STARTED_TWICE: &[&str] = &[ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE];
+
 const CONSERVED: &[&str] = &[OFFERS_CONSERVE, NO_FAILED_ASSERTION];
 
 /// All of them.
 pub const PLANTED: &[Planted] = {
     use Defect::*;
     use Plant::*;
-    use World::{Alone as A, Cluster as C, Replicas as R, Services as S};
+    use World::{Alone as A, Cluster as C, Lanes as L, Replicas as R, Services as S};
     &[
         planted(R, ForgetSync, LOST),
         planted(R, SyncLate, LOST),
@@ -106,6 +109,9 @@ pub const PLANTED: &[Planted] = {
         planted(R, ReadLocally, &[READS_ARE_CURRENT]),
         planted(R, ReadAnywhere, &[READS_ARE_CURRENT]),
         planted(R, SnapshotIndexWrong, &[EQUAL_HASHES, NO_FAILED_ASSERTION]),
+        planted(L, Machine(TicketOutlivesStream), STARTED_TWICE),
+        planted(L, Machine(LaneSpawnBeforeSync), STARTED_TWICE),
+        planted(L, Machine(PinFreedBeforeTasks), &[SLOTS_ARE_RESERVED]),
         planted(C, ForgetSync, LOST),
         planted(C, Machine(AcknowledgeEarly), &[ACKNOWLEDGED_IS_DURABLE]),
         planted(C, Machine(ApplyRetries), &[APPLIED_ONCE, RESCINDS_ARE_TOLD]),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::lanes::Lanes;
 use crate::plant::Plant;
 use crate::replicas::Replicas;
 use crate::report::Report;
@@ -12,6 +13,8 @@ use crate::report::Report;
 pub enum World {
     /// The quorum with a ledger of one trivial module.
     Replicas,
+    /// Placers and agents that run the tasks of a lane.
+    Lanes,
     /// Masters, agents, gossip, processes and frameworks.
     Cluster,
     /// The same without frameworks: agents that reach no master for most of the time run jobs by themselves.
@@ -22,8 +25,9 @@ pub enum World {
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 4] = [
+    pub const ALL: [World; 5] = [
         World::Replicas,
+        World::Lanes,
         World::Cluster,
         World::Alone,
         World::Services,
@@ -33,6 +37,7 @@ impl World {
     pub fn name(self) -> &'static str {
         match self {
             World::Replicas => "replicas",
+            World::Lanes => "lanes",
             World::Cluster => "cluster",
             World::Alone => "alone",
             World::Services => "services",
@@ -47,6 +52,7 @@ impl World {
     /// One run: so long with faults, then calm.
     pub fn run(self, seed: u64, faulty: Duration, plant: Option<Plant>) -> Report {
         match self {
+            World::Lanes => Lanes::new(seed, plant).run(faulty),
             World::Replicas => Replicas::new(seed, faulty, plant).run(faulty),
             World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),

@@ -5,6 +5,9 @@
 //! bug. Exit code 0 if every promise held, 1 if one was broken, 2 if the arguments are wrong. A broken
 //! promise comes with the command that replays it.
 //!
+//! `sim --lane-agents N [--seed S]`: compares the batch times of a lane on N agents with those of an ideal central
+//! scheduler. Exit code 1 if the median misses its target.
+//!
 //! `sim --plants [--seeds N] [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: looks for every
 //! planted bug, or for one, in at most N seeds (400 by default) of M minutes (1 by default) each, and
 //! prints a table of what found it and after how many seeds and simulated minutes. Exit code 0 if each
@@ -13,6 +16,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use chaos_tests::lanes::model;
 use chaos_tests::plant::{PLANTED, Plant, Planted};
 use chaos_tests::report::{Report, Violation};
 use chaos_tests::trace::Trace;
@@ -22,6 +26,7 @@ use chaos_tests::worlds::World;
 struct Arguments {
     seeds: Option<u64>,
     first: u64,
+    lane_agents: Option<u64>,
     minutes: Option<u64>,
     plants: bool,
     worlds: Vec<World>,
@@ -38,13 +43,14 @@ const HELP: &str = "Runs seeds of the simulator, with M minutes of faults each, 
      With --plants it looks for every planted bug.\n";
 
 const USAGE: &str = "usage: sim [--plants] [--seeds N] [--seed S] [--minutes M] \
-     [--world replicas|cluster|alone|services] [--plant BUG]";
+     [--world replicas|lanes|cluster|alone|services] [--plant BUG]\n       sim --lane-agents N [--seed S]";
 
 /// What is asked for; nothing if that is help.
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, String> {
     let mut arguments = Arguments {
         seeds: None,
         first: 1,
+        lane_agents: None,
         minutes: None,
         plants: false,
         worlds: World::ALL.to_vec(),
@@ -68,6 +74,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
         };
         match word.as_str() {
             "--seeds" => arguments.seeds = Some(number()?),
+            "--lane-agents" => arguments.lane_agents = Some(number()?.clamp(1, 2_000)),
             "--seed" => arguments.first = number()?,
             "--minutes" => arguments.minutes = Some(number()?),
             "--world" => {
@@ -114,6 +121,21 @@ fn say(world: World, report: &Report, took: Duration, arguments: &Arguments) {
             plant.unwrap_or_default()
         );
     }
+}
+
+#[expect(clippy::print_stdout, reason = "the report is what the program is for")]
+fn model_lanes(agents: u64, seed: u64) -> ExitCode {
+    let found = model::compare(seed, agents as usize, 2_000);
+    let (batches, tasks, ratio) = (found.batches, found.tasks, found.ratio());
+    println!("{agents} agents at 80 % load, {batches} batches of {tasks} tasks");
+    for (name, times) in [("lanes", found.lanes), ("ideal", found.ideal)] {
+        println!("{name}: p50 {:.1?}, p95 {:.1?}", times.p50, times.p95);
+    }
+    println!(
+        "ratio of the medians: {ratio:.3} (target: at most {})",
+        model::TARGET
+    );
+    ExitCode::from(u8::from(ratio > model::TARGET))
 }
 
 /// The search for one planted bug.
@@ -234,6 +256,11 @@ fn main() -> ExitCode {
             println!("{HELP}\n{USAGE}");
             ExitCode::SUCCESS
         }
+        Ok(Some(Arguments {
+            lane_agents: Some(agents),
+            first,
+            ..
+        })) => model_lanes(agents, first),
         Ok(Some(arguments)) if arguments.plants => find_plants(&arguments),
         Ok(Some(arguments)) => run(&arguments),
         Err(error) => {

@@ -3,6 +3,7 @@
 mod alone;
 mod cluster;
 mod gossip;
+mod lanes;
 mod plants;
 mod replicas;
 mod services;

@@ -40,6 +40,16 @@ fn bugs_in_the_replicas_are_found() {
 }
 
 #[test]
+fn bugs_in_lanes_are_found() {
+    let names = [
+        "LaneSpawnBeforeSync",
+        "PinFreedBeforeTasks",
+        "TicketOutlivesStream",
+    ];
+    find_all(World::Lanes, &names);
+}
+
+#[test]
 fn bugs_in_the_cluster_are_found() {
     let names = [
         "AcknowledgeAll",
