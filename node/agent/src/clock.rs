@@ -81,6 +81,11 @@ impl Clock {
         }
     }
 
+    /// When the agent started.
+    pub fn began(&self) -> Instant {
+        self.began
+    }
+
     pub fn is_trusted(&self) -> bool {
         self.is_trusted
     }

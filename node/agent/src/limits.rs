@@ -116,6 +116,14 @@ pub const HELD: Duration = Duration::from_secs(5);
 pub const TIMES_AT_ONCE: u32 = 100;
 /// Pause between batches of [`TIMES_AT_ONCE`], which lets other work run. Ours.
 pub const TIMES_AGAIN: Duration = Duration::from_millis(1);
+/// How long a holder's window for claiming a time of a site job stays open. Ours: half of the delay between ranks.
+pub const JOB_WINDOW: Duration = Duration::from_secs(5);
+/// Interval at which a holder of a site job looks at a due time that it cannot claim yet. Ours.
+pub const JOB_POLL: Duration = Duration::from_millis(250);
+/// How long a holder of a site job listens for the others' marks after it starts or was suspended. Ours: five notes.
+pub const JOB_LISTEN: Duration = Duration::from_secs(10);
+/// A holder of a site job whose timer fires this late counts as having been suspended. Ours.
+pub const JOB_STALL: Duration = Duration::from_secs(3);
 /// How long after the timeout of a pre-stop hook the agent stops waiting for its result.
 pub const HOOK_SLACK: Duration = Duration::from_secs(1);
 /// Layers in one image; an image with more is refused. Source: Docker, which builds at most 127.

@@ -27,7 +27,9 @@ use crate::machine::Agent;
 use crate::port::Output;
 use crate::process::{Runtime, Saying, Stage};
 use crate::record::Record;
+use crate::site_jobs::Holding;
 use crate::timer::Timer;
+use crate::turn::Grant;
 use crate::updates::Minted;
 use crate::view::TaskView;
 
@@ -44,6 +46,8 @@ pub(crate) struct Pins {
     runs: BTreeMap<TaskKey, TaskKey>,
     /// Those that were held for the clock, until the times of that while are taken.
     held: BTreeSet<TaskKey>,
+    /// The pins of site jobs.
+    pub holdings: BTreeMap<TaskKey, Holding>,
 }
 
 impl Pins {
@@ -55,7 +59,7 @@ impl Pins {
         });
         Pins {
             runs: runs.collect(),
-            held: BTreeSet::new(),
+            ..Pins::default()
         }
     }
 }
@@ -233,10 +237,17 @@ impl Agent {
         // Other tasks have their turn between so many times.
         let mut wake = self.now + limits::TIMES_AGAIN;
         for _ in 0..limits::TIMES_AT_ONCE {
-            match self.go_on(pin, &job) {
+            let grant = self.take_turn(pin, &job);
+            let next = match self.go_on(pin, &job, grant) {
+                Next::Over if self.is_announcing(pin) => Next::Wait(None),
+                next @ (Next::More | Next::Wait(_) | Next::Over) => next,
+            };
+            match next {
                 Next::More => {}
-                Next::Wait(None) => return,
-                Next::Wait(Some(at)) => {
+                Next::Wait(at) => {
+                    let Some(at) = at.into_iter().chain(grant.map(|it| it.wake)).min() else {
+                        return;
+                    };
                     wake = self.now + self.clock.until(self.now, at);
                     break;
                 }
@@ -264,7 +275,7 @@ impl Agent {
     }
 
     /// How far this agent is with a job: by what was written down last.
-    fn progress(&self, pin: &TaskKey) -> Progress {
+    pub(crate) fn stored_progress(&self, pin: &TaskKey) -> Progress {
         let told = self.book.tasks[pin].progress().unwrap_or_default();
         let run = self.pins.runs.get(pin);
         let run = run.and_then(|run| self.book.tasks[run].assignment.spec.local_run());
@@ -275,17 +286,8 @@ impl Agent {
         }
     }
 
-    /// The newest time of a job that this agent reports to its site as taken. A run counts once its launch is on disk.
-    pub(crate) fn job_mark(&self, pin: &TaskKey) -> Option<Timestamp> {
-        let run = self.pins.runs.get(pin);
-        match run.is_some_and(|run| self.runtime[run].stage == Stage::Writing) {
-            true => self.book.tasks[pin].progress()?.taken,
-            false => self.progress(pin).taken,
-        }
-    }
-
-    /// Does the next thing about a job.
-    fn go_on(&mut self, pin: &TaskKey, job: &LocalJob) -> Next {
+    /// Does the next thing about a job. A site job has a `grant`, which limits the times that it may take.
+    fn go_on(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
         let (mut progress, now) = (self.progress(pin), self.clock.best(self.now));
         let run = self.pins.runs.get(pin);
         let runs = run.is_some();
@@ -299,7 +301,9 @@ impl Agent {
             self.begin_run(pin, (again.due, again.attempt), progress);
             return Next::More;
         }
-        let Coming { over, at, next } = (self.config.calendar)(job, &progress, now);
+        let horizon = grant.map_or(now, |grant| grant.horizon);
+        let Coming { over, at, next } = (self.config.calendar)(job, &progress, horizon);
+        let next = next.map(|next| grant.map_or(next, |grant| grant.wake));
         let was_held = self.pins.held.remove(pin);
         if over.is_empty() && at.is_none() {
             let first = next.into_iter().chain(again.map(|again| again.at)).min();
@@ -310,7 +314,7 @@ impl Agent {
         }
         let overlap = job.spec.overlap;
         let is_busy = runs || (again.is_some() && overlap != Overlap::Replace);
-        if is_busy && waits(&job.spec, at, now) {
+        if is_busy && waits(&job.spec, at, horizon) {
             if overlap == Overlap::Replace {
                 self.end_run_of(pin);
             }
