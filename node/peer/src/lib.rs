@@ -33,6 +33,7 @@ pub use identity::{HandshakeError, Identity, PeerIdentity};
 pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};
 pub use listener::serve;
+pub use tls::connect_node;
 pub use uplink::Uplink;
 
 #[cfg(test)]

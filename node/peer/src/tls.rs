@@ -14,6 +14,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
     InvalidMessage, OtherError, PeerIncompatible, ServerConfig, SignatureScheme,
 };
+use shoal_api::NodeId;
 use shoal_auth::tls::node::NodeCertificate;
 use shoal_auth::tls::provider;
 use shoal_pki::{CertificateInfo, TrustStore};
@@ -52,7 +53,7 @@ pub async fn connect(
     stream: TcpStream,
 ) -> Result<(Socket, CertificateInfo), ConnectError> {
     let invalid = |error: Error| ConnectError::Broken(io::Error::other(error));
-    let verifier = MasterVerifier(anchor.clone(), algorithms());
+    let verifier = NodeVerifier(anchor.clone(), algorithms(), None);
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(invalid)?
@@ -72,6 +73,29 @@ pub async fn connect(
     let info = leaf.and_then(|leaf| CertificateInfo::parse(leaf).ok());
     let info = info.ok_or(ConnectError::Rejected(HandshakeError::Untrusted))?;
     Ok((socket, info))
+}
+
+/// Dials the HTTPS port of one node, whatever its roles are. Another node at that address receives no data.
+///
+/// # Errors
+/// The handshake fails, or the certificate is not that of `node`.
+pub async fn connect_node(
+    trust: &TrustStore,
+    node: NodeId,
+    stream: TcpStream,
+) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
+    let verifier = NodeVerifier(Anchor::Store(trust.clone()), algorithms(), Some(node));
+    let mut config = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13])
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth();
+    config.resumption = Resumption::disabled();
+    // An operator's certificate does not cover this name, so the node presents its own.
+    let name = ServerName::try_from("node.shoal.invalid").map_err(io::Error::other)?;
+    let connector = TlsConnector::from(Arc::new(config));
+    connector.connect(name, stream).await
 }
 
 fn classify(error: io::Error) -> ConnectError {
@@ -115,11 +139,11 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
     provider().signature_verification_algorithms
 }
 
-/// Accepts a master of the cluster that is not evicted, at any address and at any time.
+/// Accepts the given node, or else any master, unless it is evicted. The address and the time do not matter.
 #[derive(Debug)]
-struct MasterVerifier(Anchor, WebPkiSupportedAlgorithms);
+struct NodeVerifier(Anchor, WebPkiSupportedAlgorithms, Option<NodeId>);
 
-impl MasterVerifier {
+impl NodeVerifier {
     fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), HandshakeError> {
         let info = match &self.0 {
             Anchor::Store(trust) => {
@@ -133,14 +157,16 @@ impl MasterVerifier {
             }
             Anchor::Pin(pin) => chain::pinned(chain, pin).ok_or(HandshakeError::OtherPin)?,
         };
-        match info.identity.roles.master {
-            true => Ok(()),
-            false => Err(HandshakeError::NoMaster(info.identity.node)),
+        match self.2 {
+            Some(node) if node == info.identity.node => Ok(()),
+            Some(_) => Err(HandshakeError::Untrusted),
+            None if info.identity.roles.master => Ok(()),
+            None => Err(HandshakeError::NoMaster(info.identity.node)),
         }
     }
 }
 
-impl ServerCertVerifier for MasterVerifier {
+impl ServerCertVerifier for NodeVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

@@ -9,6 +9,7 @@ pub mod authority;
 pub mod bundle;
 pub mod certificate;
 pub mod cluster_key;
+pub mod delegation;
 mod error;
 pub mod founding;
 pub mod limits;

@@ -7,6 +7,7 @@ use shoal_ledger::records::Record;
 
 use crate::certificate::{NodeIdentity, to_seconds};
 use crate::cluster_key::ClusterKey;
+use crate::delegation::Delegation;
 use crate::error::PkiError;
 use crate::limits;
 use crate::token::{Token, random};
@@ -116,6 +117,9 @@ pub struct ApiTokenRecord {
     /// The first and the last port that a token with a prefix may publish. Empty if it may publish none.
     #[prost(uint32, repeated, tag = "9")]
     pub publish_ports: Vec<u32>,
+    /// The public key that verifies a [`Delegation`] from its holder.
+    #[prost(bytes = "vec", tag = "10")]
+    pub delegation_key: Vec<u8>,
 }
 
 impl Record for ApiTokenRecord {
@@ -130,6 +134,7 @@ impl ApiTokenRecord {
         ApiTokenRecord {
             id: token.id().to_owned(),
             hash: token.hash(),
+            delegation_key: Delegation::public_key(token),
             name: name.to_owned(),
             role: "admin".to_owned(),
             created,

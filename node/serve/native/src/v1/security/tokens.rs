@@ -105,6 +105,7 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
     Ok(ApiTokenRecord {
         id: token.id().to_owned(),
         hash: token.hash(),
+        delegation_key: shoal_pki::delegation::Delegation::public_key(token),
         name: request.name,
         role: request.role,
         prefix: prefix.map(|prefix| prefix.to_string()),
