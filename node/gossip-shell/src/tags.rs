@@ -22,13 +22,17 @@ const VERSION: &str = "version";
 const STARTED: &str = "started";
 const DOMAIN: &str = "fault_domain";
 const TLS: &str = "shoal_tls";
+/// The tag with the names of an agent's lanes, separated by commas.
+pub(crate) const LANES: &str = "shoal_lanes";
+/// The value of [`LANES`] when the names do not fit.
+pub(crate) const ANY_LANE: &str = "*";
 /// The tag that a master carries while its disk is full.
 pub const DISK_FULL: &str = shoal_master::DISK_FULL_TAG;
 
 /// Keys that the node itself says.
 pub const OWN: &[&str] = &[
     ROLES, HTTP, AGENT_HTTP, PEER, RAFT_ID, CLUSTER, BOOTSTRAP, VERSION, STARTED, DOMAIN,
-    DISK_FULL, TLS,
+    DISK_FULL, TLS, LANES,
 ];
 
 /// The part of a node's configuration that it publishes in its tags.
@@ -111,6 +115,22 @@ pub fn level(member: &Member) -> shoal_api::FormatLevel {
 /// Where its API is.
 pub fn http(member: &Member) -> Option<HostPort> {
     parse_host_port(text(member, HTTP)?).ok()
+}
+
+/// The address of its agent's API.
+pub fn agent_http(member: &Member) -> Option<HostPort> {
+    parse_host_port(text(member, AGENT_HTTP)?).ok()
+}
+
+/// Whether its agent announces any lane.
+pub fn has_lanes(member: &Member) -> bool {
+    text(member, LANES).is_some()
+}
+
+/// Whether its agent announces this lane, or has more lanes than its tags can name.
+pub fn may_have_lane(member: &Member, lane: &str) -> bool {
+    let names = text(member, LANES);
+    names.is_some_and(|names| names == ANY_LANE || names.split(',').any(|name| name == lane))
 }
 
 /// Where its peer port is.

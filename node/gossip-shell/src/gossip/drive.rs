@@ -208,6 +208,10 @@ impl Drive {
                 let tags = self.tags.set_own(own);
                 self.step(Input::SetTags(tags));
             }
+            Request::SetLanes(names) => {
+                let tags = self.tags.set_lanes(&names);
+                self.step(Input::SetTags(tags));
+            }
             Request::ConfigureTags(tags) => {
                 let tags = self.tags.configure(tags);
                 self.step(Input::SetTags(tags));

@@ -127,6 +127,7 @@ enum Request {
     Join(Vec<HostPort>),
     Leave,
     SetTags(NodeTags),
+    SetLanes(Vec<Arc<str>>),
     ConfigureTags(Tags),
     ChangeTags(TagChange, oneshot::Sender<Result<(), TagRefusal>>),
     Picture(oneshot::Sender<Picture>),
@@ -291,6 +292,14 @@ impl Gossip {
     /// [`Ended`] if the gossip is over.
     pub async fn set_tags(&self, tags: NodeTags) -> Result<(), Ended> {
         self.request(Request::SetTags(tags)).await
+    }
+
+    /// Announces the lanes of this node's agent in a tag.
+    ///
+    /// # Errors
+    /// [`Ended`] if the gossip is over.
+    pub async fn set_lanes(&self, names: Vec<Arc<str>>) -> Result<(), Ended> {
+        self.request(Request::SetLanes(names)).await
     }
 
     /// The round trip time between two members by their coordinates, if both are known.

@@ -9,7 +9,7 @@ use shoal_api::member::Tags;
 use shoal_membership::{NodeTags, TagsError};
 use thiserror::Error;
 
-use crate::tags::OWN;
+use crate::tags::{ANY_LANE, LANES, OWN};
 
 /// A change of the tags that an operator gave.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,12 +77,15 @@ impl Given {
 pub(super) struct TagBook {
     own: NodeTags,
     given: Given,
+    /// The names of the agent's lanes, separated by commas.
+    lanes: Option<Arc<str>>,
 }
 
 impl TagBook {
     /// Those that the node starts with.
     pub fn new(own: NodeTags, given: Given) -> TagBook {
-        TagBook { own, given }
+        let lanes = None;
+        TagBook { own, given, lanes }
     }
 
     /// What an operator gave.
@@ -96,7 +99,22 @@ impl TagBook {
         let fitting = given
             .into_iter()
             .find_map(|given| beside(&self.own, given).ok());
-        fitting.unwrap_or_else(|| self.own.clone())
+        self.with_lanes(fitting.unwrap_or_else(|| self.own.clone()))
+    }
+
+    /// Adds the lanes without displacing any other tag.
+    fn with_lanes(&self, tags: NodeTags) -> NodeTags {
+        let Some(names) = &self.lanes else {
+            return tags;
+        };
+        let fits = |value: &str| beside(&tags, Tags::from([(LANES.into(), value.into())])).ok();
+        fits(names).or_else(|| fits(ANY_LANE)).unwrap_or(tags)
+    }
+
+    /// Replaces the names of the agent's lanes.
+    pub fn set_lanes(&mut self, names: &[Arc<str>]) -> NodeTags {
+        self.lanes = (!names.is_empty()).then(|| names.join(",").into());
+        self.told()
     }
 
     /// Takes other own ones.
@@ -121,7 +139,7 @@ impl TagBook {
         given.change(change);
         let tags = beside(&self.own, given.all())?;
         self.given = given;
-        Ok(tags)
+        Ok(self.with_lanes(tags))
     }
 }
 
