@@ -308,6 +308,15 @@ impl Client {
             .map(Body::new)
     }
 
+    /// Sends JSON, and opens the response body for reading.
+    ///
+    /// # Errors
+    /// What the API says, as a [`Failure`].
+    pub fn post_stream(&self, path: &str, body: &Value) -> Result<Body, Failure> {
+        let request = Request::new("POST", path, body.to_string());
+        self.begin(request, 200).map(Body::new)
+    }
+
     /// Switches a connection to another protocol.
     ///
     /// # Errors

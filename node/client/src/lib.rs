@@ -13,6 +13,7 @@ pub mod drain;
 pub mod exec;
 pub mod jobs;
 pub mod join_tokens;
+pub mod lanes;
 pub mod lifecycle;
 pub mod limits;
 pub mod placement;
