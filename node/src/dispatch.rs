@@ -131,6 +131,9 @@ async fn dispatch(
             Some(master) => of_master(api, caller, master, endpoint, request).await,
             None => no_foreign_master(&endpoint),
         },
+        Endpoint::Lanes(route) => {
+            shoal_serve_edge::lanes::answer(api, caller, route, request).await
+        }
         Endpoint::Own(own) => agent::answer(api, caller, own, request).await,
         Endpoint::Flags => v0::flags(api, request.uri().query()),
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
@@ -190,6 +193,7 @@ async fn of_master(
         | Endpoint::Own(_)
         | Endpoint::Members(_)
         | Endpoint::Keyring(_)
+        | Endpoint::Lanes(_)
         | Endpoint::Leader
         | Endpoint::Apply
         | Endpoint::Ours(_) => unreachable!("every node answers it, or our own API does"),

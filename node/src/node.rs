@@ -35,6 +35,7 @@ use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
 use shoal_pki::TrustStore;
 use shoal_security::trust::Local;
+use shoal_serve_core::lanes;
 use shoal_serve_core::state::Api;
 use shoal_serve_mesos::agent::relayed;
 use shoal_serve_native::{autoscaler, routes};
@@ -436,6 +437,7 @@ impl Node {
             let board = Arc::clone(&self.api.board);
             tokio::spawn(auto_promote::run(board, master.clone(), stop.clone()));
         }
+        tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
         tokio::spawn(outputs::run(
             Arc::clone(&self.api.board),
             master.clone(),
@@ -522,6 +524,11 @@ impl Node {
             tokio::spawn(relayed::serve(api, window, program, tunnels));
         }
         tokio::spawn(show_agent(agent.status.clone()));
+        let lanes = agent.window.lanes.view.clone();
+        tokio::spawn(shoal_lane_shell::worker::announce(
+            lanes,
+            self.gossip.clone(),
+        ));
         if self.api.agent.set(agent.window.clone()).is_err() {
             unreachable!("a node has one agent");
         }
@@ -585,6 +592,7 @@ fn introduce_metrics(config: &NodeConfig) {
     });
     security::register_metrics();
     shoal_proxy::metrics::register();
+    shoal_lane_shell::placers::register_metrics();
 }
 
 fn introduce(

@@ -76,6 +76,7 @@ fn validate(form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
         Kind::App | Kind::Pod => "service",
         Kind::Group => "group",
         Kind::Job => "job",
+        Kind::Lane => "lane",
     };
     let row =
         |one: &Definition| json!({ "kind": kind(one), "name": one.name, "origin": one.origin });

@@ -160,8 +160,21 @@ pub struct RunFlags {
     /// Print the tasks' ids and do not wait for them.
     #[arg(long)]
     pub detach: bool,
-    /// The command and its arguments; optional with --image.
-    #[arg(required_unless_present = "image", last = true, value_name = "CMD")]
+    /// Run in the slots of this lane, which works without masters. The lane sets the resources, user and image.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["cpus", "mem", "name", "secret_env", "secret_file", "image", "user", "priority", "detach"])]
+    pub lane: Option<String>,
+    /// With --lane, prefer the agents that ran earlier tasks with this key.
+    #[arg(long, value_name = "KEY", requires = "lane")]
+    pub key: Option<String>,
+    /// With --lane, attempt a task up to N more times if it fails or its result is unknown.
+    #[arg(long, value_name = "N", requires = "lane")]
+    pub retry: Option<u32>,
+    /// With --lane, give up after waiting this long while no task runs. Default: 30.
+    #[arg(long, value_name = "SECONDS", requires = "lane")]
+    pub wait: Option<u32>,
+    /// The command and its arguments; optional with --image, or if the lane has a command.
+    #[arg(required_unless_present_any = ["image", "lane"], last = true, value_name = "CMD")]
     pub command: Vec<String>,
 }
 

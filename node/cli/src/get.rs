@@ -8,13 +8,14 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::export::{PATH, Specs};
+use shoal_spec::model::Document;
 
 use crate::output::{OutputForm, print_text, say};
 
 /// `shoal get`.
 #[derive(Args, Clone, Debug)]
 pub struct GetFlags {
-    /// Services, groups or jobs. Without a name, everything is printed. The output is TOML, or JSON with `-o json`.
+    /// Services, groups, jobs or lanes. Without a name, everything is printed. The output is TOML, or JSON with `-o json`.
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub names: Vec<String>,
 }
@@ -32,6 +33,7 @@ pub fn get(client: &Client, form: OutputForm, flags: &GetFlags) -> Result<(), Fa
         let specs = fetch(client, &format!("{PATH}/{}", encode(name)))?;
         all.document.service.extend(specs.document.service);
         all.document.job.extend(specs.document.job);
+        all.document.lane.extend(specs.document.lane);
         all.warnings.extend(specs.warnings);
     }
     print_text(&match form {
@@ -41,7 +43,7 @@ pub fn get(client: &Client, form: OutputForm, flags: &GetFlags) -> Result<(), Fa
     for warning in BTreeSet::from_iter(&all.warnings) {
         say(format!("warning: {warning}"));
     }
-    if all.document.service.is_empty() && all.document.job.is_empty() {
+    if all.document == Document::default() {
         say("there are no services or jobs");
     }
     Ok(())

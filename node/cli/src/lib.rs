@@ -26,6 +26,7 @@ pub mod job_run;
 pub mod job_show;
 pub mod jobs;
 pub mod keyring;
+pub mod lanes;
 pub mod lifecycle;
 pub mod limits;
 pub mod list;

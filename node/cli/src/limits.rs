@@ -51,3 +51,10 @@ pub const ADMIN_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);
 
 /// Problems, services and jobs that `shoal status` prints, of each. The others are counted.
 pub const STATUS_ROWS: usize = 20;
+
+/// The pause between two requests of `shoal apply --wait` for a lane. Ours.
+pub const LANE_POLL: Duration = Duration::from_millis(300);
+/// Addresses whose agents the cache of lanes remembers. More: it is emptied. Ours.
+pub const LANE_CACHE_ADDRESSES: usize = 64;
+/// Bytes in that cache. More: it is ignored. Ours.
+pub const LANE_CACHE_BYTES: u64 = 1024 * 1024;

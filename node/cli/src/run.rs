@@ -53,6 +53,9 @@ impl Follow {
 /// # Errors
 /// [`Exit::RunFailed`] if Shoal failed; a bad request keeps [`Exit::Usage`].
 pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Failure> {
+    if let Some(lane) = &flags.lane {
+        return crate::lanes::run::run(client, form, lane, flags).map_err(as_run);
+    }
     let wanted = with_secrets(request(flags), flags);
     if flags.detach {
         let created = client.post("/shoal/v1/runs", &wanted).map_err(as_run)?;

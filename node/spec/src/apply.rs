@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Job, Service};
+use crate::model::{Job, Lane, Service};
 
 /// `POST` of an [`Apply`] returns [`Applied`]. A master of release 0.1.0 answers 404.
 pub const PATH: &str = "/shoal/v1/apply";
@@ -17,6 +17,9 @@ pub struct Apply {
     pub service: BTreeMap<String, Service>,
     /// The jobs, by name. They are saved after the services, one at a time.
     pub job: BTreeMap<String, Job>,
+    /// The lanes, by name. They are saved last, in one transaction.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lane: BTreeMap<String, Lane>,
     /// Whether to cancel even a deployment that changes other services, removes one, or has the same definitions.
     pub force: bool,
     /// The instance indexes, such as `0-2,5`, to which the update of a single service is limited.
@@ -30,6 +33,9 @@ pub struct Applied {
     pub services: BTreeMap<String, Outcome>,
     /// What happened to each job, by its name.
     pub jobs: BTreeMap<String, Outcome>,
+    /// What happened to each lane, by its name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lanes: BTreeMap<String, Outcome>,
     /// The deployment of the services. If none of them changed, it is an earlier one: in progress, ended or pruned.
     pub deployment: Option<String>,
     /// The version that this deployment created.

@@ -7,6 +7,9 @@ pub(crate) const MEMORY: Size = Size(128.0);
 /// Chronos' default, because a job cannot ask for no disk.
 pub(crate) const JOB_DISK: Size = Size(256.0);
 
+pub(crate) const LANE_SLOTS: u32 = 1;
+pub(crate) const LANE_TIMEOUT: Duration = Duration(600_000);
+
 pub(crate) const CHECK_INTERVAL: Duration = Duration(5_000);
 pub(crate) const HEALTH_GRACE: Duration = Duration(60_000);
 pub(crate) const HEALTH_FAILURES: u32 = 3;

@@ -66,6 +66,14 @@ impl Specs {
         self.document.job.insert(name.to_owned(), native);
     }
 
+    /// Adds a lane, from the JSON of its native definition.
+    pub fn add_lane(&mut self, name: &str, definition: &str) {
+        match serde_json::from_str(definition) {
+            Ok(lane) => drop(self.document.lane.insert(name.to_owned(), lane)),
+            Err(error) => self.warnings.push(format!("lane {name}: {error}")),
+        }
+    }
+
     /// The document as a TOML file.
     pub fn to_toml(&self) -> String {
         escape(

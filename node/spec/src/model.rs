@@ -52,7 +52,7 @@ pub use task::{
     Command, DiskType, EnvValue, Fetch, Image, Ipc, Limits, Pull, Runtime, SecretRef, Template,
     Volume,
 };
-pub use workload::{Container, Job, Service};
+pub use workload::{Container, Job, Lane, Service};
 
 table! {
     /// A file of services and jobs.
@@ -63,6 +63,8 @@ table! {
         pub service: BTreeMap<String, Service>,
         /// The jobs, by name.
         pub job: BTreeMap<String, Job>,
+        /// The lanes, by name.
+        pub lane: BTreeMap<String, Lane>,
     }
 }
 

@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 
 use shoal_document::{Content, Diagnostic, Node, Position};
 
-use crate::model::{Job, Service, Template};
+use crate::model::{Job, Lane, Service, Template};
 use crate::translate::{self, KeyError, Translated};
 use path::Step;
 use variables::Scope;
 pub use variables::Variables;
 
 /// The keys of a document.
-const TABLES: [&str; 3] = ["service", "job", "variables"];
+const TABLES: [&str; 4] = ["service", "job", "lane", "variables"];
 
 /// A valid service or job.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +33,7 @@ pub struct Object {
     pub position: Position,
     /// Its definition, without variables and template sources.
     pub spec: Spec,
-    /// The same in Marathon's or Chronos' format.
+    /// The same in Marathon's or Chronos' format. A lane has no such form, and this is empty.
     pub translated: Translated,
 }
 
@@ -44,6 +44,8 @@ pub enum Spec {
     Service(Box<Service>),
     /// A job.
     Job(Box<Job>),
+    /// A lane.
+    Lane(Box<Lane>),
 }
 
 /// Whether a document is in the native format, or is meant to be and misspells its tables.
@@ -87,6 +89,7 @@ pub fn read(
 enum Table {
     Service,
     Job,
+    Lane,
 }
 
 impl Table {
@@ -94,6 +97,7 @@ impl Table {
         match self {
             Table::Service => "service",
             Table::Job => "job",
+            Table::Lane => "lane",
         }
     }
 }
@@ -114,11 +118,12 @@ impl File<'_> {
             let table = match key.as_str() {
                 "service" => Some(Table::Service),
                 "job" => Some(Table::Job),
+                "lane" => Some(Table::Lane),
                 "variables" => None,
                 _ if key == "$schema" || key.starts_with("x-") => continue,
                 _ => {
                     let hint = hints::key(&key, &TABLES).unwrap_or_else(|| {
-                        "a file has only `service.NAME`, `job.NAME` and `variables`".to_owned()
+                        "a file has only `service.NAME`, `job.NAME`, `lane.NAME` and `variables`".to_owned()
                     });
                     let message = format!("unknown key `{key}`; {hint}");
                     self.errors.push(Diagnostic::new(node.position, message));
@@ -176,6 +181,7 @@ impl File<'_> {
         let mut spec = match table {
             Table::Service => Spec::Service(typed.read(&node, self.errors)?),
             Table::Job => Spec::Job(typed.read(&node, self.errors)?),
+            Table::Lane => Spec::Lane(typed.read(&node, self.errors)?),
         };
         let translated = match &mut spec {
             Spec::Service(service) => (self.inline(&mut service.templates))
@@ -183,6 +189,7 @@ impl File<'_> {
             Spec::Job(job) => {
                 (self.inline(&mut job.templates)).and_then(|()| translate::job(&name, job))
             }
+            Spec::Lane(lane) => translate::lane(&name, lane).map(|_| Translated::default()),
         };
         let translated = translated.map_err(|problems| {
             for KeyError { path, message } in problems {

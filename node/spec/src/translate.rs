@@ -7,6 +7,7 @@ mod checks;
 mod container;
 mod extension;
 mod job;
+mod lane;
 mod messages;
 mod output;
 mod policy;
@@ -17,11 +18,12 @@ mod volumes;
 use std::fmt;
 
 use serde_json::{Map, Value};
+use shoal_api::lane::LaneSpec;
 
-use crate::model::{Job, Service};
+use crate::model::{Job, Lane, Service};
 
 /// A definition that Marathon's or Chronos' parser accepts.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Translated {
     /// Whether it is a Marathon pod. Otherwise it is an app or a job.
     pub is_pod: bool,
@@ -63,6 +65,14 @@ pub fn service(name: &str, service: &Service) -> Result<Translated, Vec<KeyError
 /// The keys that are invalid.
 pub fn job(name: &str, job: &Job) -> Result<Translated, Vec<KeyError>> {
     job::translate(name, job)
+}
+
+/// Translates a lane to the form that the ledger stores.
+///
+/// # Errors
+/// The keys that are invalid.
+pub fn lane(name: &str, lane: &Lane) -> Result<LaneSpec, Vec<KeyError>> {
+    lane::translate(name, lane)
 }
 
 #[cfg(test)]

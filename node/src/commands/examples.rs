@@ -172,6 +172,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal run -- echo hello",
             "shoal run --cpus 2 --mem 512 --count 10 --detach -- ./job --fast",
             "shoal run --image debian:12 -- cat /etc/os-release",
+            "shoal run --lane quick --count 100 -- ./thumbnail",
         ],
     ),
     (
@@ -420,6 +421,8 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     ),
     (&["secret", "list"], &["shoal secret list /shop"]),
     (&["secret", "delete"], &["shoal secret delete /shop/db"]),
+    (&["lanes"], &["shoal lanes", "shoal lanes -o json"]),
+    (&["lane", "delete"], &["shoal lane delete quick"]),
     (
         &["trash", "list"],
         &["shoal trash list", "shoal trash list --service /db -o json"],
@@ -514,6 +517,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal bench tasks --isolation posix",
         ],
     ),
+    (&["bench", "lanes"], &["shoal bench lanes --rounds 1"]),
     (&["bench", "starts"], &["shoal bench starts --rounds 50"]),
     (&["bench", "agent"], &["shoal bench agent --tasks 200"]),
     (&["bench", "cycles"], &["shoal bench cycles --tasks 1000"]),

@@ -10,7 +10,7 @@ const GROUPS: &[(&str, &str)] = &[
         "Services",
         "services scale restart suspend stop history deployments pause resume",
     ),
-    ("Jobs", "jobs job"),
+    ("Jobs and lanes", "jobs job lanes lane"),
     (
         "Tasks",
         "tasks port-forward fs stats top explain kill events",

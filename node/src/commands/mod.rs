@@ -123,6 +123,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Jobs => jobs::jobs(&client()?, form),
         Command::Import { command } => import::run(&client()?, form, command),
         Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
+        Command::Lanes(command) => command.run(&client()?, form),
         Command::Frameworks => list::frameworks(&client()?, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
         Command::Backup(flags) => backup::run(&client()?, form, flags),

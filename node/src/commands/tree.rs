@@ -182,6 +182,9 @@ pub enum Command {
     Frameworks,
     /// Run a one-off command in the cluster and print its output.
     Run(RunFlags),
+    /// Lanes.
+    #[command(flatten)]
+    Lanes(shoal_cli::lanes::LanesCommand),
     /// Tasks.
     #[command(flatten)]
     Task(shoal_cli::task_commands::TaskCommand),

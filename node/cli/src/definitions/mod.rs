@@ -21,6 +21,7 @@ use shoal_api::ServiceId;
 use shoal_document::{Diagnostic, Format, Node};
 use shoal_host::failure::Failure;
 use shoal_marathon::{App, Problem};
+use shoal_spec::model::Lane;
 use shoal_spec::read::{Spec, Variables, is_native};
 
 use crate::jobs::parents_first;
@@ -40,6 +41,8 @@ pub enum Kind {
     Group,
     /// A Chronos job.
     Job,
+    /// A lane. Only the native format has them.
+    Lane,
 }
 
 impl Kind {
@@ -92,6 +95,14 @@ impl Definition {
     /// Whether failed updates roll back by default, as they do for the native format and for TOML.
     pub fn rolls_back(&self) -> bool {
         self.rolls_back
+    }
+
+    /// Its lane, if it defines one.
+    pub(crate) fn lane(&self) -> Option<&Lane> {
+        let Some(Spec::Lane(lane)) = &self.native else {
+            return None;
+        };
+        Some(lane)
     }
 }
 
@@ -165,6 +176,7 @@ fn read(
             Kind::App | Kind::Pod => service::check(kind, "", node, &mut findings),
             Kind::Group => service::check_group(node, &mut findings),
             Kind::Job => job::check(node, &mut findings),
+            Kind::Lane => unreachable!("only the native format has lanes"),
         };
         let name = match kind == Kind::Job {
             true => text_at(&document, "/name"),
@@ -239,7 +251,8 @@ fn without_status(node: &Node) -> &Node {
 fn without_repeats(all: Vec<Definition>, report: &mut Report) -> Vec<Definition> {
     let (mut kept, mut indexes) = (Vec::<Definition>::new(), BTreeMap::new());
     for one in all {
-        let index = *indexes.entry(one.name.clone()).or_insert(kept.len());
+        let key = (one.kind == Kind::Lane, one.name.clone());
+        let index = *indexes.entry(key).or_insert(kept.len());
         match kept.get(index) {
             Some(first) if first.document == one.document => {}
             // Each file of a group can give one of its lists.

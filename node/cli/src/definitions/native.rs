@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use shoal_document::Node;
 use shoal_host::text;
 use shoal_spec::read::{self, Spec, Variables};
@@ -26,8 +26,12 @@ pub(super) fn read(
     };
     let objects = read::read(documents, variables, &source, &mut findings.errors);
     let definitions = objects.into_iter().map(|object| {
-        let document = Value::Object(object.translated.definition);
-        let (kind, key) = match object.spec {
+        let mut document = Value::Object(object.translated.definition);
+        let (kind, key) = match &object.spec {
+            Spec::Lane(lane) => {
+                document = json!({ "lane": object.name, "definition": lane });
+                (Kind::Lane, "/lane")
+            }
             Spec::Job(_) => (Kind::Job, "/name"),
             Spec::Service(_) if object.translated.is_pod => (Kind::Pod, "/id"),
             Spec::Service(_) => (Kind::App, "/id"),

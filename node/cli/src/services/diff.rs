@@ -151,6 +151,17 @@ fn native_only(extension: Option<Value>) -> Result<Value, Failure> {
 /// The differences between a native definition and what is deployed, by native key. Both sides are exported, so
 /// spelling and written-out defaults do not count.
 fn native_rows(client: &Client, one: &Definition) -> Result<Vec<Value>, Failure> {
+    if let Some(new) = one.lane() {
+        let (old, mut rows) = (crate::lanes::deployed(client, &one.name)?, Vec::new());
+        compare(
+            &one.name,
+            "",
+            &json!(old.unwrap_or_default()),
+            &json!(new),
+            &mut rows,
+        );
+        return Ok(rows);
+    }
     let name = one.name.trim_start_matches('/');
     let specs = found(client.get(&format!("{}/{}", export::PATH, encode(name))))?;
     let deployed = specs

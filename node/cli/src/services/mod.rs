@@ -225,7 +225,10 @@ pub fn path_of(id: &str) -> String {
 /// Checks that the dependencies among the services of some definitions have no cycle.
 pub(crate) fn check_offline(definitions: &[Definition]) -> Result<(), Failure> {
     let mut outlook = dependencies::Outlook::of(&Value::Null);
-    for one in definitions.iter().filter(|one| one.kind != Kind::Job) {
+    for one in definitions
+        .iter()
+        .filter(|one| !matches!(one.kind, Kind::Job | Kind::Lane))
+    {
         let apps = plan::apps_in(&one.document).unwrap_or_default();
         outlook.take(&one.document, apps).map_err(|failure| {
             let error = format!("{}: {}", one.origin, failure.error);
@@ -264,6 +267,7 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
                 confirm(form, &json!({}), &line)?;
                 continue;
             }
+            Kind::Lane => unreachable!("a lane has a native definition"),
             Kind::Group => "/v2/groups?".to_owned(),
             Kind::Pod => format!("/v2/pods/{}?", path_of(&id)),
             Kind::App => format!("/v2/apps/{}?partialUpdate=false&", path_of(&id)),

@@ -12,7 +12,7 @@ use shoal_spec::read::Spec;
 
 use super::wait::parse;
 use super::{ApplyFlags, Lines, await_deployment, report};
-use crate::definitions::{Definition, Kind};
+use crate::definitions::Definition;
 use crate::limits::LISTED_ADDRESSES;
 use crate::list::confirm;
 use crate::output::{OutputForm, print_text, printable, say};
@@ -34,7 +34,7 @@ pub(super) fn batches(definitions: &[Definition]) -> Vec<Vec<&Definition>> {
 
 /// Whether a native service depends on another, or on a group that contains it.
 fn depends_on(one: &Definition, other: &Definition) -> bool {
-    let is_service = |it: &Definition| it.native.is_some() && it.kind != Kind::Job;
+    let is_service = |it: &Definition| matches!(it.native, Some(Spec::Service(_)));
     if !is_service(one) || !is_service(other) {
         return false;
     }
@@ -64,6 +64,8 @@ pub(super) fn submit(
         let line = format!("job {name} is {state}\n");
         confirm(form, &json!({ "job": name, "unchanged": unchanged }), &line)?;
     }
+    let wait = flags.change.wait.then_some(flags.change.timeout);
+    crate::lanes::report(client, form, &applied, wait)?;
     let Some(deployment) = &applied.deployment else {
         return Ok(());
     };
@@ -102,6 +104,7 @@ fn request(flags: &ApplyFlags, batch: &[&Definition]) -> Apply {
                 request.service.insert(one.name.clone(), *service);
             }
             Some(Spec::Job(job)) => _ = request.job.insert(one.name.clone(), *job),
+            Some(Spec::Lane(lane)) => _ = request.lane.insert(one.name.clone(), *lane),
             None => unreachable!("a batch with a native definition has no other"),
         }
     }

@@ -20,16 +20,17 @@ use super::pods::{self, is_pod};
 use super::stored::{current, found};
 use super::{FileFlags, fit, is_group, path_of};
 use crate::definitions::{Definition, Kind};
-use crate::jobs;
 use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
+use crate::{jobs, lanes};
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
     let definitions = flags.load()?;
     check_together(client, &definitions)?;
-    let (mut rows, mut jobs) = (Vec::new(), Vec::new());
+    let (mut rows, mut jobs, lanes) = (Vec::new(), Vec::new(), lanes::plan(client, &definitions)?);
     let mut request = PlanRequest::default();
     for definition in &definitions {
         match definition.kind {
+            Kind::Lane => continue,
             Kind::Job => {
                 jobs.push(jobs::planned(client, &definition.document)?);
                 request
@@ -65,10 +66,13 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
     ];
     match form {
         OutputForm::Json => {
-            print_json(&json!({ "plan": rows, "jobs": jobs, "placement": forecast }))?;
+            print_json(
+                &json!({ "plan": rows, "jobs": jobs, "lanes": lanes, "placement": forecast }),
+            )?;
         }
         OutputForm::Table => {
             let mut text: String = jobs.iter().map(jobs::tell).collect();
+            text.extend(lanes.iter().map(lanes::describe));
             if !rows.is_empty() {
                 text += &table(&rows, &columns);
             }
@@ -89,7 +93,8 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
 /// Checks that every parent job exists or is among the definitions, and that the dependencies of services have no cycle.
 pub(super) fn check_together(client: &Client, definitions: &[Definition]) -> Result<(), Failure> {
     let (new_jobs, services): (Vec<_>, Vec<_>) =
-        definitions.iter().partition(|one| one.kind == Kind::Job);
+        (definitions.iter().filter(|one| one.kind != Kind::Lane))
+            .partition(|one| one.kind == Kind::Job);
     let mut names: BTreeSet<&str> = new_jobs.iter().map(|job| job.name.as_str()).collect();
     for job in new_jobs {
         let parents = job.document["parents"].as_array().into_iter().flatten();

@@ -42,6 +42,8 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
             Form::CreateVolumes => List::CreateVolumes,
             Form::DestroyVolumes => List::DestroyVolumes,
         }),
+        Endpoint::Lanes(route) if route.is_query() => read(),
+        Endpoint::Lanes(_) => some(List::RunTasks),
         Endpoint::Teardown => some(List::TeardownFrameworks),
         Endpoint::Scheduler => (Action::Call, Object::Something),
         Endpoint::Files(files) => of_files(*files),

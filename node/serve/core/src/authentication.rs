@@ -14,12 +14,13 @@ use shoal_http::reply::{self, Reply};
 use shoal_master_shell::records;
 use shoal_pki::TrustStore;
 use shoal_pki::certificate::to_seconds;
+use shoal_pki::delegation::Delegation;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
 
 use crate::permissions::{self, Need};
 use crate::route::security::{SecurityRoute, TokenRoute};
-use crate::route::{Door, Endpoint, Ours, Own};
+use crate::route::{Door, Endpoint, LaneRoute, Ours, Own};
 use crate::state::Api;
 use crate::{identity, limits};
 
@@ -70,6 +71,9 @@ pub async fn caller<Body: Sync>(
     let Some((trust, endpoint)) = api.trust.get().zip(endpoint) else {
         return Ok(named(by_credentials(endpoint)?, None));
     };
+    if let Some(verified) = delegated(api, trust, endpoint, request) {
+        return verified.map(|grant| named(grant.principal(), Some(Arc::new(grant))));
+    }
     let presented = header.map(|value| Presented::parse(value.to_str().unwrap_or_default()));
     if passes_anonymously(api, endpoint, presented.as_ref(), request)? {
         return Ok(named(None, None));
@@ -133,6 +137,29 @@ fn passes_anonymously<Body>(
             Ok(is_executor && *endpoint == Endpoint::Own(Own::Operator))
         }
     }
+}
+
+/// Verifies the signature by which another node acts for a token's holder in a lane, if the request has one.
+fn delegated<Body>(
+    api: &Api,
+    trust: &TrustStore,
+    endpoint: &Endpoint,
+    request: &Request<Body>,
+) -> Option<Result<Grant, Box<Reply>>> {
+    let Endpoint::Lanes(LaneRoute::Stream(_) | LaneRoute::Usage) = endpoint else {
+        return None;
+    };
+    let signed = Delegation::parse(request.headers().get(AUTHORIZATION)?.to_str().ok()?)?;
+    let (record, version) = find(api, trust, signed.token_id());
+    let (node, path) = (trust.current().info.identity.node, request.uri().path());
+    let record = record.filter(|record| signed.is_valid(&record.delegation_key, node, path));
+    let why = match record.and_then(|record| Grant::of(&record, version)) {
+        None => Rejected::Invalid,
+        Some(grant) if grant.expires.is_some_and(|at| at <= now()) => Rejected::Expired,
+        Some(grant) => return Some(Ok(grant)),
+    };
+    api.authenticator.count(why);
+    Some(Err(Box::new(refusal(why, path))))
 }
 
 /// The grant of a valid proof of the cluster key, which serves only to create a token.

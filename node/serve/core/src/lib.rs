@@ -15,6 +15,7 @@ pub mod facts;
 pub mod followers;
 pub mod forward;
 pub mod identity;
+pub mod lanes;
 pub mod lease;
 pub mod limits;
 pub mod lines;

@@ -46,3 +46,8 @@ const _: () = assert!(LISTING_WAIT.as_secs() < HTTP_REQUEST.as_secs());
 
 /// How long a metrics request waits for the master's state machine. Longer: the last known values are returned.
 pub const SCRAPE: Duration = Duration::from_secs(1);
+
+/// Lanes in a cluster. More are refused. Ours.
+pub const LANES: usize = 256;
+/// The pause between two attempts of a master to add its guard to the lanes. Ours.
+pub const LANE_GUARD_RETRY: Duration = Duration::from_secs(1);

@@ -54,6 +54,8 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
             Files::Browse | Files::Read | Files::Download => VIEW_ALL,
             Files::Debug => ADMIN,
         },
+        Endpoint::Lanes(route) if route.is_query() => VIEW,
+        Endpoint::Lanes(_) => DEPLOY,
         Endpoint::Scheduler => DEPLOY_ALL,
         Endpoint::Apply => DEPLOY,
         Endpoint::Weights | Endpoint::Quota | Endpoint::Maintenance(_) => {

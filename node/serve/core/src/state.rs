@@ -9,6 +9,7 @@ use shoal_auth::rate_limits::Limiter;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::keyring::Keys;
 use shoal_host::stop::Stopper;
+use shoal_lane_shell::placers::Placers;
 use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Tunnels;
@@ -75,6 +76,8 @@ pub struct Api {
     pub tunnels: Tunnels,
     /// The routes of published ports, and the agents that cannot publish them.
     pub routes: Arc<Hub>,
+    /// The placers of the lane tasks that were submitted to this node.
+    pub placers: Placers,
 }
 
 impl Api {
@@ -115,6 +118,7 @@ impl Api {
             cluster: OnceLock::new(),
             tunnels,
             routes: Arc::default(),
+            placers: Placers::default(),
         }
     }
 }

@@ -14,9 +14,9 @@ use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{audit, page};
+use shoal_serve_core::{audit, lanes, page};
 use shoal_spec::apply::{Applied, Apply};
-use shoal_spec::translate::{self, KeyError, Translated};
+use shoal_spec::translate::{self, KeyError};
 
 use crate::{chronos, marathon};
 
@@ -53,6 +53,13 @@ async fn apply(
         .map_err(|error| invalid("invalid request", reply::excerpt(&error)))?;
     let services = translate_all("service", &wanted.service, translate::service)?;
     let jobs = translate_all("job", &wanted.job, translate::job)?;
+    let lanes = translate_all("lane", &wanted.lane, |name, lane| {
+        Ok(lanes::Definition {
+            name: name.to_owned(),
+            spec: translate::lane(name, lane)?,
+            native: json!(lane).to_string(),
+        })
+    })?;
     if wanted.indexes.is_some() && (services.len() != 1 || !jobs.is_empty()) {
         let detail = "it needs a request with exactly one service and no job";
         return Err(invalid("invalid `indexes`", detail.to_owned()));
@@ -64,14 +71,18 @@ async fn apply(
     }
     let saved = chronos::native::apply(api, caller, master, &jobs).await;
     applied.jobs = saved.map_err(in_native_form)?;
+    if !lanes.is_empty() {
+        wanted.lane.keys().for_each(|name| audit::name_object(name));
+        applied.lanes = lanes::save(api, caller, master, &lanes).await?;
+    }
     Ok(applied)
 }
 
-fn translate_all<T>(
+fn translate_all<T, U>(
     table: &str,
     objects: &BTreeMap<String, T>,
-    translate: fn(&str, &T) -> Result<Translated, Vec<KeyError>>,
-) -> Result<Vec<Translated>, Box<Reply>> {
+    translate: fn(&str, &T) -> Result<U, Vec<KeyError>>,
+) -> Result<Vec<U>, Box<Reply>> {
     let all = objects.iter().map(|(name, object)| {
         translate(name, object).map_err(|errors| {
             audit::name_object(name);

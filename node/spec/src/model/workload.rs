@@ -212,6 +212,26 @@ workload! {
     }
 }
 
+task! {
+    /// Slots that are reserved on agents for short tasks, which `shoal run --lane` starts without a master. `cpus`,
+    /// `memory` and `disk` are those of one slot, and no disk is reserved by default. With `command`, callers only
+    /// append arguments.
+    pub struct Lane {
+        /// The number of slots on each agent that `constraints` and `site` allow. Default: 1.
+        pub slots: Option<u32>,
+        /// Which agents get slots, such as `["rack == r1"]`. Only comparisons are allowed.
+        pub constraints: Vec<Constraint>,
+        /// Limits the slots to the agents of this site.
+        pub site: Option<String>,
+        /// `"host"`, or with an image `"bridge"`, `"none"` or the name of a CNI network. Default: `"host"`.
+        pub network: OneOrMany<Short<Network>>,
+        /// The role whose quota the slots count for. Default: `"*"`.
+        pub role: Option<String>,
+        /// A task that takes longer is killed. Default: `"10m"`.
+        pub timeout: Option<Duration>,
+    }
+}
+
 impl Service {
     /// Whether any of its containers has a persistent volume.
     pub(crate) fn is_persistent(&self) -> bool {
@@ -254,6 +274,7 @@ macro_rules! own_container {
     };
 }
 
+own_container!(Lane: command args image cpus memory disk user env fetch volumes);
 own_container!(Job: command args image cpus memory disk user env fetch volumes);
 own_container!(Service: command args image cpus memory disk user env fetch volumes
     ports health check gpus limits kill_timeout tty seccomp ipc shm_size labels);

@@ -5,7 +5,7 @@ use shoal_document::{Content, Node, Position, nearest};
 
 use super::deserializer::{Problem, Reader};
 use super::path::Step;
-use crate::model::{Job, Service};
+use crate::model::{Job, Lane, Service};
 
 /// The keys of Marathon, Chronos, Nomad, Kubernetes and Compose, in lower case and without separators, each with the
 /// native key. The first row whose native key exists in the table applies.
@@ -111,8 +111,9 @@ pub(super) fn key(unknown: &str, known: &[&str]) -> Option<String> {
 
 /// What to do about an unknown key in the table at `parent` of the object at `root`.
 pub(super) fn in_object(unknown: &str, known: &[&str], root: &[Step], parent: &[Step]) -> String {
-    let is_job = root[0] == Step::Key("job".to_owned());
-    let (own, other, others) = match is_job {
+    let is_in = |table: &str| root[0] == Step::Key(table.to_owned());
+    let (own, other, others) = match is_in("job") {
+        false if is_in("lane") => (keys_of::<Lane>(), keys_of::<Job>(), "jobs"),
         true => (keys_of::<Job>(), keys_of::<Service>(), "services"),
         false => (keys_of::<Service>(), keys_of::<Job>(), "jobs"),
     };

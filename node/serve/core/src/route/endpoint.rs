@@ -5,6 +5,7 @@ use shoal_chronos::Dialect;
 use shoal_mesos::operator::form::Form;
 
 use super::chronos::Chronos;
+use super::lanes::LaneRoute;
 use super::marathon::Marathon;
 use super::orders::StatusRoute;
 use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
@@ -68,6 +69,8 @@ pub enum Endpoint {
     Chronos((Dialect, Chronos)),
     /// Ours: creates or updates a service or a job from its native definition.
     Apply,
+    /// Ours: lanes.
+    Lanes(LaneRoute),
     /// Ours: members of the gossip.
     Members(Members),
     /// Ours: the keys of the gossip.
@@ -298,6 +301,7 @@ impl Endpoint {
         "published",
         "traefik",
         "chronos",
+        "lanes",
         "apply",
         "flags",
         "system",
@@ -355,6 +359,7 @@ impl Endpoint {
             Endpoint::Teardown => "teardown",
             Endpoint::Maintenance(_) => "maintenance",
             Endpoint::Flags => "flags",
+            Endpoint::Lanes(_) => "lanes",
             Endpoint::System => "system",
             Endpoint::Logging => "logging",
             Endpoint::Snapshot => "snapshot",
@@ -418,6 +423,7 @@ impl Endpoint {
             | Endpoint::Keyring(KeyringRoute::Install | KeyringRoute::Use | KeyringRoute::Remove) => {
                 &["POST"]
             }
+            Endpoint::Lanes(which) => which.methods(),
             Endpoint::Marathon(which) => which.methods(),
             Endpoint::Chronos((_, which)) => which.methods(),
             Endpoint::Members(which) if which.changes() => &["POST"],

@@ -6,6 +6,7 @@
 
 pub mod chronos;
 pub mod endpoint;
+mod lanes;
 pub mod marathon;
 pub mod orders;
 pub mod security;
@@ -17,6 +18,7 @@ use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
 
 pub use endpoint::{Door, Endpoint, Files, KeyringRoute, Listing, Maintenance, Ours, Own, Page};
+pub use lanes::LaneRoute;
 pub use orders::{AgentVerb, Deployments, MachineVerb, StatusRoute};
 use shoal_http::query::decode;
 
@@ -118,7 +120,7 @@ pub fn route(door: Door, path: &str) -> Option<Endpoint> {
     if let Some(rest) = path.strip_prefix("shoal/v1/") {
         return match door {
             Door::Node => shoal(rest),
-            Door::Agent => None,
+            Door::Agent => shoal(rest).filter(|it| matches!(it, Endpoint::Lanes(_))),
         };
     }
     if let Some(which) = Marathon::of(path).filter(|_| door == Door::Node) {
@@ -274,6 +276,13 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("jobs/{job}/rerun", |job| order_job(JobVerb::Rerun, job)),
     ("jobs/{job}/enable", |job| order_job(JobVerb::Enable, job)),
     ("jobs/{job}/disable", |job| order_job(JobVerb::Disable, job)),
+    ("lanes", |_| Endpoint::Lanes(LaneRoute::List)),
+    ("lanes/{lane}", |it| Endpoint::Lanes(LaneRoute::Delete(it))),
+    ("lanes/{lane}/run", |it| Endpoint::Lanes(LaneRoute::Run(it))),
+    ("lanes/{lane}/stream", |it| {
+        Endpoint::Lanes(LaneRoute::Stream(it))
+    }),
+    ("lane-usage", |_| Endpoint::Lanes(LaneRoute::Usage)),
     ("targets", |_| Endpoint::Ours(Ours::Targets)),
     ("published", |_| Endpoint::Ours(Ours::Published)),
     ("traefik", |_| Endpoint::Ours(Ours::Traefik)),

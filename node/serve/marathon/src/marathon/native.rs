@@ -81,6 +81,7 @@ pub(crate) async fn apply(
     Ok(Applied {
         services: outcomes.collect(),
         jobs: BTreeMap::new(),
+        lanes: BTreeMap::new(),
         deployment: Some(made.deployment.to_string()),
         version: Some(made.version.to_string()),
     })

@@ -7,6 +7,7 @@ use shoal_auth::authorize::Sight;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::services::ServiceRow;
 use shoal_http::reply;
+use shoal_lanes::LaneRecord;
 use shoal_master::View;
 use shoal_serve_core::visibility::{Seen, sees};
 use shoal_spec::export::Specs;
@@ -20,6 +21,7 @@ impl Call<'_> {
         if let Some(name) = name.as_deref()
             && services(&view, &sight, Some(name)).is_empty()
             && jobs(&view, &sight, Some(name)).is_empty()
+            && lanes(&view, &sight, Some(name)).is_empty()
         {
             let error = format!("{} '{name:.200}'", Specs::UNKNOWN);
             let hint = "`shoal status` lists them";
@@ -33,6 +35,9 @@ impl Call<'_> {
             }
             for (name, row) in jobs(view, &sight, name.as_deref()) {
                 specs.add_job(name.as_str(), &row.spec);
+            }
+            for (name, record) in lanes(view, &sight, name.as_deref()) {
+                specs.add_lane(name, &record.definition);
             }
             to_json(&specs)
         })
@@ -63,4 +68,15 @@ fn jobs<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a JobNa
     let all = view.state.jobs.jobs();
     let named = all.filter(|(own, _)| name.is_none_or(|name| own.as_str() == name));
     named.filter(|(own, row)| sees(sight, own, row)).collect()
+}
+
+/// The visible lanes that have this name.
+fn lanes<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a str, LaneRecord)> {
+    let is_visible = |(own, record): &(&str, LaneRecord)| {
+        let user = record.spec().and_then(|spec| spec.task.user);
+        name.is_none_or(|name| name == *own)
+            && sight.covers_name(own)
+            && sight.built_in(user.as_deref())
+    };
+    view.state.records.list().filter(is_visible).collect()
 }

@@ -1,0 +1,232 @@
+//! The commands of lanes, and their part in `shoal apply` and `shoal plan`.
+
+mod nodes;
+pub mod run;
+
+use std::time::{Duration, Instant};
+
+use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_client::lanes::{Lanes, PATH};
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_spec::apply::{Applied, Outcome};
+use shoal_spec::export::{self, Specs};
+use shoal_spec::model::Lane;
+use shoal_spec::translate;
+
+use crate::definitions::Definition;
+use crate::limits::LANE_POLL;
+use crate::list::confirm;
+use crate::output::{Column, OutputForm, print_list, printable, say, text_at};
+
+/// The commands of lanes, apart from `shoal run --lane`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum LanesCommand {
+    /// List lanes with their slots and queues.
+    Lanes,
+    /// Delete a lane.
+    Lane {
+        /// What to do.
+        #[command(subcommand)]
+        command: LaneCommand,
+    },
+}
+
+/// `shoal lane`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum LaneCommand {
+    /// Delete a lane. Its running tasks finish, and its slots are then released.
+    Delete {
+        /// The lane.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        name: String,
+    },
+}
+
+impl LanesCommand {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// Any error of the API.
+    pub fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
+        let LanesCommand::Lane { command } = self else {
+            return list(client, form);
+        };
+        let LaneCommand::Delete { name } = command;
+        let deleted = client.send("DELETE", &format!("{PATH}/{}", encode(name)), None);
+        deleted.map_err(too_old)?;
+        let line = format!("lane {} is deleted\n", printable(name));
+        confirm(form, &json!({ "lane": name }), &line)
+    }
+}
+
+fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let lanes = fetch(client)?;
+    let columns = [
+        Column {
+            heading: "LANE",
+            cell: |row| text_at(row, "/name"),
+        },
+        Column {
+            heading: "AGENTS",
+            cell: |row| text_at(row, "/agents"),
+        },
+        Column {
+            heading: "SLOTS",
+            cell: |row| text_at(row, "/slots"),
+        },
+        Column {
+            heading: "BUSY",
+            cell: |row| text_at(row, "/busy"),
+        },
+        Column {
+            heading: "QUEUED",
+            cell: |row| text_at(row, "/queued"),
+        },
+    ];
+    print_list(form, &json!(lanes), "lanes", &columns)?;
+    for warning in &lanes.warnings {
+        say(format!("warning: {warning}"));
+    }
+    Ok(())
+}
+
+fn fetch(client: &Client) -> Result<Lanes, Failure> {
+    let document = nodes::ask_any(client, |node, query| node.get(&format!("{PATH}{query}")));
+    let lanes: Lanes = parse(document.map_err(too_old)?)?;
+    nodes::remember(client, &lanes.nodes);
+    Ok(lanes)
+}
+
+fn parse<T: serde::de::DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    serde_json::from_value(document).map_err(|error| {
+        let why = format!("cannot read the node's response: {error}");
+        Failure::new(
+            Exit::Failed,
+            why,
+            "use the same release of `shoal` as the node",
+        )
+    })
+}
+
+fn too_old(failure: Failure) -> Failure {
+    match failure.exit == Exit::NotFound && failure.error.starts_with("no route matches") {
+        true => Failure::new(
+            Exit::Failed,
+            "this node is too old for lanes",
+            "upgrade the cluster",
+        ),
+        false => failure,
+    }
+}
+
+/// Reports the lanes that `shoal apply` saved. With `wait`, it first waits that long for agents to announce them.
+pub(crate) fn report(
+    client: &Client,
+    form: OutputForm,
+    applied: &Applied,
+    wait: Option<Duration>,
+) -> Result<(), Failure> {
+    for (name, outcome) in &applied.lanes {
+        let unchanged = *outcome == Outcome::Unchanged;
+        let state = match wait {
+            Some(timeout) => format!("ready: {}", await_slots(client, name, timeout)?),
+            None => {
+                // This only learns the agents that can be asked when the masters are down.
+                let _optional = fetch(client);
+                (if unchanged { "unchanged" } else { "saved" }).to_owned()
+            }
+        };
+        let document = json!({ "lane": name, "unchanged": unchanged });
+        confirm(form, &document, &format!("lane {name} is {state}\n"))?;
+    }
+    Ok(())
+}
+
+/// Waits until some agents have the current definition, none has an earlier one, and their number has settled.
+fn await_slots(client: &Client, name: &str, timeout: Duration) -> Result<String, Failure> {
+    let (started, mut before) = (Instant::now(), 0);
+    let _sign =
+        shoal_host::progress::Sign::of(format!("waiting for agents to reserve lane {name}"));
+    loop {
+        let mut rows = fetch(client)?.lanes.into_iter();
+        let row = rows.find(|row| row.name == name).unwrap_or_default();
+        if row.agents > 0 && row.outdated == 0 && row.agents == before {
+            let count =
+                |number, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
+            return Ok(format!(
+                "{} on {}",
+                count(row.slots, "slot"),
+                count(row.agents, "agent")
+            ));
+        }
+        if started.elapsed() >= timeout {
+            let error = format!("lane {name} is saved, but its slots are not reserved yet");
+            let hint =
+                "check its constraints, its role's quota and the free resources in `shoal agents`";
+            return Err(Failure::new(Exit::Failed, error, hint));
+        }
+        before = row.agents;
+        std::thread::sleep(LANE_POLL);
+    }
+}
+
+/// The deployed definition of a lane.
+pub(crate) fn deployed(client: &Client, name: &str) -> Result<Option<Lane>, Failure> {
+    match client.get(&format!("{}/{}", export::PATH, encode(name))) {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        response => Ok(parse::<Specs>(response?)?.document.lane.remove(name)),
+    }
+}
+
+/// What applying each lane would change: `new`, `none`, or the keys that differ.
+pub(crate) fn plan(client: &Client, definitions: &[Definition]) -> Result<Vec<Value>, Failure> {
+    let lanes = (definitions.iter()).filter_map(|one| Some((&one.name, one.lane()?)));
+    let rows = lanes.map(|(name, new)| {
+        let old = deployed(client, name)?;
+        let changes = old.map_or("new".to_owned(), |old| changes(name, &old, new));
+        Ok(json!({ "lane": name, "changes": changes }))
+    });
+    rows.collect()
+}
+
+/// A row of [`plan`] as a line.
+pub(crate) fn describe(row: &Value) -> String {
+    let name = text_at(row, "/lane");
+    match text_at(row, "/changes").as_str() {
+        "new" => format!("lane {name} is new\n"),
+        "none" => format!("lane {name} is unchanged\n"),
+        keys => format!("lane {name} is changed: {keys}\n"),
+    }
+}
+
+fn changes(name: &str, old: &Lane, new: &Lane) -> String {
+    if translate::lane(name, old) == translate::lane(name, new) {
+        return "none".to_owned();
+    }
+    let (old, new) = (json!(old), json!(new));
+    let tables = [&old, &new].into_iter().filter_map(Value::as_object);
+    let keys = tables.flat_map(|table| table.keys().map(String::as_str));
+    let keys = std::collections::BTreeSet::from_iter(keys.filter(|key| old[*key] != new[*key]));
+    Vec::from_iter(keys).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_names_the_changed_keys_and_ignores_written_defaults() {
+        let lane = |value| serde_json::from_value::<Lane>(value).unwrap();
+        let old = lane(json!({ "slots": 4, "user": "thumbs" }));
+        let same = lane(json!({ "slots": 4, "user": "thumbs", "cpus": 0.1 }));
+        assert_eq!(changes("a", &old, &same), "none");
+        assert_eq!(
+            changes("a", &old, &lane(json!({ "slots": 2 }))),
+            "slots user"
+        );
+    }
+}

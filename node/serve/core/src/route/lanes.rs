@@ -1,0 +1,31 @@
+//! The routes of lanes, which every node answers on both HTTP ports.
+
+/// A route of lanes, with the lane in its path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LaneRoute {
+    /// Lists the lanes.
+    List,
+    /// Lists the lanes of this node's agent.
+    Usage,
+    /// Deletes a lane.
+    Delete(String),
+    /// Runs a batch of tasks.
+    Run(String),
+    /// Opens a stream from a placer to this node's agent.
+    Stream(String),
+}
+
+impl LaneRoute {
+    pub(super) fn methods(&self) -> &'static [&'static str] {
+        match self {
+            LaneRoute::List | LaneRoute::Usage => &["GET"],
+            LaneRoute::Delete(_) => &["DELETE"],
+            LaneRoute::Run(_) | LaneRoute::Stream(_) => &["POST"],
+        }
+    }
+
+    /// Whether it only reads.
+    pub(crate) fn is_query(&self) -> bool {
+        matches!(self, LaneRoute::List | LaneRoute::Usage)
+    }
+}
