@@ -28,6 +28,8 @@ pub enum BenchCommand {
     Launch(LaunchFlags),
     /// `/bin/true` tasks per second on one agent, compared with plain spawn and wait.
     Tasks(TasksFlags),
+    /// Start latency and tasks per second of a lane, with and without masters.
+    Lanes(LanesFlags),
     /// Start time of isolated tasks on one agent, compared with `runc run` and `docker run`.
     Starts(StartsFlags),
     /// An agent's memory with many tasks, and its recovery time after a SIGKILL.
@@ -157,6 +159,23 @@ pub struct TasksFlags {
     /// How long plain spawn and wait is measured, before and after each round.
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     pub floor: Duration,
+    /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// `shoal bench lanes`.
+#[derive(Args, Clone, Debug)]
+pub struct LanesFlags {
+    /// The number of tasks whose start is timed, one at a time.
+    #[arg(long, default_value = "300", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub starts: u32,
+    /// The number of tasks in a batch, and in the task array.
+    #[arg(long, default_value = "3000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub tasks: u32,
+    /// The number of batches and arrays.
+    #[arg(long, default_value = "3", value_parser = clap::value_parser!(u32).range(1..=50))]
+    pub rounds: u32,
     /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,

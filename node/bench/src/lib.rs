@@ -21,6 +21,7 @@ mod framework;
 mod guest;
 mod idle;
 mod jobs;
+mod lanes;
 mod launch;
 mod ledger;
 pub mod limits;
@@ -88,6 +89,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         BenchCommand::Ledger(flags) => ("ledger", runtime.block_on(ledger::run(flags))),
         BenchCommand::Launch(flags) => ("launch", runtime.block_on(launch::run(flags))),
         BenchCommand::Tasks(flags) => ("tasks", runtime.block_on(tasks::run(flags))),
+        BenchCommand::Lanes(flags) => ("lanes", runtime.block_on(lanes::run(flags))),
         BenchCommand::Starts(flags) => {
             ("starts", runtime.block_on(unless_ended(starts::run(flags))))
         }

@@ -88,7 +88,7 @@ async fn rounds(flags: &TasksFlags, cluster: &Cluster) -> Result<(Vec<Turn>, Vec
     };
     let (mut offered, mut arrays) = (Vec::new(), Vec::new());
     for round in 0..flags.rounds {
-        arrays.push(beside_bare(array(flags, cluster, round)?).await?);
+        arrays.push(beside_bare(array((flags.tasks, flags.at_once), cluster, round)?).await?);
         offered.push(beside_bare(by_offers(flags, cluster).await?).await?);
     }
     Ok((offered, arrays))
@@ -137,20 +137,24 @@ fn ratios(turns: &[Turn]) -> String {
 }
 
 /// From the request for all tasks until the end of the last one is committed.
-fn array(flags: &TasksFlags, cluster: &Cluster, round: u32) -> Result<f64, Failure> {
+pub(super) fn array(
+    (tasks, at_once): (u32, u32),
+    cluster: &Cluster,
+    round: u32,
+) -> Result<f64, Failure> {
     let first = cluster.nodes().first().expect("a cluster has a node");
     let client = Client::new(&first.http.to_string())?;
     let mut events = client.follow("/shoal/v1/events?type=task_status", None)?;
     let run = json!({
         "name": format!("array{round}"),
         "command": ["/bin/true"],
-        "resources": format!("cpus:0.01;mem:{}", MEMORY.div_ceil(flags.at_once)),
-        "count": flags.tasks,
+        "resources": format!("cpus:0.01;mem:{}", MEMORY.div_ceil(at_once)),
+        "count": tasks,
     });
     let started = Instant::now();
     client.send("POST", "/shoal/v1/runs", Some(&run))?;
     let mut ended = 0;
-    while ended < flags.tasks {
+    while ended < tasks {
         let event = events.next_event().map_err(failed)?;
         let event = event.ok_or_else(|| failed("the event stream closed"))?;
         let told: Told<'_> = serde_json::from_str(&event.data).map_err(failed)?;
