@@ -35,6 +35,7 @@ pub struct PublishedPort {
     /// How many instances receive its connections.
     pub instances: u32,
     /// `HOST:PORT` of the connected agents that publish it, ordered by agent name. Large clusters list a sample.
+    /// For a site service, its site's disconnected agents follow.
     pub addresses: Vec<String>,
     /// How many agents publish it, including those that `addresses` omits.
     pub agents: u32,

@@ -29,6 +29,8 @@ pub struct Settings {
     pub addresses: Vec<IpAddr>,
     /// The agent's directory.
     pub directory: PathBuf,
+    /// The routes of the services of its site. They come from its neighbours and are not saved.
+    pub site_routes: watch::Receiver<Routes>,
 }
 
 /// Runs the proxy until `stop` is set. `masters` lists the masters that serve routes, the preferred one first.
@@ -38,7 +40,7 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
     let (failed, failures) = watch::channel(Vec::new());
     let listeners = Listeners::new(settings.info, settings.addresses);
     tokio::select! {
-        () = listen(listeners, routes.clone(), failed) => {}
+        () = listen(listeners, settings.site_routes, routes.clone(), failed) => {}
         () = save(file, routes) => {}
         () = follow::follow(settings.identity.clone(), masters.clone(), received) => {}
         () = follow::report(settings.identity, masters, failures) => {}
@@ -48,11 +50,16 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
 
 async fn listen(
     mut listeners: Listeners,
+    mut site_routes: watch::Receiver<Routes>,
     mut routes: watch::Receiver<Routes>,
     failed: watch::Sender<Vec<Failure>>,
 ) {
     loop {
-        let failures = listeners.update(&routes.borrow_and_update());
+        let all = merge(
+            &site_routes.borrow_and_update(),
+            &routes.borrow_and_update(),
+        );
+        let failures = listeners.update(&all);
         for Failure {
             service,
             port,
@@ -71,8 +78,18 @@ async fn listen(
         failed.send_if_modified(|known| std::mem::replace(known, failures) != *known);
         tokio::select! {
             changed = routes.changed() => if changed.is_err() { return },
+            Ok(()) = site_routes.changed() => {}
             () = sleep(limits::PROXY_REBIND), if retries => {}
         }
+    }
+}
+
+/// The site's routes come first. A service that has moved to the site may still be in the saved routes of masters.
+fn merge(site: &Routes, cluster: &Routes) -> Routes {
+    let is_in_site = |service: &str| site.routes.iter().any(|route| route.service == service);
+    let others = (cluster.routes.iter()).filter(|route| !is_in_site(&route.service));
+    Routes {
+        routes: site.routes.iter().chain(others).cloned().collect(),
     }
 }
 

@@ -18,6 +18,8 @@ pub struct Endpoint {
     pub service: ServiceId,
     /// The service's number, which is lower for an older service.
     pub number: u64,
+    /// The service's site. Only the agents of that site route to it.
+    pub site: Option<Arc<str>>,
     /// The name of the port.
     pub name: String,
     /// How clients reach it.
@@ -48,6 +50,7 @@ impl Deriver {
                 all.push(Endpoint {
                     service: id.clone(),
                     number: row.number,
+                    site: row.spec.site().map(|policy| Arc::clone(&policy.site)),
                     name: name.clone(),
                     exposure: exposure.clone(),
                     backends: self.backends(state, row, name, exposure),
@@ -121,7 +124,7 @@ fn position(spec: &ServiceSpec, name: &str) -> Option<usize> {
     ports.position(|port| port.name.as_deref() == Some(name))
 }
 
-/// The message for agents.
+/// The message for agents. It leaves out site services.
 pub fn routes(endpoints: &[Endpoint]) -> Routes {
     let selector = |words: &Vec<String>| Selector {
         words: words.clone(),
@@ -130,7 +133,8 @@ pub fn routes(endpoints: &[Endpoint]) -> Routes {
         host: backend.host.to_string(),
         port: backend.port.into(),
     };
-    let routes = endpoints.iter().filter_map(|endpoint| {
+    let endpoints = endpoints.iter().filter(|endpoint| endpoint.site.is_none());
+    let routes = endpoints.filter_map(|endpoint| {
         Some(Route {
             service: endpoint.service.to_string(),
             port: endpoint.exposure.publish?.into(),

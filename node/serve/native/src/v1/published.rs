@@ -40,9 +40,8 @@ pub(super) fn published(state: &State, hub: &Hub, sight: &Sight) -> Published {
     let mut endpoints = Deriver::default().endpoints(state);
     endpoints.retain(|endpoint| is_visible(state, sight, endpoint));
     endpoints.sort_by(|a, b| a.service.cmp(&b.service));
-    let connected = state.offers.agents().filter(|(_, row)| row.is_connected());
-    let mut agents: Vec<_> = connected.map(|(_, row)| &*row.info).collect();
-    agents.sort_by_key(|agent| agent.name.as_str());
+    let mut agents: Vec<_> = state.offers.agents().map(|(_, row)| row).collect();
+    agents.sort_by_key(|row| (!row.is_connected(), row.info.name.as_str()));
     let reports = hub.failures();
     let ports = endpoints.into_iter().filter_map(|endpoint| {
         let mut port = PublishedPort {
@@ -54,7 +53,12 @@ pub(super) fn published(state: &State, hub: &Hub, sight: &Sight) -> Published {
         };
         let selection = Selection::of(&endpoint.exposure.publish_on);
         let selects = selection.filter();
-        for agent in agents.iter().filter(|agent| selects(agent)) {
+        // The agents of a site publish its ports without a master.
+        let candidates = agents.iter().filter(|row| match &endpoint.site {
+            Some(site) => row.info.site().as_ref() == Some(site),
+            None => row.is_connected() && !row.info.is_confined(),
+        });
+        for agent in (candidates.map(|row| &*row.info)).filter(|agent| selects(agent)) {
             let mut failures = reports.get(&agent.node).into_iter().flat_map(|it| &**it);
             let failure =
                 failures.find(|it| it.port == u32::from(port.port) && it.service == port.service);

@@ -71,7 +71,8 @@ impl Call<'_> {
     pub(super) async fn traefik(&self) -> Outcome {
         let (sight, cert_resolver) = (self.sight(), self.parameter("cert_resolver"));
         self.written(self.view().await?, move |view| {
-            let endpoints = Deriver::default().endpoints(&view.state);
+            let mut endpoints = Deriver::default().endpoints(&view.state);
+            endpoints.retain(|endpoint| endpoint.site.is_none());
             let is_visible = |endpoint: &Endpoint| is_visible(&view.state, &sight, endpoint);
             let configuration = configuration(&endpoints, is_visible, &Tls { cert_resolver });
             serde_json::to_value(configuration).expect("the document is plain data")
@@ -144,6 +145,7 @@ mod tests {
         let endpoint = |service, number, hostnames: &[&str]| Endpoint {
             service: ServiceId::new(service).unwrap(),
             number,
+            site: None,
             name: "http".to_owned(),
             exposure: Exposure {
                 hostnames: hostnames.iter().map(|name| (*name).to_owned()).collect(),
