@@ -338,9 +338,9 @@ catalogue! {
         "Open file descriptors.";
     PROCESS_MAX_FILES = Kind::Scraped, "process_max_fds", [],
         "Maximum number of open file descriptors.";
-    SITE_DARK = Kind::Gauge, "shoal_site_dark", ["site"],
+    SITE_DARK = Kind::Scraped, "shoal_site_dark", ["site"],
         "1 if fewer than half of the site's agents are connected to a master.";
-    SITE_STANDBYS_MISSING = Kind::Gauge, "shoal_site_standbys_missing", ["site"],
+    SITE_STANDBYS_MISSING = Kind::Scraped, "shoal_site_standbys_missing", ["site"],
         "Standbys that the site's services declare, and that are not ready for a takeover.";
     SITE_MEMBERS = Kind::Gauge, "shoal_site_members", ["state"],
         "Members of this agent's site, by state: up or down.";

@@ -143,6 +143,7 @@ fn show_cluster(api: &Api, view: &View) {
     let (masters, members) = (api.board.masters(), api.board.members());
     let cluster = api.cluster.get_or_init(Cluster::handles);
     cluster.show(view, &masters, &members);
+    shoal_site_shell::ledger::export(&view.state);
 }
 
 /// JSON is for those who ask for it, and for the old clients that say nothing at all.
