@@ -8,6 +8,7 @@ mod dotted;
 pub mod fuzzing;
 mod names;
 mod query;
+mod site;
 mod udp;
 pub mod zone;
 
@@ -153,6 +154,11 @@ impl Server {
     async fn find(&self, query: &Query) -> Result<Vec<Place>, Code> {
         let labels = query.labels.strip_suffix(&self.domain[..]);
         let labels = labels.ok_or(Code::Refused)?;
+        let agent = self.api.agent.get();
+        let own_site = agent.and_then(|agent| agent.site.borrow().clone());
+        if let Some(places) = own_site.and_then(|view| site::find(&view, labels)) {
+            return Ok(places);
+        }
         let kind = labels.last().map_or("", String::as_str);
         let seen = match kind {
             "service" | "task" => Some(self.seen().await),

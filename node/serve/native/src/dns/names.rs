@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::network::{Joined, Transport, routed};
 use shoal_api::service::ServicePort;
+use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{ServiceId, TaskState, Value};
 use shoal_builtin::services::Placed;
 use shoal_master::State;
@@ -119,6 +120,10 @@ fn service(
             state.services.services_below(&path).next().is_some() || dotted().contains(&name);
         return (is_group && port.is_empty()).then(Vec::new);
     };
+    // Only the agents of its site answer for a site service.
+    if row.spec.site().is_some() {
+        return None;
+    }
     let which = match asked(&row.spec.ports, port)? {
         Asked::Port(which) => which,
         Asked::Nothing => return Some(Vec::new()),
@@ -207,6 +212,9 @@ pub fn tasks(state: &State) -> Tasks {
     let mut tasks = Tasks::new();
     for task in state.offers.tasks() {
         let assignment = &task.row.assignment;
+        if assignment.spec.site().is_some() || task.key.framework.as_str() == PINS_FRAMEWORK {
+            continue;
+        }
         let agent = state.offers.agent(assignment.agent);
         let own = routed(task.row.networks());
         let address: Option<IpAddr> = own.or_else(|| agent.and_then(|agent| agent.info.http.ip()));
