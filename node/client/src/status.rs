@@ -49,7 +49,7 @@ pub enum Severity {
 pub struct Problem {
     /// How urgent it is.
     pub severity: Severity,
-    /// `leader`, `masters`, `agents`, `service`, `rollout`, `job` or `port`.
+    /// `leader`, `masters`, `agents`, `site`, `service`, `rollout`, `job` or `port`.
     pub kind: String,
     /// What is wrong, beginning with the object.
     pub message: String,
@@ -77,7 +77,7 @@ pub struct Nodes {
 pub struct ServiceSummary {
     /// The service id.
     pub service: String,
-    /// `healthy`, `deploying`, `degraded`, `down` or `suspended`.
+    /// `healthy`, `deploying`, `degraded`, `down` or `suspended`; `dark` while its site is cut off.
     pub state: String,
     /// The wanted number of instances.
     pub wanted: u32,

@@ -4,9 +4,11 @@ mod jobs;
 mod nodes;
 mod plan;
 mod services;
+mod sites;
 
 use std::cell::Cell;
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
 use shoal_api::Resources;
@@ -14,7 +16,7 @@ use shoal_auth::authorize::Sight;
 use shoal_client::placement::Placement;
 use shoal_client::status::{Detail, Overview, Problem, Severity};
 use shoal_http::reply::{self, Reply};
-use shoal_master::View;
+use shoal_master::{Site, View};
 use shoal_serve_core::route::StatusRoute;
 use shoal_serve_core::visibility::Seen;
 
@@ -55,6 +57,7 @@ impl Call<'_> {
             if inspector.sees_nodes() {
                 overview.nodes = Some(nodes::describe(view, &masters, &mut overview.problems));
             }
+            overview.problems.extend(inspector.dark_sites());
             overview.services = inspector.services(&mut overview.problems);
             overview.jobs = inspector.jobs(&mut overview.problems);
             overview.problems.sort_by_key(|problem| problem.severity);
@@ -99,6 +102,8 @@ pub(super) struct Inspector<'a> {
     /// Built for the first analysis.
     cluster: OnceLock<Cluster<'a>>,
     analyses: Cell<usize>,
+    /// Built for the first service of a site.
+    sites: OnceLock<BTreeMap<Arc<str>, Site<'a>>>,
 }
 
 impl<'a> Inspector<'a> {
@@ -109,6 +114,7 @@ impl<'a> Inspector<'a> {
             seen: Seen::new(&view.state, sight),
             cluster: OnceLock::new(),
             analyses: Cell::new(0),
+            sites: OnceLock::new(),
         }
     }
 

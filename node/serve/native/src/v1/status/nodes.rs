@@ -64,13 +64,19 @@ pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem
         problems.push(problem(severity, "masters", message, next.to_owned()));
     }
     let (mut agents, mut groups) = (0, BTreeMap::<Unavailable, Vec<&str>>::new());
+    // A dark site with work has a problem of its own, which stands for its agents.
+    let mut dark = view.state.sites();
+    dark.retain(|_, site| site.is_dark() && site.services.len() + site.jobs.len() > 0);
+    let mut in_the_dark = 0;
     for (id, row) in view.state.offers.agents() {
         agents += 1;
-        if let Some(why) = unavailable(&view.state, id) {
+        if !row.is_connected() && row.info.site().is_some_and(|site| dark.contains_key(&site)) {
+            in_the_dark += 1;
+        } else if let Some(why) = unavailable(&view.state, id) {
             groups.entry(why).or_default().push(row.info.name.as_str());
         }
     }
-    let ready = agents - groups.values().map(Vec::len).sum::<usize>();
+    let ready = agents - in_the_dark - groups.values().map(Vec::len).sum::<usize>();
     if agents == 0 {
         let (message, next) = (
             "the cluster has no agents".to_owned(),

@@ -14,7 +14,7 @@ use shoal_client::status::{
 };
 use shoal_master::services_framework;
 
-use super::{Inspector, blocker, problem};
+use super::{Inspector, blocker, problem, sites};
 use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_SLOW_ROLLOUT};
 use crate::placement::{Siblings, Workload};
 
@@ -48,6 +48,8 @@ impl<'a> Inspector<'a> {
         let (id, row) = self.find_service(name)?;
         let deployment = self.latest_deployments().remove(&row.number);
         let (summary, placement) = self.examine(&id, row, deployment, problems);
+        let dark = self.site_of(row).filter(|(_, site)| site.is_dark());
+        problems.extend(dark.map(|(name, site)| sites::dark_problem(name, site)));
         let all = self.view.state.services.instances_of(row.number);
         let all = all.filter_map(|(instance, one)| self.instance((&id, row), instance, one));
         let mut instances: Vec<InstanceStatus> = all.collect();
@@ -126,34 +128,29 @@ impl<'a> Inspector<'a> {
         problems: &mut Vec<Problem>,
     ) -> (ServiceSummary, Option<Placement>) {
         let (services, now) = (&self.view.state.services, self.view.time);
-        let instances = || {
-            services
-                .instances_of(row.number)
-                .map(|(_, one)| one.placed())
-        };
-        let healthy = instances()
-            .flatten()
-            .filter(|placed| placed.serves())
-            .count() as u32;
+        let rows = || services.instances_of(row.number);
+        let instances = || rows().map(|(_, one)| one.placed());
+        let healthy = instances().flatten().filter(|placed| placed.serves());
+        let healthy = healthy.count() as u32;
         let placement = self.placement(row);
         let blocked = placement.as_ref().and_then(blocker);
         let age = deployment.map(|(_, deployment)| now.since(deployment.began));
         let rollout = deployment.map(|deployment| self.rollout(id, row, deployment));
-        let is_deploying = rollout
-            .as_ref()
-            .is_some_and(|rollout| rollout.state == "running");
+        let is_deploying = rollout.as_ref().is_some_and(|it| it.state == "running");
         // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
         let wanted = match is_deploying && row.spec.kind != ServiceKind::Everywhere {
             true => row.spec.instances,
             false => row.goal.instances,
         };
         let is_on_track = is_deploying && blocked.is_none() && row.goal.failures == 0;
+        let (site, standbys) = (self.site_of(row), self.standbys(id, row));
         let state = match () {
+            () if site.is_some_and(|(_, site)| site.is_dark()) => "dark",
             () if wanted == 0 => "suspended",
             () if healthy >= wanted && is_crashing(row, now) => "degraded",
             () if healthy >= wanted => "healthy",
             () if is_on_track && age < Some(STATUS_SLOW_ROLLOUT) => "deploying",
-            () if healthy == 0 => "down",
+            () if healthy + standbys.serving == 0 => "down",
             () => "degraded",
         };
         let summary = ServiceSummary {
@@ -170,13 +167,13 @@ impl<'a> Inspector<'a> {
             rollout,
         };
         problems.extend(self.health_problem(id, row, &summary, blocked));
-        let is_recent = age < Some(STATUS_FAILED_ROLLOUT);
-        problems.extend(
-            summary
-                .rollout
-                .as_ref()
-                .and_then(|rollout| rollout_problem(id, rollout, is_recent)),
-        );
+        if let Some((name, _)) =
+            site.filter(|_| state != "dark" && (!is_deploying || standbys.serving > 0))
+        {
+            problems.extend(sites::standby_problem(id, name, standbys));
+        }
+        let (latest, is_recent) = (summary.rollout.as_ref(), age < Some(STATUS_FAILED_ROLLOUT));
+        problems.extend(latest.and_then(|rollout| rollout_problem(id, rollout, is_recent)));
         (summary, placement)
     }
 
@@ -194,6 +191,7 @@ impl<'a> Inspector<'a> {
             ..
         } = summary;
         let severity = match state.as_str() {
+            "dark" => return None,
             "down" => Severity::Error,
             "degraded" => Severity::Warning,
             _ => {

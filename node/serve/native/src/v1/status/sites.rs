@@ -1,0 +1,97 @@
+//! The problems of sites: dark sites, and standbys that serve or are missing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::ServiceId;
+use shoal_builtin::services::ServiceRow;
+use shoal_client::status::{Problem, Severity};
+use shoal_master::Site;
+use shoal_serve_core::visibility::sees;
+use shoal_site_shell::ledger::Standbys;
+
+use super::{Inspector, problem};
+
+impl<'a> Inspector<'a> {
+    fn sites(&self) -> &BTreeMap<Arc<str>, Site<'a>> {
+        self.sites.get_or_init(|| self.view.state.sites())
+    }
+
+    /// The site of a service, if it declares one.
+    pub(super) fn site_of(&self, row: &ServiceRow) -> Option<(&str, &Site<'a>)> {
+        let name = &row.goal.spec.site()?.site;
+        let (name, site) = self.sites().get_key_value(name)?;
+        Some((name, site))
+    }
+
+    /// One problem for each dark site that has work which the caller sees.
+    pub(super) fn dark_sites(&self) -> impl Iterator<Item = Problem> {
+        let dark = self.sites().iter().filter(|(_, site)| {
+            let (mut services, mut jobs) = (site.services.iter(), site.jobs.iter());
+            site.is_dark()
+                && (services.any(|(id, _)| self.seen.service(id))
+                    || jobs.any(|(name, row)| sees(self.sight, name, row)))
+        });
+        dark.map(|(name, site)| dark_problem(name, site))
+    }
+
+    /// The standbys of a service; none for a service without a site.
+    pub(super) fn standbys(&self, id: &ServiceId, row: &ServiceRow) -> Standbys {
+        let site = self.site_of(row);
+        let count = |(_, site)| Standbys::of(&self.view.state, site, id, row);
+        site.map(count).unwrap_or_default()
+    }
+}
+
+pub(super) fn dark_problem(name: &str, site: &Site<'_>) -> Problem {
+    let message = format!(
+        "site {name} is dark ({}/{} agents connected): its services and jobs run on their own, and changes wait",
+        site.connected(),
+        site.members.len()
+    );
+    let next = format!("shoal site status {name}");
+    problem(Severity::Warning, "site", message, next)
+}
+
+/// The problem of a service whose standbys serve or are missing.
+pub(super) fn standby_problem(id: &ServiceId, site: &str, standbys: Standbys) -> Option<Problem> {
+    let Standbys {
+        wanted,
+        idle,
+        serving,
+    } = standbys;
+    let message = match (serving, standbys.missing()) {
+        (0, 0) => return None,
+        (0, _) => format!("service {id} lacks standbys in site {site} ({idle}/{wanted} idle)"),
+        _ => format!(
+            "service {id} runs on standbys in site {site} ({serving} serving, {idle}/{wanted} idle)"
+        ),
+    };
+    let next = format!("shoal site status {site}");
+    Some(problem(Severity::Warning, "site", message, next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_is_a_problem_unless_it_is_idle() {
+        let id = ServiceId::new("/till").unwrap();
+        let message = |idle, serving| {
+            let standbys = Standbys {
+                wanted: 1,
+                idle,
+                serving,
+            };
+            standby_problem(&id, "a", standbys).map(|problem| problem.message)
+        };
+        assert_eq!(message(1, 0), None);
+        assert_eq!(
+            message(0, 0).unwrap(),
+            "service /till lacks standbys in site a (0/1 idle)"
+        );
+        let serving = "service /till runs on standbys in site a (1 serving, 0/1 idle)";
+        assert_eq!(message(0, 1).unwrap(), serving);
+    }
+}
