@@ -15,6 +15,7 @@ use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{access, audit, authentication, basics, listing, origin, permissions};
+use shoal_serve_edge::sites;
 use shoal_serve_marathon::{apply, chronos, marathon};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
@@ -115,6 +116,7 @@ async fn dispatch(
         Endpoint::Page(page) => basics::page(page),
         Endpoint::Metrics => basics::metrics(api, request.headers()).await,
         Endpoint::Members(which) => members::answer(api, caller, which, request).await,
+        Endpoint::Sites(route) => sites::status(api, caller, route, request).await,
         Endpoint::Scheduler
         | Endpoint::Operator
         | Endpoint::Listing(_)
@@ -145,9 +147,11 @@ async fn dispatch(
             Some(master) => apply::answer(api, caller, master, request).await,
             None => no_master(),
         },
-        Endpoint::Ours(ours) => match master {
+        Endpoint::Ours(ours) => match master.filter(|_| door == Door::Node) {
             Some(master) => v1::answer(api, caller, master, ours, request).await,
-            None => no_master(),
+            None => {
+                (sites::tasks(api, door, caller, ours, request).await).unwrap_or_else(no_master)
+            }
         },
     }
 }
@@ -192,6 +196,7 @@ async fn of_master(
         | Endpoint::Logging
         | Endpoint::Own(_)
         | Endpoint::Members(_)
+        | Endpoint::Sites(_)
         | Endpoint::Keyring(_)
         | Endpoint::Lanes(_)
         | Endpoint::Leader

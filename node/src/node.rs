@@ -485,7 +485,6 @@ impl Node {
     }
 
     fn start_agent(&mut self, lifeline: Option<OwnedFd>) -> Result<(), Failure> {
-        let program = program::path();
         let (stopper, stopped) = stop::pair();
         let mut attributes = self.config.agent_attributes();
         security::add_site(self.me.trust.as_ref(), &mut attributes);
@@ -505,7 +504,7 @@ impl Node {
             seed: self.dice.child("agent").next_u64(),
             identity: self.me.clone(),
             keeper: KeeperProgram {
-                program: program.clone(),
+                program: program::path(),
                 arguments: vec!["keeper".into()],
                 lifeline,
             },
@@ -521,7 +520,7 @@ impl Node {
         self.masters.follow_plans(&agent.window, &self.gossip);
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
-            tokio::spawn(relayed::serve(api, window, program, tunnels));
+            tokio::spawn(relayed::serve(api, window, tunnels));
         }
         tokio::spawn(show_agent(agent.status.clone()));
         let lanes = agent.window.lanes.view.clone();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{ServiceId, job};
 
 const SERVICES: &str = "shoal-services";
@@ -66,6 +67,8 @@ impl Prefix {
             (RUNS, None) => task.rsplitn(3, '.').nth(2),
             // `ct:DUE:ATTEMPT:NAME:NUMBERS`
             (job::FRAMEWORK_ID, None) => task.split(':').nth(3),
+            // `PATH.standby-SERIAL-INDEX`
+            (PINS_FRAMEWORK, None) => task.rsplit_once(".standby-").map(|(path, _)| path),
             _ => None,
         };
         name.is_some_and(|name| self.covers_name(name))
@@ -73,7 +76,7 @@ impl Prefix {
 
     /// Whether a framework can have tasks that a prefix covers.
     pub fn applies_to(framework: &str) -> bool {
-        [SERVICES, RUNS, job::FRAMEWORK_ID].contains(&framework)
+        [SERVICES, RUNS, job::FRAMEWORK_ID, PINS_FRAMEWORK].contains(&framework)
     }
 }
 
@@ -91,7 +94,7 @@ impl fmt::Display for Prefix {
 #[cfg(test)]
 mod tests {
     use shoal_api::job::{JobName, JobRunId};
-    use shoal_api::{InstanceId, RunId, Slot, Timestamp};
+    use shoal_api::{InstanceId, RunId, Slot, TaskId, Timestamp};
 
     use super::*;
 
@@ -137,6 +140,7 @@ mod tests {
                 (SERVICES, instance.task_id(&id)),
                 (SERVICES, instance.container_task(&id, "instance-1")),
                 (RUNS, slot.task_id(&name)),
+                (PINS_FRAMEWORK, TaskId::new(&format!("{name}.standby-9-2"))),
                 (
                     job::FRAMEWORK_ID,
                     run.task_id(&job, Timestamp::default(), 0),

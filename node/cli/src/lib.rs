@@ -51,6 +51,7 @@ pub mod roles;
 pub mod run;
 pub mod secret;
 pub mod services;
+pub mod site;
 pub mod status;
 pub mod style;
 pub mod task_commands;

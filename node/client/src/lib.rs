@@ -22,6 +22,7 @@ pub mod published;
 pub mod resolve;
 pub mod rollouts;
 pub mod secrets;
+pub mod sites;
 pub mod status;
 pub mod stream;
 pub mod target;

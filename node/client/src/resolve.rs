@@ -1,6 +1,7 @@
 //! The documents of name resolution: the service, job or task that a name refers to.
 
 use serde::{Deserialize, Serialize};
+use shoal_api::TaskState;
 
 /// The route that resolves `name=`.
 pub const PATH: &str = "/shoal/v1/resolve";
@@ -112,6 +113,24 @@ impl ResolvedTask {
 }
 
 impl Phase {
+    /// The phase of a task in a state, with the last result of its health check.
+    pub fn of(state: TaskState, healthy: Option<bool>) -> Phase {
+        match state {
+            TaskState::Staging | TaskState::Starting => Phase::Starting,
+            TaskState::Running => Phase::Running,
+            TaskState::Killing => Phase::Stopping,
+            TaskState::Unreachable | TaskState::Unknown => Phase::Unreachable,
+            TaskState::Killed if healthy == Some(false) => Phase::Failed,
+            TaskState::Finished | TaskState::Killed => Phase::Stopped,
+            TaskState::Failed
+            | TaskState::Error
+            | TaskState::Lost
+            | TaskState::Dropped
+            | TaskState::Gone
+            | TaskState::GoneByOperator => Phase::Failed,
+        }
+    }
+
     /// Whether the task has reached a terminal state.
     pub fn has_ended(self) -> bool {
         matches!(self, Phase::Stopped | Phase::Failed)

@@ -17,6 +17,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
              --gossip-key-file .shoal/dev-5050/gossip-key",
         ],
     ),
+    (&["site", "list"], &["shoal site list"]),
+    (
+        &["site", "status"],
+        &[
+            "shoal site status shop-17",
+            "shoal site status --addr 192.168.1.10:5050",
+        ],
+    ),
     (&["context", "list"], &["shoal context list"]),
     (
         &["context", "show"],

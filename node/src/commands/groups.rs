@@ -18,7 +18,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Secrets and volumes", "secret volumes trash"),
     (
         "Agents",
-        "agents drain undrain cordon uncordon rebalance maintenance gone",
+        "agents site drain undrain cordon uncordon rebalance maintenance gone",
     ),
     (
         "Cluster setup",

@@ -138,6 +138,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
         Command::Quota { command } => roles::quota(&client()?, form, command.as_ref()),
         Command::Status(flags) => shoal_cli::status::status(&client()?, form, flags),
+        Command::Site { command } => shoal_cli::site::run(&client()?, form, command),
         Command::Why(flags) => shoal_cli::why::why(&client()?, form, flags),
         Command::Teardown(flags) => teardown::teardown(&client()?, form, flags),
         Command::Reserve(flags) => resources::reserve(&client()?, form, flags),

@@ -192,6 +192,12 @@ pub enum Command {
     Why(WhyFlags),
     /// Show the cluster's problems, or the health of one service or job.
     Status(shoal_cli::status::StatusFlags),
+    /// List edge sites, or show the status of one.
+    Site {
+        /// What to do.
+        #[command(subcommand)]
+        command: shoal_cli::site::SiteCommand,
+    },
     /// List roles with their weights, quotas and allocations.
     Roles,
     /// List or set the weights of roles.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use shoal_agent::image::ImageName;
 use shoal_agent::{AgentView, TaskView};
+use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::task::Assignment;
 use shoal_api::{AgentInfo, TaskKey};
 use shoal_client::exec::Wanted;
@@ -161,6 +162,15 @@ impl Window {
             task.container
         ));
         path.display().to_string()
+    }
+
+    /// Reads a piece of a task's `stdout` or `stderr`. It blocks.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn read_log(&self, task: &TaskView, read: &FileRead) -> Result<FilePiece, FileError> {
+        let agent = Some(task.assignment.agent);
+        self.sandboxes.read(agent, read, task.state.is_terminal())
     }
 
     /// Whether a task is an executor of its framework, and this its token.

@@ -19,6 +19,7 @@ use crate::output::{OutputForm, print_json, print_text};
 use crate::style::Style;
 pub use detail::job;
 pub use text::Page;
+pub(crate) use text::span;
 
 /// `shoal status`.
 #[derive(Args, Clone, Debug)]

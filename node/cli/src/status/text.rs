@@ -30,26 +30,26 @@ impl Page {
     }
 
     /// Ends the previous paragraph, if there is one.
-    pub(super) fn paragraph(&mut self) {
+    pub(crate) fn paragraph(&mut self) {
         if !self.text.is_empty() {
             self.text.push('\n');
         }
     }
 
     /// Appends lines that are already printable.
-    pub(super) fn push(&mut self, lines: &str) {
+    pub(crate) fn push(&mut self, lines: &str) {
         self.text += lines;
     }
 
     /// A line with a label. A state word at the start of the value gets its colour.
-    pub(super) fn field(&mut self, label: &str, value: &str) {
+    pub(crate) fn field(&mut self, label: &str, value: &str) {
         let value = printable(value);
         let (word, rest) = value.split_at(value.find([',', ':']).unwrap_or(value.len()));
         let label = self.style.paint(Tone::Heading, format_args!("{label:<10}"));
         self.text += &format!("{label} {}{rest}\n", self.state(word));
     }
 
-    pub(super) fn problems(&mut self, problems: &[Problem]) {
+    pub(crate) fn problems(&mut self, problems: &[Problem]) {
         for problem in problems {
             let label = match problem.severity {
                 Severity::Error => self.style.paint(Tone::Bad, "error:"),
@@ -61,7 +61,7 @@ impl Page {
     }
 
     /// A paragraph with a table, unless it has no rows. The second column holds a state.
-    pub(super) fn table<const N: usize>(
+    pub(crate) fn table<const N: usize>(
         &mut self,
         headings: [&str; N],
         rows: impl Iterator<Item = [String; N]>,
@@ -91,17 +91,17 @@ impl Page {
 
     fn state(&self, word: &str) -> String {
         let tone = match word {
-            "healthy" | "succeeded" | "scheduled" => Tone::Good,
+            "healthy" | "succeeded" | "scheduled" | "connected" | "up" => Tone::Good,
             "down" | "unhealthy" | "unreachable" | "failing" | "failed" | "lost" => Tone::Bad,
             "degraded" | "deploying" | "starting" | "pending" | "paused" | "retrying"
-            | "missed" => Tone::Warning,
+            | "missed" | "dark" | "disconnected" | "serving" => Tone::Warning,
             _ => return word.to_owned(),
         };
         self.style.paint(tone, word)
     }
 
     /// `5m ago` or `in 2h30m`.
-    pub(super) fn relative(&self, time: f64) -> String {
+    pub(crate) fn relative(&self, time: f64) -> String {
         match time > self.now + 1.0 {
             true => format!("in {}", span(time - self.now)),
             false => format!("{} ago", span(self.now - time)),
@@ -109,14 +109,14 @@ impl Page {
     }
 
     /// The time in UTC to the second, and relative to now.
-    pub(super) fn moment(&self, time: f64) -> String {
+    pub(crate) fn moment(&self, time: f64) -> String {
         let utc = calendar(Some(time.floor())).replace(".000Z", "Z");
         format!("{utc} ({})", self.relative(time))
     }
 }
 
 /// A duration in its two largest units.
-pub(super) fn span(seconds: f64) -> String {
+pub(crate) fn span(seconds: f64) -> String {
     let seconds = seconds.max(0.0) as u64;
     let pair = |large: u64, large_unit: &str, small: u64, small_unit: &str| match small {
         0 => format!("{large}{large_unit}"),

@@ -29,6 +29,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         Endpoint::Flags => all(List::ViewFlags),
         // What of these changes something is asked about by who serves it.
         Endpoint::Listing(_)
+        | Endpoint::Sites(_)
         | Endpoint::Weights
         | Endpoint::Quota
         | Endpoint::Maintenance(_)

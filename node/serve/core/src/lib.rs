@@ -11,6 +11,7 @@ pub mod authorization;
 pub mod basics;
 pub mod counters;
 pub mod discovery;
+pub mod exec;
 pub mod facts;
 pub mod followers;
 pub mod forward;

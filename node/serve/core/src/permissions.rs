@@ -56,6 +56,7 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
         },
         Endpoint::Lanes(route) if route.is_query() => VIEW,
         Endpoint::Lanes(_) => DEPLOY,
+        Endpoint::Sites(_) => VIEW,
         Endpoint::Scheduler => DEPLOY_ALL,
         Endpoint::Apply => DEPLOY,
         Endpoint::Weights | Endpoint::Quota | Endpoint::Maintenance(_) => {

@@ -62,6 +62,8 @@ pub struct Api {
     pub scrapes: Arc<Semaphore>,
     /// Room for files that are being sent.
     pub downloads: Arc<Semaphore>,
+    /// Slots for commands in the tasks of this node's agent.
+    pub exec_sessions: Arc<Semaphore>,
     pub counters: counters::Counters,
     /// Knows callers, where they must prove who they are; set before anything is served.
     pub credentials: OnceLock<Arc<Credentials>>,
@@ -110,6 +112,7 @@ impl Api {
             followers: followers::Followers::new(),
             scrapes: Arc::new(Semaphore::new(limits::SCRAPES)),
             downloads: Arc::new(Semaphore::new(limits::DOWNLOADS)),
+            exec_sessions: Arc::new(Semaphore::new(shoal_agent_shell::limits::EXEC_COMMANDS)),
             counters: counters::Counters::new(),
             credentials: OnceLock::new(),
             authenticator: Authenticator::new(),

@@ -14,3 +14,14 @@ pub const LANE_FALLBACKS: usize = 5;
 pub const LANE_LINES: usize = 64;
 /// How long the response to a batch is silent before it gets a heartbeat. Ours.
 pub const LANE_HEARTBEAT: Duration = Duration::from_secs(5);
+
+/// How long an agent waits for a neighbour's list of tasks. Longer: that neighbour's tasks are left out. Ours.
+pub const NEIGHBOUR_LOOKUP: Duration = Duration::from_secs(2);
+/// How long an agent waits for a neighbour's response to `shoal logs` or `shoal exec`. Longer: 502. Ours.
+pub const NEIGHBOUR_RESPONSE: Duration = Duration::from_secs(10);
+/// Bytes in such a response. More: 502.
+pub const NEIGHBOUR_BYTES: usize = 4 * shoal_api::limits::FILE_PIECE_BYTES;
+/// Ended tasks of one service or job that an agent reports without a master. More: the oldest are left out. Ours.
+pub const SITE_ENDED_TASKS: usize = 16;
+/// Bytes buffered in each direction between a client and its command. Full: the writer waits.
+pub const SITE_EXEC_BYTES: usize = shoal_client::limits::EXEC_FRAME_BYTES;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use shoal_master_shell::limits::Bound;
 
-pub(crate) use shoal_agent_shell::limits::{EXEC_COMMANDS, FORWARDED_CONNECTIONS};
+pub(crate) use shoal_agent_shell::limits::FORWARDED_CONNECTIONS;
 pub(crate) use shoal_http::limits::{HTTP_BODY, HTTP_STREAM_PIECES, UNREAD};
 pub(crate) use shoal_serve_core::limits::EVENTS_PIECES;
 

@@ -10,6 +10,7 @@ use super::marathon::Marathon;
 use super::orders::StatusRoute;
 use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
 use super::security::SecurityRoute;
+use super::sites::SiteRoute;
 
 /// Which listener a request came in by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +74,8 @@ pub enum Endpoint {
     Lanes(LaneRoute),
     /// Ours: members of the gossip.
     Members(Members),
+    /// Ours: the status of sites.
+    Sites(SiteRoute),
     /// Ours: the keys of the gossip.
     Keyring(KeyringRoute),
     /// Ours: the leading master.
@@ -309,6 +312,7 @@ impl Endpoint {
         "snapshot",
         "files",
         "members",
+        "sites",
         "keyring",
         "leader",
         "events",
@@ -373,6 +377,7 @@ impl Endpoint {
                 Own::Files(_) => "files",
             },
             Endpoint::Members(_) => "members",
+            Endpoint::Sites(_) => "sites",
             Endpoint::Keyring(_) => "keyring",
             Endpoint::Marathon(_) => "marathon",
             Endpoint::Chronos(_) => "chronos",
@@ -384,6 +389,15 @@ impl Endpoint {
 }
 
 impl Endpoint {
+    /// Whether the agents of a site answer it without a master, on both of their ports.
+    pub fn is_served_by_site(&self) -> bool {
+        matches!(
+            self,
+            Endpoint::Sites(SiteRoute::Own)
+                | Endpoint::Ours(Ours::Resolve | Ours::TaskLogs(_) | Ours::TaskExec(_))
+        )
+    }
+
     /// The methods that it takes; one that takes GET takes HEAD, too.
     pub fn methods(&self) -> &'static [&'static str] {
         match self {
@@ -393,6 +407,7 @@ impl Endpoint {
             | Endpoint::Version
             | Endpoint::Redirect
             | Endpoint::Listing(_)
+            | Endpoint::Sites(_)
             | Endpoint::Flags
             | Endpoint::System
             | Endpoint::Snapshot

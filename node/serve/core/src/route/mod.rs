@@ -10,12 +10,14 @@ mod lanes;
 pub mod marathon;
 pub mod orders;
 pub mod security;
+pub mod sites;
 
 use chronos::Chronos;
 use marathon::{Marathon, PATTERNS};
 use orders::{JobVerb, Members, TrashRoute};
 use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
+use sites::SiteRoute;
 
 pub use endpoint::{Door, Endpoint, Files, KeyringRoute, Listing, Maintenance, Ours, Own, Page};
 pub use lanes::LaneRoute;
@@ -120,7 +122,9 @@ pub fn route(door: Door, path: &str) -> Option<Endpoint> {
     if let Some(rest) = path.strip_prefix("shoal/v1/") {
         return match door {
             Door::Node => shoal(rest),
-            Door::Agent => shoal(rest).filter(|it| matches!(it, Endpoint::Lanes(_))),
+            Door::Agent => {
+                shoal(rest).filter(|it| matches!(it, Endpoint::Lanes(_)) || it.is_served_by_site())
+            }
         };
     }
     if let Some(which) = Marathon::of(path).filter(|_| door == Door::Node) {
@@ -286,6 +290,9 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("targets", |_| Endpoint::Ours(Ours::Targets)),
     ("published", |_| Endpoint::Ours(Ours::Published)),
     ("traefik", |_| Endpoint::Ours(Ours::Traefik)),
+    ("site", |_| Endpoint::Sites(SiteRoute::Own)),
+    ("sites", |_| Endpoint::Sites(SiteRoute::List)),
+    ("sites/{site}", |name| Endpoint::Sites(SiteRoute::One(name))),
     ("roles", |_| Endpoint::Ours(Ours::Roles)),
     ("roles/{role}/weight", |role| {
         Endpoint::Ours(Ours::RoleWeight(role))

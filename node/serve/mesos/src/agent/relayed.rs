@@ -2,7 +2,6 @@
 //! and commands in tasks. The master has asked whether its caller may, as for everything that it orders.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 
 use http::{Request, StatusCode};
@@ -12,16 +11,16 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rustix::fs::{FileType, Stat};
 use serde_json::{Value, json};
-use shoal_agent_shell::exec::attend;
 use shoal_agent_shell::runtime::files::{Entry, FileFault};
 use shoal_agent_shell::runtime::user::Names;
 use shoal_agent_shell::runtime::{self, Window};
 use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
-use shoal_client::exec::{PROTOCOL, Wanted};
+use shoal_client::exec::PROTOCOL;
 use shoal_http::body;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_peer::Stream;
+use shoal_serve_core::exec::Session;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
 use tokio::sync::{Semaphore, mpsc};
@@ -31,18 +30,11 @@ use super::{port_forward, trash};
 use crate::file_replies::on_disk;
 use crate::limits;
 
-/// Answers on all tunnels that come, until there is no agent any more. `program` is this one.
-pub async fn serve(
-    api: Arc<Api>,
-    window: Window,
-    program: PathBuf,
-    mut tunnels: mpsc::Receiver<Stream>,
-) {
+/// Answers on all tunnels that come, until there is no agent any more.
+pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<Stream>) {
     let agent = Arc::new(Relayed {
         api,
         window,
-        program,
-        commands: Arc::new(Semaphore::new(limits::EXEC_COMMANDS)),
         forwards: Arc::new(Semaphore::new(limits::FORWARDED_CONNECTIONS)),
     });
     while let Some(stream) = tunnels.recv().await {
@@ -63,9 +55,6 @@ pub async fn serve(
 struct Relayed {
     api: Arc<Api>,
     window: Window,
-    program: PathBuf,
-    /// Room for commands.
-    commands: Arc<Semaphore>,
     /// Slots for forwarded connections.
     forwards: Arc<Semaphore>,
 }
@@ -226,51 +215,23 @@ impl Relayed {
             Ok(bytes) => bytes,
             Err(error) => return refused(error.status(), error.to_string()),
         };
-        let wanted = match serde_json::from_slice::<Wanted>(&bytes) {
-            Ok(wanted) if !wanted.command.is_empty() => wanted,
-            Ok(_) => return refused(StatusCode::BAD_REQUEST, "a command is required"),
-            Err(error) => return refused(StatusCode::BAD_REQUEST, error.to_string()),
-        };
         let Some(key) = task_of(asked) else {
             return refused(
                 StatusCode::BAD_REQUEST,
                 "framework, task and launch are required",
             );
         };
-        let Some(seen) = self.window.look().await else {
-            return refused(StatusCode::SERVICE_UNAVAILABLE, "the agent is stopping");
+        let session = match Session::prepare(&self.api, &self.window, &key, &bytes).await {
+            Ok(session) => session,
+            Err(refusal) => return *refusal,
         };
-        let tasks = seen.view.tasks.iter();
-        let task = tasks.clone().find(|task| task.assignment.key == key);
-        let (Some(task), Some(pid)) = (task, seen.pids.get(&key)) else {
-            return refused(
-                StatusCode::CONFLICT,
-                format!("task {} is not running", key.task.executor()),
-            );
-        };
-        let Ok(room) = Arc::clone(&self.commands).try_acquire_owned() else {
-            let why = "too many exec sessions are open on this agent";
-            return refused(StatusCode::SERVICE_UNAVAILABLE, why);
-        };
-        let size = wanted.terminal.as_ref().map(|terminal| terminal.size);
-        let (window, task, pid) = (self.window.clone(), task.clone(), *pid);
-        let entry = tokio::task::spawn_blocking(move || window.entry(&task, pid, wanted)).await;
-        let entry = match entry.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok(entry) => entry,
-            Err(why) => return refused(StatusCode::CONFLICT, why),
-        };
-        tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], "started an exec session");
-        let program = self.program.clone();
         tokio::spawn(async move {
             match upgrade.await {
-                Ok(stream) => {
-                    attend::attend(&program, entry, size, TokioIo::new(stream)).await;
-                }
+                Ok(stream) => session.run(TokioIo::new(stream)).await,
                 Err(error) => {
                     tracing::debug!(%error, "the client did not connect to its exec session")
                 }
             }
-            drop(room);
         });
         switching_to(PROTOCOL)
     }

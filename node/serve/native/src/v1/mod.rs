@@ -8,6 +8,7 @@ mod events;
 mod inside;
 mod jobs;
 mod lists;
+pub mod logs;
 mod maintenance;
 mod names;
 mod published;

@@ -173,13 +173,19 @@ impl<'a> Resolver<'a> {
 
     fn of_service(&self, (id, row): (ServiceId, &ServiceRow), index: Option<u32>) -> Resolved {
         let start = id.as_str().trim_start_matches('/').replace('/', "_");
-        let found = self.known(|task| {
-            task.starts_with(&start)
-                && InstanceId::parse(task).is_some_and(|own| own.service == row.number)
-        });
+        let found = self.known(|task| task.starts_with(&start));
         let framework = services_framework();
-        let tasks = found.iter();
-        let tasks = tasks.filter(|task| task.assignment.key.framework == framework);
+        let tasks = found.iter().filter(|task| {
+            let (key, own) = (&task.assignment.key, task.assignment.spec.site_task());
+            let instance = InstanceId::parse(key.task.as_str());
+            match own.filter(|own| own.is_standby) {
+                Some(standby) => standby.service == id && task.state == TaskState::Running,
+                None => {
+                    key.framework == framework
+                        && instance.is_some_and(|own| own.service == row.number)
+                }
+            }
+        });
         let tasks = tasks.map(|task| self.describe(task));
         let containers = row.spec.pod.iter().flat_map(|pod| &pod.containers);
         Resolved {
@@ -205,7 +211,7 @@ impl<'a> Resolver<'a> {
                 return None;
             };
             let task = id.task_id(&name, run.due, run.attempt).ok()?;
-            (run.pin.is_none()).then(|| (*staged, task, phase(*state, None)))
+            (run.pin.is_none()).then(|| (*staged, task, Phase::of(*state, None)))
         });
         let mut runs: Vec<_> = ended.chain(active).collect();
         runs.sort_by_key(|(staged, ..)| *staged);
@@ -253,19 +259,19 @@ impl<'a> Resolver<'a> {
         let instance = InstanceId::parse(key.task.as_str());
         let instance = instance.filter(|_| key.framework == services_framework());
         // The ledger releases an index when its instance ends. The task's environment still has it.
-        let index = instance.and_then(|instance| {
-            self.state.services.index_of(instance).or_else(|| {
-                let mut variables = task.assignment.spec.environment.iter();
-                let (_, index) = variables.find(|(name, _)| &**name == INDEX_VARIABLE)?;
-                index.parse().ok()
-            })
+        let spec = &task.assignment.spec;
+        let index = instance.and_then(|instance| self.state.services.index_of(instance));
+        let index = index.or_else(|| {
+            let mut variables = spec.environment.iter();
+            let (_, index) = variables.find(|(name, _)| &**name == INDEX_VARIABLE)?;
+            (index.parse().ok()).filter(|_| instance.is_some() || spec.is_standby())
         });
         let findings = task.last_report.map(|report| report.source.findings());
         let container = instance.and_then(|_| InstanceId::container(key.task.as_str()));
         ResolvedTask {
             id: key.task.to_string(),
             framework: key.framework.to_string(),
-            phase: phase(task.state, findings.and_then(|found| found.healthy)),
+            phase: Phase::of(task.state, findings.and_then(|found| found.healthy)),
             index,
             number: instance.map(|instance| instance.number),
             container: container.map(str::to_owned),
@@ -284,23 +290,6 @@ fn empty(kind: Kind, name: &str) -> Resolved {
         index: None,
         containers: Vec::new(),
         tasks: Vec::new(),
-    }
-}
-
-fn phase(state: TaskState, healthy: Option<bool>) -> Phase {
-    match state {
-        TaskState::Staging | TaskState::Starting => Phase::Starting,
-        TaskState::Running => Phase::Running,
-        TaskState::Killing => Phase::Stopping,
-        TaskState::Unreachable | TaskState::Unknown => Phase::Unreachable,
-        TaskState::Killed if healthy == Some(false) => Phase::Failed,
-        TaskState::Finished | TaskState::Killed => Phase::Stopped,
-        TaskState::Failed
-        | TaskState::Error
-        | TaskState::Lost
-        | TaskState::Dropped
-        | TaskState::Gone
-        | TaskState::GoneByOperator => Phase::Failed,
     }
 }
 

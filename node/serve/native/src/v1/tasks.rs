@@ -4,11 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use http::header::HeaderValue;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use shoal_api::limits::FILE_PIECE_BYTES;
-use shoal_api::session::{FileError, FilePiece};
 use shoal_api::task::Assignment;
 use shoal_api::{FrameworkId, RunId, SlotState, TaskId};
 use shoal_auth::authorize::{List, Object, Sight, user_of};
@@ -18,7 +15,7 @@ use shoal_master::{Answer, Refused, Request, State, jobs_framework, runs_framewo
 use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
 
-use super::{Call, Outcome, allowed, done, listing, lists, names, refusal, runs, unexpected};
+use super::{Call, Outcome, allowed, done, listing, lists, logs, names, refusal, runs, unexpected};
 
 /// The body of a request to end a task.
 #[derive(Debug, Deserialize)]
@@ -217,35 +214,19 @@ impl Call<'_> {
     }
 
     pub(super) async fn task_logs(&self, task: &str) -> Outcome {
-        let file = self
-            .parameter("file")
-            .unwrap_or_else(|| "stdout".to_owned());
-        if file != "stdout" && file != "stderr" {
-            return Err(bad(
-                format!("'{file}' is not a log file"),
-                "use stdout or stderr",
-            ));
-        }
-        let number = |name: &str, default: u64| match self.parameter(name) {
-            None => Ok(default),
-            Some(text) => text
-                .parse::<u64>()
-                .map_err(|_| bad(format!("{name} '{text}' is not a number"), "")),
-        };
-        let mut offset = number("offset", 0)?;
-        let most = FILE_PIECE_BYTES as u64;
-        let length = u32::try_from(number("length", most)?.min(most)).unwrap_or(u32::MAX);
+        let logs::Query {
+            file,
+            mut offset,
+            length,
+            since,
+        } = logs::Query::parse(self.query)?;
         let meant = self.resolve(task, Which::Any).await?;
         self.may_touch(List::AccessSandboxes, &meant).await?;
         let (framework, id) = match meant {
             Meant::Task(framework, task) => (framework, task),
-            Meant::NoTask(slot) => return Ok(piece_reply(nothing(slot.ended))),
+            Meant::NoTask(slot) => return logs::respond(Ok(logs::nothing(slot.ended))),
         };
-        if let Some(since) = self.parameter("since") {
-            let seconds: Option<f64> = since.parse().ok();
-            let seconds = seconds.filter(|seconds| *seconds >= 0.0);
-            let seconds =
-                seconds.ok_or_else(|| bad(format!("'{since}' is not a valid time"), "seconds"))?;
+        if let Some(seconds) = since {
             let (_, task) = self
                 .launched(task, Which::Any, List::AccessSandboxes)
                 .await?;
@@ -259,10 +240,7 @@ impl Call<'_> {
             length,
         };
         match self.master.ask(request).await {
-            Answer::File(Ok(piece)) => Ok(piece_reply(piece)),
-            // A task that has just started has written nothing so far.
-            Answer::File(Err(FileError::NoSuchFile(_))) => Ok(piece_reply(nothing(false))),
-            Answer::File(Err(error)) => Err(Box::new(file_error(&error))),
+            Answer::File(piece) => logs::respond(piece),
             Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
             Answer::Done
             | Answer::State(_)
@@ -316,47 +294,6 @@ fn waiting(state: &State, task: &TaskId) -> Option<WaitingSlot> {
         count: run.spec.count,
         ended: matches!(row.state, SlotState::Ended { .. }),
     })
-}
-
-/// Of a task that has written nothing so far.
-fn nothing(complete: bool) -> FilePiece {
-    FilePiece {
-        bytes: bytes::Bytes::new(),
-        offset: 0,
-        size: 0,
-        complete,
-    }
-}
-
-fn piece_reply(piece: FilePiece) -> Reply {
-    let complete = piece.complete && piece.bytes.is_empty();
-    let mut reply = reply::whole(StatusCode::OK, "application/octet-stream", piece.bytes);
-    let headers = reply.headers_mut();
-    headers.insert("shoal-file-offset", HeaderValue::from(piece.offset));
-    headers.insert("shoal-file-size", HeaderValue::from(piece.size));
-    // Unlike `shoal-file-complete`, this is also true for a piece that has bytes.
-    let ended = if piece.complete { "true" } else { "false" };
-    headers.insert("shoal-task-ended", HeaderValue::from_static(ended));
-    let complete = if complete { "true" } else { "false" };
-    headers.insert("shoal-file-complete", HeaderValue::from_static(complete));
-    reply
-}
-
-fn file_error(error: &FileError) -> Reply {
-    let (status, hint) = match error {
-        FileError::NoSuchTask(_) => (
-            StatusCode::NOT_FOUND,
-            "agents delete the sandboxes of old tasks, and create none for a task whose image \
-             cannot be pulled",
-        ),
-        FileError::NoSuchFile(_) => (StatusCode::NOT_FOUND, ""),
-        FileError::Unreadable(_) => (StatusCode::INTERNAL_SERVER_ERROR, ""),
-        FileError::NotConnected => (
-            StatusCode::BAD_GATEWAY,
-            "retry when the agent has reconnected; `shoal agents` shows its status",
-        ),
-    };
-    reply::problem(status, error.to_string(), "", hint)
 }
 
 #[cfg(test)]

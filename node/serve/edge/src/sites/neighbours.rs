@@ -1,0 +1,81 @@
+//! Passes a request on to another agent of the site, which authenticates the caller again.
+
+use std::error::Error;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONNECTION, HOST, UPGRADE};
+use http::{HeaderMap, Method, Response};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use shoal_api::HostPort;
+use shoal_serve_core::forward::PASSED_ON;
+use shoal_serve_core::state::Api;
+use shoal_site::plan::Member;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+use crate::limits;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// A request for a neighbour.
+#[derive(Clone, Debug)]
+pub(super) struct Request {
+    pub method: Method,
+    /// The path with its query.
+    pub target: String,
+    /// The caller's headers. Only those of authentication and of an upgrade are sent.
+    pub headers: HeaderMap,
+    pub body: Bytes,
+    pub timeout: Duration,
+}
+
+/// A whole response, and the connection if the response has switched its protocol.
+pub(super) type Answer = (Response<Bytes>, OnUpgrade);
+
+/// Sends a request to a member's agent port. With TLS, only that member can receive the caller's token.
+pub(super) async fn send(api: &Api, member: &Member, request: Request) -> Result<Answer, Failure> {
+    let address = HostPort::new(&member.host, member.http_port.try_into()?);
+    let mut outgoing = http::Request::builder()
+        .method(request.method)
+        .uri(request.target)
+        .header(HOST, address.to_string())
+        .header(PASSED_ON, "1");
+    if let Some(credential) = request.headers.get(AUTHORIZATION) {
+        outgoing = outgoing.header(AUTHORIZATION, credential);
+    }
+    if let Some(protocol) = request.headers.get(UPGRADE) {
+        outgoing = (outgoing.header(UPGRADE, protocol)).header(CONNECTION, "upgrade");
+    }
+    let outgoing = outgoing.body(Full::new(request.body))?;
+    let exchanging = async {
+        let stream = TcpStream::connect((&*address.host, address.port)).await?;
+        stream.set_nodelay(true)?;
+        let Some(trust) = api.trust.get() else {
+            return exchange(stream, outgoing).await;
+        };
+        let stream = shoal_peer::connect_node(trust, member.node.into(), stream).await?;
+        exchange(stream, outgoing).await
+    };
+    let answer = tokio::time::timeout(request.timeout, exchanging).await;
+    answer.map_err(|_| "it did not respond in time")?
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: http::Request<Full<Bytes>>,
+) -> Result<Answer, Failure> {
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection.with_upgrades());
+    let mut response: Response<Incoming> = sender.send_request(request).await?;
+    let upgrade = hyper::upgrade::on(&mut response);
+    let (parts, body) = response.into_parts();
+    let body = Limited::new(body, limits::NEIGHBOUR_BYTES)
+        .collect()
+        .await?;
+    Ok((Response::from_parts(parts, body.to_bytes()), upgrade))
+}

@@ -1,0 +1,116 @@
+//! `GET /shoal/v1/sites[/NAME]` on masters, and `GET /shoal/v1/site` on the agents of a site.
+
+use std::sync::Arc;
+
+use http::{Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde::Serialize;
+use shoal_auth::authorize::{Caller, Sight};
+use shoal_client::sites::Sites;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Answer, View};
+use shoal_serve_core::listing;
+use shoal_serve_core::route::sites::SiteRoute;
+use shoal_serve_core::state::Api;
+
+use super::{from_agent, from_ledger};
+
+/// Answers a request for the status of sites.
+pub async fn status(
+    api: &Arc<Api>,
+    caller: &Caller,
+    route: SiteRoute,
+    request: Request<Incoming>,
+) -> Reply {
+    if request.method() != Method::GET && request.method() != Method::HEAD {
+        return reply::method_not_allowed("GET");
+    }
+    let is_stale = query(request.uri().query(), "stale").as_deref() == Some("ok");
+    let sight = api.policy.sight(caller);
+    let outcome = match route {
+        SiteRoute::List => list(api, sight, is_stale).await,
+        SiteRoute::One(name) => one(api, &sight, &name, is_stale).await,
+        SiteRoute::Own => own(api, &sight),
+    };
+    outcome.unwrap_or_else(|refusal| *refusal)
+}
+
+fn text(document: &impl Serialize) -> String {
+    serde_json::to_string(document).expect("the document is plain data") + "\n"
+}
+
+fn not_found(error: String, hint: &str) -> Box<Reply> {
+    Box::new(reply::problem(StatusCode::NOT_FOUND, error, "", hint))
+}
+
+async fn ledger(api: &Api, is_stale: bool) -> Result<View, Box<Reply>> {
+    let no_master = || {
+        let hint = "send the request to a master; an agent reports its own site at /shoal/v1/site";
+        Box::new(reply::unchanged(
+            "this node is not a master of a running cluster",
+            hint,
+        ))
+    };
+    let request = match is_stale {
+        true => shoal_master::Request::ReadStale,
+        false => shoal_master::Request::Read,
+    };
+    match api.master.get().ok_or_else(no_master)?.ask(request).await {
+        Answer::State(view) => Ok(view),
+        Answer::Refused(refused) => Err(Box::new(shoal_serve_native::v1::refusal(&refused))),
+        Answer::Done
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::File(_)
+        | Answer::Explained(_) => unreachable!("a read has no such answer"),
+    }
+}
+
+async fn list(api: &Api, sight: Sight, is_stale: bool) -> Result<Reply, Box<Reply>> {
+    let view = ledger(api, is_stale).await?;
+    let write = move || {
+        let sites = view.state.sites().into_iter();
+        let sites = sites
+            .filter_map(|(name, site)| from_ledger::describe(&view.state, &sight, &name, &site));
+        let sites = sites.collect();
+        text(&Sites { sites })
+    };
+    listing::written(api, "application/json", write).await
+}
+
+async fn one(api: &Api, sight: &Sight, name: &str, is_stale: bool) -> Result<Reply, Box<Reply>> {
+    let view = ledger(api, is_stale).await?;
+    let site = view.state.sites().remove(name);
+    let site = site.and_then(|site| from_ledger::describe(&view.state, sight, name, &site));
+    let unknown = || {
+        not_found(
+            format!("no site is named '{name:.200}'"),
+            "`shoal site list` lists them",
+        )
+    };
+    let document = text(&site.ok_or_else(unknown)?);
+    Ok(reply::whole(StatusCode::OK, "application/json", document))
+}
+
+fn own(api: &Api, sight: &Sight) -> Result<Reply, Box<Reply>> {
+    let window = api.agent.get();
+    let Some((window, name)) = window.and_then(|window| Some((window, window.info.site()?))) else {
+        let hint = "send the request to an agent of the site, or ask a master for /shoal/v1/sites";
+        return Err(not_found(
+            "this node is not an agent of a site".to_owned(),
+            hint,
+        ));
+    };
+    let Some(view) = window.site.borrow().clone() else {
+        let error = format!("this agent has not received the plan of site {name} yet");
+        return Err(not_found(error, "it must connect to a master once"));
+    };
+    let is_connected = window.status.borrow().connected;
+    let site = from_agent::describe(&view, sight, is_connected, shoal_host::clock::now());
+    Ok(reply::whole(
+        StatusCode::OK,
+        "application/json",
+        text(&site),
+    ))
+}
