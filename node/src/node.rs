@@ -513,11 +513,12 @@ impl Node {
             ends: self.config.ends,
             storage: self.config.storage.clone(),
         };
-        publish::start(&self.config, &config, &self.gossip, &stopped);
+        let site_routes = publish::start(&self.config, &config, &self.gossip, &stopped);
         let agent = Executor::start(config, self.masters.addresses.clone(), stopped);
         let mut agent = agent.map_err(|error| refused(&error))?;
         agent.compare_clocks(self.gossip.times());
         self.masters.follow_plans(&agent.window, &self.gossip);
+        shoal_site_shell::agent::start(&agent.window, &self.gossip, site_routes);
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
             tokio::spawn(relayed::serve(api, window, tunnels));

@@ -4,6 +4,6 @@
 #![warn(clippy::print_stderr)]
 
 pub mod agent;
-mod changes;
 pub mod ledger;
+mod metrics;
 mod routes;

@@ -7,7 +7,8 @@ use shoal_site::{ProcessView, ServiceView, View};
 /// The routes of a site, oldest service first.
 pub(crate) fn of(view: &View) -> Routes {
     let services = view.plan.services.iter().zip(&view.services);
-    let routes = services.flat_map(|(plan, seen)| plan.published.iter().map(|port| route(seen, port)));
+    let routes =
+        services.flat_map(|(plan, seen)| plan.published.iter().map(|port| route(seen, port)));
     Routes {
         routes: routes.collect(),
     }
@@ -17,7 +18,8 @@ fn route(service: &ServiceView, published: &Published) -> Route {
     let backend = |process: &ProcessView| {
         let named = (process.ports.iter()).find(|(name, _)| *name == published.name);
         // An earlier definition may have had another name for its only port.
-        let only = (process.ports.first()).filter(|_| !process.is_current && process.ports.len() == 1);
+        let only =
+            (process.ports.first()).filter(|_| !process.is_current && process.ports.len() == 1);
         Some(Address {
             host: process.host.clone(),
             port: named.or(only)?.1.into(),
