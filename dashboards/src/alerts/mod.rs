@@ -2,6 +2,7 @@
 
 mod agents;
 mod certificates;
+mod edge;
 mod gossip;
 mod ledger;
 mod nodes;
@@ -31,6 +32,7 @@ pub fn all() -> Vec<Group> {
         group("shoal-gossip", gossip::alerts()),
         group("shoal-nodes", nodes::alerts()),
         group("shoal-certificates", certificates::alerts()),
+        group("shoal-edge", edge::alerts()),
     ]
 }
 

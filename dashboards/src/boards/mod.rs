@@ -1,6 +1,7 @@
 //! The dashboards: which panels, in which order. How they are drawn is not decided here.
 
 mod agents;
+mod edge;
 mod gossip;
 mod masters;
 mod overview;
@@ -14,5 +15,6 @@ pub fn all() -> Vec<Board> {
         masters::board(),
         gossip::board(),
         agents::board(),
+        edge::board(),
     ]
 }

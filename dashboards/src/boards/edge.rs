@@ -1,0 +1,94 @@
+//! Sites and lanes: the work that agents schedule without the leader.
+
+use shoal_catalogue as catalogue;
+
+use crate::panel::{Board, Row, Unit, areas, lines, number, row};
+use crate::query::{quantile, rate, shown};
+
+/// The dashboard.
+pub fn board() -> Board {
+    Board {
+        name: "edge",
+        title: "Shoal: sites and lanes",
+        about: "Dark sites, standbys and takeovers; the slots and queues of lanes.",
+        rows: vec![sites(), standbys(), lanes()],
+    }
+}
+
+fn sites() -> Row {
+    let by_site = |metric| format!("max by (site) ({})", shown(metric, &[]));
+    let dark = by_site(&catalogue::SITE_DARK);
+    let missing = by_site(&catalogue::SITE_STANDBYS_MISSING);
+    let down = shown(&catalogue::SITE_MEMBERS, &[("state", "down")]);
+    row(
+        "Sites",
+        vec![
+            number("Sites with work", Unit::Count, format!("count({dark})")),
+            number("Dark sites", Unit::Count, format!("sum({dark})")),
+            number("Missing standbys", Unit::Count, format!("sum({missing})")),
+            areas("Dark sites, by name", Unit::Count, "{{site}}", dark),
+            areas(
+                "Missing standbys, by site",
+                Unit::Count,
+                "{{site}}",
+                missing,
+            ),
+            lines(
+                "Neighbours that are down, by agent",
+                Unit::Count,
+                "{{instance}}",
+                down,
+            ),
+        ],
+    )
+}
+
+fn standbys() -> Row {
+    let standbys = shown(&catalogue::SITE_STANDBYS, &[]);
+    let takeovers = rate(&catalogue::SITE_TAKEOVERS, &[]);
+    row(
+        "Standbys",
+        vec![
+            areas(
+                "Standbys by state",
+                Unit::Count,
+                "{{state}}",
+                format!("sum by (state) ({standbys})"),
+            ),
+            lines(
+                "Takeovers",
+                Unit::PerSecond,
+                "all",
+                format!("sum({takeovers})"),
+            ),
+        ],
+    )
+}
+
+fn lanes() -> Row {
+    let by_lane = |metric, matchers| format!("sum by (lane) ({})", shown(metric, matchers));
+    let busy = by_lane(&catalogue::LANE_SLOTS, &[("state", "busy")][..]);
+    let slots = by_lane(&catalogue::LANE_SLOTS, &[]);
+    let queued = by_lane(&catalogue::LANE_QUEUED, &[]);
+    let tasks = rate(&catalogue::LANE_TASKS, &[]);
+    let wait = |of| quantile(of, &catalogue::LANE_WAIT, &[]);
+    row(
+        "Lanes",
+        vec![
+            lines(
+                "Busy slots",
+                Unit::Share,
+                "{{lane}}",
+                format!("{busy} / {slots}"),
+            ),
+            lines("Queued reservations", Unit::Count, "{{lane}}", queued),
+            areas(
+                "Lane tasks by result",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) ({tasks})"),
+            ),
+            lines("Wait for a slot", Unit::Seconds, "p50", wait(0.5)).with("p99", wait(0.99)),
+        ],
+    )
+}
