@@ -146,6 +146,13 @@ impl<'a> Moment<'a> {
     /// A task.
     pub fn task(&self, task: &TaskRef<'a>) -> TaskEntry<'a> {
         let aware = self.aware(&task.key.framework);
+        // The pin of a lane has no process, so service discovery must not take it for a running task.
+        let is_slots = task.key.framework.as_str() == shoal_api::site::PINS_FRAMEWORK
+            && !task.row.assignment.spec.is_standby();
+        let mut state = task.row.state_seen();
+        if is_slots && state == shoal_api::TaskState::Running {
+            state = shoal_api::TaskState::Starting;
+        }
         TaskEntry {
             framework: &task.key.framework,
             spec: &task.row.assignment.spec,
@@ -153,7 +160,7 @@ impl<'a> Moment<'a> {
             address: self.address(task.row.assignment.agent),
             container: task.row.assignment.container(),
             role: &task.row.assignment.role,
-            state: task.row.state_seen().seen_by(aware),
+            state: state.seen_by(aware),
             statuses: statuses(&task.row.statuses, aware),
             launched: task.row.launched,
         }
