@@ -161,6 +161,8 @@ impl Cluster {
             ended: false,
             turn: Some(turn),
         };
+        let sites = flags.iter().find_map(|flag| flag.strip_prefix("--sites="));
+        let agents = agents + 3 * sites.map_or(0, |sites| sites.parse().expect("it is a number"));
         let count = if (masters, agents) == (1, 1) {
             1
         } else {

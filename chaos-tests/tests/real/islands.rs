@@ -118,6 +118,49 @@ impl Islands {
         }
     }
 
+    /// Moves machines to a private network behind `router`, which masquerades their connections. This thread is on
+    /// both networks.
+    pub fn put_behind_nat(&self, router: usize, machines: &[usize]) {
+        let (switch, gateway) = (self.switch(), private_address(router));
+        let router = self.name(router);
+        let on = |name: &str, line: &str| {
+            let words = ["netns", "exec", name].into_iter().chain(line.split(' '));
+            must("ip", &words.collect::<Vec<_>>());
+        };
+        on(&switch, "ip link add lan type bridge");
+        on(&switch, &format!("ip addr add {PRIVATE_CLIENT}/24 dev lan"));
+        on(&switch, "ip link set lan up");
+        on(
+            &switch,
+            &format!("ip link add router type veth peer name eth1 netns {router}"),
+        );
+        on(&switch, "ip link set router master lan up");
+        on(&router, &format!("ip addr add {gateway}/24 dev eth1"));
+        on(&router, "ip link set eth1 up");
+        let forward = "echo 1 > /proc/sys/net/ipv4/ip_forward";
+        must("ip", &["netns", "exec", &router, "sh", "-c", forward]);
+        on(
+            &router,
+            "iptables -w -t nat -A POSTROUTING -o eth0 -j MASQUERADE",
+        );
+        for number in machines {
+            let (name, own) = (self.name(*number), private_address(*number));
+            on(&switch, &format!("ip link set port{number} master lan"));
+            on(&name, "ip addr flush dev eth0");
+            on(&name, &format!("ip addr add {own}/24 dev eth0"));
+            on(&name, &format!("ip route add default via {gateway}"));
+        }
+    }
+
+    /// Makes a router drop all that it would forward.
+    pub fn cut_uplink(&self, router: usize) {
+        let rule = ["iptables", "-w", "-A", "FORWARD", "-j", "DROP"];
+        must(
+            "ip",
+            &[&["netns", "exec", &self.name(router)], &rule[..]].concat(),
+        );
+    }
+
     /// All hear each other again.
     pub fn heal(&self) {
         for number in 0..self.count {
@@ -130,6 +173,14 @@ impl Islands {
 /// Where a machine is.
 pub fn address(number: usize) -> String {
     format!("10.73.0.{}", number + 1)
+}
+
+/// The address of the test's thread behind the NAT.
+pub const PRIVATE_CLIENT: &str = "192.168.73.254";
+
+/// The address of a machine behind the NAT.
+pub fn private_address(number: usize) -> String {
+    format!("192.168.73.{}", number + 1)
 }
 
 impl Drop for Islands {

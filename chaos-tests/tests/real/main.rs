@@ -53,6 +53,7 @@ mod refused_calls;
 mod restored;
 mod secure;
 mod services;
+mod sites;
 mod tls_switch;
 mod trash;
 mod upgrade;

@@ -23,6 +23,17 @@ const OF_THE_MACHINE: [&str; 7] = [
     "ShoalDataDiskAlmostFull",
 ];
 
+/// Work that gives the panels of sites and lanes their data.
+const EDGE: &str = r#"
+[service.till]
+command = "sleep 300"
+site = "site-1"
+standby = 1
+
+[lane.quick]
+slots = 1
+"#;
+
 fn write_files(folder: &Path) {
     let output = Command::new(machine::shoal())
         .args(["dashboards", "--dir"])
@@ -71,19 +82,27 @@ fn every_panel_shows_data_and_nothing_fires() {
         return shoal_testkit::skip_missing_tool(why);
     }
     let _alone = Turn::exclusive();
-    let cluster = Cluster::start(3, 3);
+    let cluster = Cluster::start_by(3, 2, &["--sites=1"], &[]);
     let files = cluster.scratch("files");
     write_files(&files);
     let prometheus = Prometheus::start(&cluster, &files);
     let before = cluster.run(&["run", "--count", "20", "--", "true"]);
     assert_eq!(before, "", "`true` says nothing");
     cluster.run(&["run", "--count", "4", "--detach", "--", "sleep", "300"]);
+    let edge = cluster.scratch("edge.toml");
+    fs::write(&edge, EDGE).expect("a file can be written");
+    cluster.run(&["apply", &edge.to_string_lossy()]);
 
     let queries = panel_queries(&files.join("grafana"));
     assert!(queries.len() > 60, "there are {} queries", queries.len());
     until("every panel shows data", seconds(60), || {
         // Requests and launches go on, so that there is something to see.
         cluster.run(&["run", "--", "true"]);
+        let lane = cluster
+            .shoal(&["run", "--lane", "quick", "--", "true"])
+            .output();
+        let lane = lane.expect("shoal can be run");
+        check(lane.status.success(), || said(&lane))?;
         let empty: Vec<&(String, String)> = queries
             .iter()
             .filter(|(_, query)| !prometheus.has_data(query))
@@ -94,14 +113,15 @@ fn every_panel_shows_data_and_nothing_fires() {
     until("each master shows the tasks", seconds(20), || {
         let running = prometheus.ask("shoal_ledger_tasks{state=\"running\"}");
         let running = values(&running);
-        check(running == [4.0, 4.0, 4.0], || format!("{running:?}"))
+        // Four of `shoal run`, the site's instance, and the lane's pin on each of two agents.
+        check(running == [7.0, 7.0, 7.0], || format!("{running:?}"))
     });
     until("agents tell what tasks use", seconds(20), || {
         let used = values(&prometheus.ask("sum(shoal_task_memory_bytes) > 0"));
         check(used.len() == 1, || format!("{used:?}"))
     });
     let evaluated = prometheus.ask("count(count by (rule_group) (prometheus_rule_group_rules))");
-    assert_eq!(values(&evaluated), [6.0], "the rules are loaded");
+    assert_eq!(values(&evaluated), [7.0], "the rules are loaded");
     let fired = "count by (alertname) (count_over_time(ALERTS{alertstate=\"firing\"}[10m]))";
     assert_eq!(names(&prometheus.ask(fired)), Vec::<String>::new());
     until("no alert is pending", seconds(30), || {
