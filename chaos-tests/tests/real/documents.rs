@@ -62,6 +62,7 @@ documents! {
     autoscaling: "docs/how-to/autoscaling.md",
     dev_cluster: "docs/how-to/dev-cluster.md",
     disk: "docs/how-to/disk.md",
+    edge: "docs/how-to/edge.md",
     encryption: "docs/how-to/encryption.md",
     find_out: "docs/how-to/find-out.md",
     frameworks: "docs/how-to/frameworks.md",
