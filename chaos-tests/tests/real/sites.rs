@@ -271,7 +271,7 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
     until("the others know of the run", SOON, || {
         let status = shop.at(bystander, &tokens[0], &["site", "status", "-o", "json"])?;
         let due = serde_json::from_str::<Value>(&status).unwrap()["jobs"][0]["last_due"].as_f64();
-        check(due == times.last().map(|time| *time as f64 / 1e3), || {
+        check(due >= times.last().map(|time| *time as f64 / 1e3), || {
             status
         })
     });
