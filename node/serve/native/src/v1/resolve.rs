@@ -348,8 +348,8 @@ mod tests {
 
     #[test]
     fn a_kill_is_a_failure_only_after_a_failed_health_check() {
-        assert_eq!(phase(TaskState::Killed, Some(false)), Phase::Failed);
-        assert_eq!(phase(TaskState::Killed, Some(true)), Phase::Stopped);
-        assert_eq!(phase(TaskState::Running, Some(false)), Phase::Running);
+        assert_eq!(Phase::of(TaskState::Killed, Some(false)), Phase::Failed);
+        assert_eq!(Phase::of(TaskState::Killed, Some(true)), Phase::Stopped);
+        assert_eq!(Phase::of(TaskState::Running, Some(false)), Phase::Running);
     }
 }
