@@ -486,8 +486,7 @@ impl Node {
 
     fn start_agent(&mut self, lifeline: Option<OwnedFd>) -> Result<(), Failure> {
         let (stopper, stopped) = stop::pair();
-        let mut attributes = self.config.agent_attributes();
-        security::add_site(self.me.trust.as_ref(), &mut attributes);
+        let attributes = self.config.agent_attributes();
         let known = self.config.credentials.as_ref();
         let config = ExecutorConfig {
             data: self.data.agent(),

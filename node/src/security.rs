@@ -4,12 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use shoal_agent_shell::runtime::Executor;
-use shoal_api::{Attribute, AttributeValue, Dice, HostPort};
+use shoal_api::{Dice, HostPort};
 use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::keyring::{Found, Keys, find_managed};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{Stop, Stopper};
-use shoal_master_shell::drive::hello::SITE;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::{Connection, Identity};
 use shoal_pki::{ClusterKey, TrustStore};
@@ -178,16 +177,5 @@ pub fn start_master(
             connections,
             stop.clone(),
         );
-    }
-}
-
-/// Gives an agent the site of its certificate as an attribute, unless the configuration sets that attribute.
-pub fn add_site(trust: Option<&TrustStore>, attributes: &mut Vec<Attribute>) {
-    let site = trust.and_then(|trust| trust.current().info.identity.site.clone());
-    if let Some(site) = site.filter(|_| attributes.iter().all(|it| &*it.name != SITE)) {
-        attributes.push(Attribute {
-            name: SITE.into(),
-            value: AttributeValue::Text(site.into()),
-        });
     }
 }

@@ -22,13 +22,12 @@ use tokio::sync::watch;
 
 use crate::limits;
 
-/// Gives a node the remote site of its certificate, unless it is a master.
+/// Gives a node the remote site of its certificate.
 ///
 /// # Errors
 /// The configuration contradicts the certificate.
 pub fn adopt_site(config: &mut NodeConfig, trust: Option<&TrustStore>) -> Result<(), Failure> {
     let certified = trust.and_then(|trust| trust.current().info.identity.site.clone());
-    let certified = certified.filter(|_| !config.roles.master);
     let certified = certified.and_then(|site| SiteName::parse(&site).ok());
     if let (Some(own), Some(certified)) = (&config.site, &certified)
         && own != certified

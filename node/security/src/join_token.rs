@@ -227,6 +227,12 @@ impl Terms {
         if self.uses == Some(0) {
             return Err("the number of uses must be at least 1".to_owned());
         }
+        if self.site.is_some() && self.roles.master {
+            return Err(
+                "a master cannot be part of a remote site; omit the site or the role master"
+                    .to_owned(),
+            );
+        }
         if !self.site.as_deref().is_none_or(is_site) {
             let most = shoal_pki::limits::SITE_CHARACTERS;
             return Err(format!(

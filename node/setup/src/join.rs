@@ -171,11 +171,7 @@ fn application(plan: &Plan, node: NodeId, token: &JoinToken) -> Application {
 /// Adds the keys by which a new node finds the masters.
 fn locate_masters(plan: &mut Plan, grant: &Grant) -> Result<(), Failure> {
     let certificate = CertificateInfo::parse(&grant.certificate).map_err(pki_failure)?;
-    if let Some(site) = certificate
-        .identity
-        .site
-        .filter(|_| !plan.node.roles.master)
-    {
+    if let Some(site) = certificate.identity.site {
         let comment = "The remote site. The node gossips only within it, and learns the masters from its trust store.";
         plan.file.set("site", site, comment);
     } else if plan.node.site.is_none() {

@@ -128,6 +128,7 @@ mod tests {
             r#"{"uses":0}"#,
             r#"{"site":"a/b"}"#,
             r#"{"site":""}"#,
+            r#"{"site":"oslo","roles":["master"]}"#,
         ] {
             assert!(read(bad).is_err(), "{bad}");
         }
