@@ -192,8 +192,12 @@ impl Master {
         let (heard, unheard): (Vec<_>, Vec<_>) = offers.partition(|offer| self.hears(offer.agent));
         let agent = |id| rows.agent(id).map(|row| &*row.info);
         let level_of = |agent: &AgentInfo| {
+            // An agent of a remote site is not in the masters' gossip.
             let process = self.members.process(agent.node);
-            process.map_or(FormatLevel::FIRST, |process| process.level)
+            let process = process.filter(|_| !agent.is_confined());
+            process.map_or(FormatLevel::of_agent(&agent.version), |process| {
+                process.level
+            })
         };
         let region = self.state.charter.region();
         let mut plan = jobs::place(&self.state.jobs, heard, agent, level_of, region);
