@@ -52,7 +52,7 @@ use shoal_host::cancel::Cancel;
 use shoal_telemetry::metrics::{catalogue, counter};
 
 use self::allowance::Allowance;
-use self::layers::{Layers, digest_in, names_of};
+use self::layers::{Layers, Pinned, digest_in, names_of};
 use self::sum::digest_of;
 use crate::root::spare::Spare;
 
@@ -145,14 +145,34 @@ impl Images {
         first: Option<u32>,
         cancel: &Cancel,
     ) -> Result<Root, String> {
-        let failed = |why: String| {
-            // Some of it may be what a stranger wrote, at any length.
-            let why = &why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)];
-            format!("cannot pull image '{}': {why}", wanted.name)
-        };
-        let disk = |error: io::Error| failed(error.to_string());
-        let name = ImageName::parse(&wanted.name)?;
         let allowance = Allowance::new(&self.home, cancel.clone());
+        let (record, _pinned) = self.find_or_pull(wanted, first, &allowance)?;
+        let root = Root {
+            layers: names_of(&record.layers, first),
+            process: record.process,
+            stacked: 0,
+        };
+        let with = (&self.stacks, &self.spare, &allowance);
+        root::make(&self.home, container, &self.layers, root, first, with)
+            .map_err(|error| failed(wanted, &error.to_string()))
+    }
+
+    /// Pulls an image if it is not here, without a task. It blocks like [`Images::provide`].
+    ///
+    /// # Errors
+    /// Why it cannot be pulled.
+    pub fn fetch(&self, wanted: &Image, first: Option<u32>, cancel: &Cancel) -> Result<(), String> {
+        let allowance = Allowance::new(&self.home, cancel.clone());
+        self.find_or_pull(wanted, first, &allowance).map(drop)
+    }
+
+    fn find_or_pull(
+        &self,
+        wanted: &Image,
+        first: Option<u32>,
+        allowance: &Allowance,
+    ) -> Result<(Record, Pinned<'_>), String> {
+        let name = ImageName::parse(&wanted.name)?;
         let known = self.record(&name).filter(|_| !wanted.fresh);
         let known = known.and_then(|record| {
             let names = names_of(&record.layers, first);
@@ -160,25 +180,21 @@ impl Images {
             let is_here = names.iter().all(|name| self.layers.path(name).is_dir());
             is_here.then_some((record, pinned))
         });
-        let (record, _pinned) = match known {
+        let found = match known {
             Some(known) => known,
             None => {
-                self.layers.make().map_err(disk)?;
+                self.layers
+                    .make()
+                    .map_err(|error| failed(wanted, &error.to_string()))?;
                 counter(&catalogue::AGENT_IMAGE_PULLS, &[]).increment(1);
-                self.pull(wanted, &name, first, &allowance).map_err(|why| {
+                self.pull(wanted, &name, first, allowance).map_err(|why| {
                     counter(&catalogue::AGENT_IMAGE_PULL_FAILURES, &[]).increment(1);
-                    failed(why)
+                    failed(wanted, &why)
                 })?
             }
         };
         self.touch(&name);
-        let root = Root {
-            layers: names_of(&record.layers, first),
-            process: record.process,
-            stacked: 0,
-        };
-        let with = (&self.stacks, &self.spare, &allowance);
-        root::make(&self.home, container, &self.layers, root, first, with).map_err(disk)
+        Ok(found)
     }
 
     fn record_path(&self, name: &ImageName) -> PathBuf {
@@ -267,6 +283,12 @@ impl Images {
         }
         Ok(())
     }
+}
+
+fn failed(wanted: &Image, why: &str) -> String {
+    // A registry can send a message of any length.
+    let why = &why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)];
+    format!("cannot pull image '{}': {why}", wanted.name)
 }
 
 /// An image by its record, with those of all layers that are its own, whoever is root there.

@@ -65,6 +65,11 @@ impl Isolation {
 }
 
 impl Means {
+    /// The isolators of a task that requests none.
+    pub fn of_agent(isolation: &Isolation) -> Means {
+        Means(isolation.isolators().to_vec(), 0)
+    }
+
     /// Whether this is among them.
     pub fn has(&self, isolator: Isolator) -> bool {
         self.0.contains(&isolator)

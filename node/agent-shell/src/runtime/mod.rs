@@ -45,6 +45,7 @@ mod pressure;
 mod privacy;
 mod private;
 mod probe;
+mod pull;
 mod reach;
 mod run_as;
 #[doc(hidden)]

@@ -181,7 +181,28 @@ impl Window {
         key.task.is_executor() && tokens.know(&key.framework, &executor, container, Some(token))
     }
 
-    /// Removes all images that no task uses, those of these names apart.
+    /// Pulls an image that no task needs yet. `secret` names the credentials for its registry.
+    ///
+    /// # Errors
+    /// Why it cannot be pulled.
+    pub async fn pull_image(
+        &self,
+        image: shoal_api::Image,
+        secret: Option<String>,
+    ) -> Result<(), String> {
+        let (view, around) = (
+            self.view().await.ok_or("the agent is stopping")?,
+            self.around.clone(),
+        );
+        let pulled = tokio::task::spawn_blocking(move || {
+            let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
+            let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
+            super::pull::pull(&around, &tasks, image, secret.as_deref())
+        });
+        pulled.await.map_err(|error| error.to_string())?
+    }
+
+    /// Removes all images that no task uses, except those with these names and those in the site plan.
     ///
     /// # Errors
     /// For people: some may be left.

@@ -20,6 +20,7 @@ use shoal_http::body;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_peer::Stream;
+use shoal_serve_core::basics;
 use shoal_serve_core::exec::Session;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
@@ -91,6 +92,8 @@ impl Relayed {
             "/files" => self.list(file).await,
             "/file" => self.file(file).await,
             "/usage" => self.usage().await,
+            "/metrics" => basics::metrics(&self.api, request.headers()).await,
+            "/pull" => self.pull(query(asked, "secret"), request).await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
             "/port-forward" => {
@@ -105,6 +108,21 @@ impl Relayed {
                 StatusCode::NOT_FOUND,
                 "this agent is too old for this request",
             ),
+        }
+    }
+
+    /// Pulls the image in the body.
+    async fn pull(&self, secret: Option<String>, request: Request<Incoming>) -> Reply {
+        let (parts, incoming) = request.into_parts();
+        let bytes = body::read(&parts.headers, incoming)
+            .await
+            .unwrap_or_default();
+        let Ok(image) = serde_json::from_slice(&bytes) else {
+            return refused(StatusCode::BAD_REQUEST, "an image is required");
+        };
+        match self.window.pull_image(image, secret).await {
+            Ok(()) => reply::empty(StatusCode::NO_CONTENT),
+            Err(why) => refused(StatusCode::CONFLICT, why),
         }
     }
 
