@@ -15,7 +15,7 @@ use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{access, audit, authentication, basics, listing, origin, permissions};
-use shoal_serve_edge::sites;
+use shoal_serve_edge::{rollouts, sites};
 use shoal_serve_marathon::{apply, chronos, marathon};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
@@ -141,6 +141,10 @@ async fn dispatch(
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
         Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
         Endpoint::Keyring(route) => keyring::answer(api, route, request).await,
+        Endpoint::Rollouts(route) => match master {
+            Some(master) => rollouts::answer(api, caller, master, route, request).await,
+            None => no_master(),
+        },
         Endpoint::Leader if master.is_some() => v1::leader(api),
         Endpoint::Leader => no_master(),
         Endpoint::Apply => match master {
@@ -197,6 +201,7 @@ async fn of_master(
         | Endpoint::Own(_)
         | Endpoint::Members(_)
         | Endpoint::Sites(_)
+        | Endpoint::Rollouts(_)
         | Endpoint::Keyring(_)
         | Endpoint::Lanes(_)
         | Endpoint::Leader

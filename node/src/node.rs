@@ -443,6 +443,12 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
+        let api = Arc::clone(&self.api);
+        tokio::spawn(shoal_serve_edge::rollouts::leader::run(
+            api,
+            master.clone(),
+            stop.clone(),
+        ));
         tokio::spawn(autoscaler::run(
             Arc::clone(&self.api),
             master.clone(),

@@ -338,6 +338,12 @@ catalogue! {
         "Open file descriptors.";
     PROCESS_MAX_FILES = Kind::Scraped, "process_max_fds", [],
         "Maximum number of open file descriptors.";
+    SITE_ROLLOUTS = Kind::Gauge, "shoal_site_rollouts", ["state"],
+        "Definitions with `sites`, by the state of their rollout: running, awaiting_promotion, paused, halted, complete or removing. Only the leader counts them.";
+    SITE_ROLLOUT_SITES = Kind::Gauge, "shoal_site_rollout_sites", ["state"],
+        "Sites of those rollouts, by state: updated, pulling, deploying, waiting, pending, failed or removing. Only the leader counts them.";
+    SITE_ROLLOUT_FAILURES = Kind::Counter, "shoal_site_rollout_failures_total", [],
+        "Pulls and deployments of a rollout that failed at a site, while this master led.";
     SITE_DARK = Kind::Scraped, "shoal_site_dark", ["site"],
         "1 if fewer than half of the site's agents are connected to a master.";
     SITE_STANDBYS_MISSING = Kind::Scraped, "shoal_site_standbys_missing", ["site"],

@@ -11,7 +11,7 @@ pub fn board() -> Board {
         name: "edge",
         title: "Shoal: sites and lanes",
         about: "Dark sites, standbys and takeovers; the slots and queues of lanes.",
-        rows: vec![sites(), standbys(), lanes()],
+        rows: vec![sites(), standbys(), rollouts(), lanes()],
     }
 }
 
@@ -61,6 +61,30 @@ fn standbys() -> Row {
                 "all",
                 format!("sum({takeovers})"),
             ),
+        ],
+    )
+}
+
+fn rollouts() -> Row {
+    let by_state = |metric| format!("max by (state) ({})", shown(metric, &[]));
+    let (rollouts, sites) = (&catalogue::SITE_ROLLOUTS, &catalogue::SITE_ROLLOUT_SITES);
+    let failures = format!("sum({})", rate(&catalogue::SITE_ROLLOUT_FAILURES, &[]));
+    row(
+        "Rollouts across sites",
+        vec![
+            areas(
+                "Rollouts by state",
+                Unit::Count,
+                "{{state}}",
+                by_state(rollouts),
+            ),
+            areas(
+                "Their sites by state",
+                Unit::Count,
+                "{{state}}",
+                by_state(sites),
+            ),
+            lines("Failures at sites", Unit::PerSecond, "all", failures),
         ],
     )
 }

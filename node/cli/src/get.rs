@@ -9,8 +9,10 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::export::{PATH, Specs};
 use shoal_spec::model::Document;
+use shoal_spec::site_rollouts::{RolloutState, SiteRollout};
 
 use crate::output::{OutputForm, print_text, say};
+use crate::site_rollouts;
 
 /// `shoal get`.
 #[derive(Args, Clone, Debug)]
@@ -29,12 +31,26 @@ pub fn get(client: &Client, form: OutputForm, flags: &GetFlags) -> Result<(), Fa
         true => fetch(client, PATH)?,
         false => Specs::default(),
     };
+    let rollouts = site_rollouts::list(client)?;
     for name in &flags.names {
-        let specs = fetch(client, &format!("{PATH}/{}", encode(name)))?;
+        let specs = match fetch(client, &format!("{PATH}/{}", encode(name))) {
+            Err(failure)
+                if failure.exit == Exit::NotFound
+                    && rollouts.iter().any(|it| is_named(it, name)) =>
+            {
+                continue;
+            }
+            specs => specs?,
+        };
         all.document.service.extend(specs.document.service);
         all.document.job.extend(specs.document.job);
         all.document.lane.extend(specs.document.lane);
         all.warnings.extend(specs.warnings);
+    }
+    for rollout in rollouts {
+        if flags.names.is_empty() || flags.names.iter().any(|name| is_named(&rollout, name)) {
+            replace_members(&mut all, rollout);
+        }
     }
     print_text(&match form {
         OutputForm::Table => all.to_toml(),
@@ -43,10 +59,34 @@ pub fn get(client: &Client, form: OutputForm, flags: &GetFlags) -> Result<(), Fa
     for warning in BTreeSet::from_iter(&all.warnings) {
         say(format!("warning: {warning}"));
     }
-    if all.document == Document::default() {
+    if all.multi_site.is_empty() && all.document == Document::default() {
         say("there are no services or jobs");
     }
     Ok(())
+}
+
+/// Whether a definition for many sites has this name, or is in the group of this name.
+fn is_named(rollout: &SiteRollout, name: &str) -> bool {
+    let own = rollout.wanted.name.trim_start_matches('/');
+    let rest = own.strip_prefix(name.trim_matches('/'));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Puts a definition for many sites in the place of the services or jobs that it created.
+fn replace_members(all: &mut Specs, rollout: SiteRollout) {
+    for member in rollout
+        .sites
+        .iter()
+        .filter_map(|site| site.member.as_deref())
+    {
+        match member.strip_prefix('/') {
+            Some(service) => drop(all.document.service.remove(service)),
+            None => drop(all.document.job.remove(member)),
+        }
+    }
+    if rollout.state != RolloutState::Removing {
+        all.multi_site.push(rollout.wanted);
+    }
 }
 
 fn fetch(client: &Client, path: &str) -> Result<Specs, Failure> {

@@ -144,6 +144,11 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
             done(format!("killing the runs of job {}\n", flags.job))
         }
         JobCommand::Remove(flags) => {
+            let kind = shoal_spec::read::Kind::Job;
+            if let Some(rollout) = crate::site_rollouts::find_exact(client, kind, &flags.job)? {
+                return crate::site_rollouts::remove(client, form, &rollout.wanted, None)
+                    .map(|()| 0);
+            }
             client.send("DELETE", &path(&flags.job), None)?;
             done(format!("job {} is removed\n", flags.job))
         }

@@ -52,6 +52,7 @@ pub mod run;
 pub mod secret;
 pub mod services;
 pub mod site;
+mod site_rollouts;
 pub mod status;
 pub mod style;
 pub mod task_commands;

@@ -58,3 +58,7 @@ pub const LANE_POLL: Duration = Duration::from_millis(300);
 pub const LANE_CACHE_ADDRESSES: usize = 64;
 /// Bytes in that cache. More: it is ignored. Ours.
 pub const LANE_CACHE_BYTES: u64 = 1024 * 1024;
+/// Sites that a message names. Of more, it gives the number or the first ones. Ours.
+pub const LISTED_SITES: usize = 10;
+/// The interval at which `--wait` polls a rollout across sites. Ours.
+pub const SITE_ROLLOUT_POLL: Duration = Duration::from_millis(250);

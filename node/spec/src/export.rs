@@ -20,6 +20,7 @@ use shoal_api::{ServiceId, ServiceSpec};
 use shoal_marathon::{App, replaces_instances, stored};
 
 use crate::model::{Document, Job, Service};
+use crate::read::MultiSite;
 use crate::translate::{self, KeyError};
 pub use extension::native_only;
 pub use policy::constraint;
@@ -43,6 +44,9 @@ pub struct Specs {
     pub document: Document,
     /// What the definitions do not express. Each names its service or job.
     pub warnings: Vec<String>,
+    /// The definitions for many sites. They have a route of their own, so the client adds them.
+    #[serde(skip)]
+    pub multi_site: Vec<MultiSite>,
 }
 
 impl Specs {
@@ -76,18 +80,31 @@ impl Specs {
 
     /// The document as a TOML file.
     pub fn to_toml(&self) -> String {
-        escape(
-            &toml::to_string(&self.document)
-                .expect("a document has no null and only strings as keys"),
-        )
+        let why = "a document has no null and only strings as keys";
+        let ordinary = toml::to_string(&self.document).expect(why);
+        let multi_site = toml::to_string(&self.with_multi_site(json!({}))).expect(why);
+        let gap = if ordinary.is_empty() || multi_site.is_empty() {
+            ""
+        } else {
+            "\n"
+        };
+        escape(&format!("{ordinary}{gap}{multi_site}"))
     }
 
     /// The document as a JSON file.
     pub fn to_json(&self) -> String {
-        escape(
-            &serde_json::to_string_pretty(&self.document)
-                .expect("a document has only strings as keys"),
-        ) + "\n"
+        let text = match self.multi_site.is_empty() {
+            true => serde_json::to_string_pretty(&self.document),
+            false => serde_json::to_string_pretty(&self.with_multi_site(json!(self.document))),
+        };
+        escape(&text.expect("a document has only strings as keys")) + "\n"
+    }
+
+    fn with_multi_site(&self, mut document: serde_json::Value) -> serde_json::Value {
+        for one in &self.multi_site {
+            document[one.kind.table()][one.name.trim_start_matches('/')] = json!(one.definition);
+        }
+        document
     }
 
     /// `errors` are what Marathon's and Chronos' formats accept and the native one refuses.

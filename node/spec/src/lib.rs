@@ -7,6 +7,7 @@ pub mod limits;
 pub mod model;
 pub mod read;
 pub mod schema;
+pub mod site_rollouts;
 pub mod translate;
 
 /// A commented file with a service and a job, which `shoal init` writes.

@@ -8,3 +8,7 @@ pub const ERRORS_PER_OBJECT: usize = 20;
 pub const LANE_MAX_SLOTS: u32 = 1_024;
 /// The `timeout` of a lane. A longer one is refused.
 pub const LANE_MAX_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(24 * 3_600);
+/// Bytes of a definition with `sites`, as JSON. A larger one is refused.
+pub const SITE_DEFINITION_BYTES: usize = 256 * 1024;
+/// Bytes that the site variables of one definition may expand to, for one site. A larger definition is refused.
+pub const SITE_EXPANSION_BYTES: usize = 256 * 1024;

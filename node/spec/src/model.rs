@@ -34,6 +34,7 @@ mod job;
 mod network;
 mod policy;
 mod scalar;
+mod sites;
 mod task;
 mod workload;
 
@@ -48,6 +49,8 @@ pub use policy::{
     Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, Unreachable, Update,
 };
 pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
+pub use sites::Sites;
+pub(crate) use sites::is_site_name;
 pub use task::{
     Command, DiskType, EnvValue, Fetch, Image, Ipc, Limits, Pull, Runtime, SecretRef, Template,
     Volume,

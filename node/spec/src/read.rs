@@ -6,6 +6,7 @@
 mod deserializer;
 mod hints;
 mod path;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod typed;
@@ -18,6 +19,7 @@ use shoal_document::{Content, Diagnostic, Node, Position};
 use crate::model::{Job, Lane, Service, Template};
 use crate::translate::{self, KeyError, Translated};
 use path::Step;
+pub use sites::{Kind, MultiSite, Rendered};
 use variables::Scope;
 pub use variables::Variables;
 
@@ -35,6 +37,8 @@ pub struct Object {
     pub spec: Spec,
     /// The same in Marathon's or Chronos' format. A lane has no such form, and this is empty.
     pub translated: Translated,
+    /// If it has `sites`, the definition as written. `spec` and `translated` are then those of a sample site.
+    pub sites: Option<MultiSite>,
 }
 
 /// A definition in the native format.
@@ -173,6 +177,12 @@ impl File<'_> {
         let name = name.map_err(|why| self.errors.push(Diagnostic::new(position, why)));
         self.scope.expand(&mut node, self.errors);
         let name = name.ok().filter(|_| self.errors.len() == before)?;
+        let kind = [Kind::Service, Kind::Job]
+            .into_iter()
+            .find(|kind| kind.table() == table.key());
+        if let Some(kind) = kind.filter(|_| node.get(sites::KEY).is_some()) {
+            return self.multi_site(kind, name, node);
+        }
         let root = [table.key(), &name].map(|key| Step::Key(key.to_owned()));
         let typed = typed::Reading {
             root: &root,
@@ -203,7 +213,55 @@ impl File<'_> {
             position,
             spec,
             translated: translated.ok()?,
+            sites: None,
         })
+    }
+
+    fn multi_site(&mut self, kind: Kind, name: String, mut node: Node) -> Option<Object> {
+        self.inline_tree(&mut node)?;
+        let source = sites::Source::new(kind, &name, &node, self.scope.references().clone());
+        let (sites, mut samples) = source.check(self.errors)?;
+        let Rendered {
+            spec,
+            mut translated,
+            ..
+        } = samples.swap_remove(0);
+        let key = match kind {
+            Kind::Service => "id",
+            Kind::Job => "name",
+        };
+        translated
+            .definition
+            .insert(key.to_owned(), sites.name.clone().into());
+        Some(Object {
+            name,
+            position: node.position,
+            spec,
+            translated,
+            sites: Some(sites),
+        })
+    }
+
+    /// Does to a tree what [`File::inline`] does, so that the text of a `source` can refer to site variables.
+    fn inline_tree(&mut self, node: &mut Node) -> Option<()> {
+        let found = path::find_mut(node, &[Step::Key("templates".to_owned())]);
+        let Some(Content::Object(templates)) = found.map(|node| &mut node.content) else {
+            return Some(());
+        };
+        for template in templates.values_mut() {
+            if let Content::Object(keys) = &mut template.content
+                && !keys.contains_key("content")
+                && let Some(Node { position, .. }) = keys.get("source").cloned()
+                && let Some(path) = keys["source"].text()
+            {
+                let text = (self.source)(path).and_then(|text| self.scope.text(&text));
+                let text = text.map_err(|why| self.errors.push(Diagnostic::new(position, why)));
+                let content = Content::String(text.ok()?);
+                keys.remove("source");
+                keys.insert("content".to_owned(), Node { position, content });
+            }
+        }
+        Some(())
     }
 
     /// Replaces the `source` of each template with its content. Translation refuses a template that has both.

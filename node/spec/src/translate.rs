@@ -20,7 +20,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 use shoal_api::lane::LaneSpec;
 
-use crate::model::{Job, Lane, Service};
+use crate::model::{Job, Lane, Service, Sites};
 
 /// A definition that Marathon's or Chronos' parser accepts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,6 +56,7 @@ impl fmt::Display for KeyError {
 /// # Errors
 /// The keys that are invalid.
 pub fn service(name: &str, service: &Service) -> Result<Translated, Vec<KeyError>> {
+    refuse_sites(service.sites.as_ref())?;
     service::translate(name, service)
 }
 
@@ -64,7 +65,16 @@ pub fn service(name: &str, service: &Service) -> Result<Translated, Vec<KeyError
 /// # Errors
 /// The keys that are invalid.
 pub fn job(name: &str, job: &Job) -> Result<Translated, Vec<KeyError>> {
+    refuse_sites(job.sites.as_ref())?;
     job::translate(name, job)
+}
+
+fn refuse_sites(sites: Option<&Sites>) -> Result<(), Vec<KeyError>> {
+    let error = || KeyError {
+        path: vec!["sites".to_owned()],
+        message: "send a definition for many sites to `POST /shoal/v1/apply-sites`".to_owned(),
+    };
+    sites.map_or(Ok(()), |_| Err(vec![error()]))
 }
 
 /// Translates a lane to the form that the ledger stores.

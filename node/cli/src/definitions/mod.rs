@@ -22,7 +22,7 @@ use shoal_document::{Diagnostic, Format, Node};
 use shoal_host::failure::Failure;
 use shoal_marathon::{App, Problem};
 use shoal_spec::model::Lane;
-use shoal_spec::read::{Spec, Variables, is_native};
+use shoal_spec::read::{MultiSite, Spec, Variables, is_native};
 
 use crate::jobs::parents_first;
 use crate::output::text_at;
@@ -88,6 +88,8 @@ pub struct Definition {
     pub origin: String,
     /// What `document` was translated from, if the file is in the native format.
     pub native: Option<Spec>,
+    /// The definition as written, if it has `sites`. `document` and `native` are then those of a sample site.
+    pub sites: Option<MultiSite>,
     rolls_back: bool,
 }
 
@@ -188,6 +190,7 @@ fn read(
             document,
             origin: format!("{file}:{}", node.position),
             native: None,
+            sites: None,
             rolls_back: format == Format::Toml,
         });
     }
@@ -254,7 +257,7 @@ fn without_repeats(all: Vec<Definition>, report: &mut Report) -> Vec<Definition>
         let key = (one.kind == Kind::Lane, one.name.clone());
         let index = *indexes.entry(key).or_insert(kept.len());
         match kept.get(index) {
-            Some(first) if first.document == one.document => {}
+            Some(first) if first.document == one.document && first.sites == one.sites => {}
             // Each file of a group can give one of its lists.
             Some(first) if first.kind != Kind::Group || one.kind != Kind::Group => {
                 let (origin, name) = (&one.origin, &one.name);

@@ -42,6 +42,7 @@ pub(super) fn read(
             document,
             origin: format!("{file}:{}", object.position),
             native: Some(object.spec),
+            sites: object.sites,
             rolls_back: true,
         }
     });

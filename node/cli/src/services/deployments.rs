@@ -6,7 +6,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_list, text_at};
+use crate::output::{Column, OutputForm, print_list, print_text, text_at};
+use crate::site_rollouts;
 
 /// How many services of a deployment are listed; it can have thousands.
 const NAMED: usize = 10;
@@ -62,8 +63,17 @@ pub fn deployments(
             cell: |row| how_far(row),
         },
     ];
-    let document = client.get(&format!("/shoal/v1/deployments?ended={}", flags.ended))?;
-    print_list(form, &document, "deployments", &columns)
+    let mut document = client.get(&format!("/shoal/v1/deployments?ended={}", flags.ended))?;
+    let mut rollouts = site_rollouts::list(client)?;
+    rollouts.retain(|it| flags.ended || site_rollouts::is_open(it));
+    if !rollouts.is_empty() {
+        document["site_rollouts"] = json!(rollouts);
+    }
+    print_list(form, &document, "deployments", &columns)?;
+    match form {
+        OutputForm::Table => print_text(&site_rollouts::summary(&rollouts)),
+        OutputForm::Json => Ok(()),
+    }
 }
 
 /// The progress of a deployment as text.

@@ -151,6 +151,18 @@ fn native_only(extension: Option<Value>) -> Result<Value, Failure> {
 /// The differences between a native definition and what is deployed, by native key. Both sides are exported, so
 /// spelling and written-out defaults do not count.
 fn native_rows(client: &Client, one: &Definition) -> Result<Vec<Value>, Failure> {
+    if let Some(new) = &one.sites {
+        let old = crate::site_rollouts::find_exact(client, new.kind, &new.name)?;
+        let (old, mut rows) = (old.map(|it| it.wanted.definition), Vec::new());
+        compare(
+            &one.name,
+            "",
+            &json!(old.unwrap_or_default()),
+            &json!(new.definition),
+            &mut rows,
+        );
+        return Ok(rows);
+    }
     if let Some(new) = one.lane() {
         let (old, mut rows) = (crate::lanes::deployed(client, &one.name)?, Vec::new());
         compare(

@@ -7,6 +7,7 @@ pub mod deployments;
 pub mod diff;
 mod fit;
 mod history;
+mod many_sites;
 mod native;
 mod plan;
 pub mod pods;
@@ -71,6 +72,19 @@ pub enum ServicesCommand {
 /// # Errors
 /// A file is invalid, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Result<(), Failure> {
+    match run_ordinary(client, form, command) {
+        Err(failure) if failure.exit == Exit::NotFound => {
+            many_sites::retry(client, form, command, failure)
+        }
+        result => result,
+    }
+}
+
+fn run_ordinary(
+    client: &Client,
+    form: OutputForm,
+    command: &ServicesCommand,
+) -> Result<(), Failure> {
     match command {
         ServicesCommand::Apply(flags) => apply(client, form, flags),
         ServicesCommand::Plan(flags) => plan::plan(client, form, flags),
@@ -240,7 +254,9 @@ pub(crate) fn check_offline(definitions: &[Definition]) -> Result<(), Failure> {
 
 /// `shoal apply`.
 fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
-    let definitions = flags.input.load()?;
+    let mut definitions = flags.input.load()?;
+    let many = many_sites::split(&mut definitions);
+    many_sites::check(client, flags, &definitions, &many)?;
     if flags.indexes.is_some() {
         check_indexes(client, &definitions)?;
     }
@@ -290,7 +306,7 @@ fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Fa
             Lines::of_apply(&id, &made, flags),
         )?;
     }
-    Ok(())
+    many_sites::apply(client, form, flags.change, &many)
 }
 
 /// Replaces the canary steps of all services in a document.

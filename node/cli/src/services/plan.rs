@@ -24,7 +24,8 @@ use crate::output::{Column, OutputForm, print_json, print_text, say, table, text
 use crate::{jobs, lanes};
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
-    let definitions = flags.load()?;
+    let mut definitions = flags.load()?;
+    let (many, lines) = super::many_sites::plan(client, &mut definitions)?;
     check_together(client, &definitions)?;
     let (mut rows, mut jobs, lanes) = (Vec::new(), Vec::new(), lanes::plan(client, &definitions)?);
     let mut request = PlanRequest::default();
@@ -67,12 +68,13 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
     match form {
         OutputForm::Json => {
             print_json(
-                &json!({ "plan": rows, "jobs": jobs, "lanes": lanes, "placement": forecast }),
+                &json!({ "plan": rows, "jobs": jobs, "lanes": lanes, "sites": many, "placement": forecast }),
             )?;
         }
         OutputForm::Table => {
             let mut text: String = jobs.iter().map(jobs::tell).collect();
             text.extend(lanes.iter().map(lanes::describe));
+            text += &lines;
             if !rows.is_empty() {
                 text += &table(&rows, &columns);
             }

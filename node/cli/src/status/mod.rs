@@ -16,6 +16,7 @@ use shoal_http::query::encode;
 
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
+use crate::site_rollouts;
 use crate::style::Style;
 pub use detail::job;
 pub use text::Page;
@@ -46,8 +47,15 @@ pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<
         let mut overview: Overview = parse(client.get(PATH).map_err(too_old)?)?;
         let published = published(client, None, &mut overview.problems)?;
         overview::write(&mut page, &overview, &published);
-        return print(form, &overview, &published, page);
+        print(form, &overview, &published, page)?;
+        return match form {
+            OutputForm::Table => print_text(&site_rollouts::summary(&site_rollouts::list(client)?)),
+            OutputForm::Json => Ok(()),
+        };
     };
+    if let Some(rollout) = site_rollouts::find(client, name)? {
+        return site_rollouts::status(form, &rollout);
+    }
     let mut detail: Detail = parse(find(client, name)?)?;
     let id = detail
         .service

@@ -34,6 +34,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         | Endpoint::Quota
         | Endpoint::Maintenance(_)
         | Endpoint::Marathon(_)
+        | Endpoint::Rollouts(_)
         | Endpoint::Chronos(_)
         | Endpoint::Apply
         | Endpoint::Operator => read(),
@@ -124,6 +125,7 @@ fn of_master(ours: &Ours) -> Wanted {
         Ours::Trash(TrashRoute::Restore(_) | TrashRoute::Purge(_)) => some(List::RunTasks),
         Ours::TaskExec(_) | Ours::TaskPortForward(_) => some(List::EnterTasks),
         Ours::Usage | Ours::TaskUsage(_) => some(List::ViewContainers),
+        Ours::AgentMetrics(_) => path("/metrics/snapshot"),
         Ours::RoleWeight(_) => some(List::UpdateWeights),
         Ours::RoleQuota(_) => some(List::UpdateQuotas),
         Ours::Runs

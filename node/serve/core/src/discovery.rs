@@ -19,6 +19,7 @@ pub fn wanted(
         Endpoint::Ours(_)
             | Endpoint::Leader
             | Endpoint::Members(_)
+            | Endpoint::Rollouts(_)
             | Endpoint::Marathon(_)
             | Endpoint::Chronos(_)
             | Endpoint::Apply

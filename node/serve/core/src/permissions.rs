@@ -66,6 +66,8 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
         | Endpoint::Teardown
         | Endpoint::Logging
         | Endpoint::Keyring(_) => ADMIN,
+        Endpoint::Rollouts(route) if route.changes() => DEPLOY,
+        Endpoint::Rollouts(_) => VIEW,
         Endpoint::Members(which) => of_members(*which),
         Endpoint::Marathon(which) => {
             let (read, write) = of_marathon(which);
@@ -143,6 +145,7 @@ fn of_chronos(which: &Chronos) -> (Need, Need) {
 fn of_native(ours: &Ours) -> Need {
     match ours {
         Ours::Targets => ANY,
+        Ours::AgentMetrics(_) => METRICS,
         Ours::Events
         | Ours::Tasks
         | Ours::Task(_)

@@ -24,6 +24,20 @@ pub fn check(
     state: &State,
     changes: &[ServiceChange],
 ) -> Result<(), Conflict> {
+    let sight = api.policy.sight(caller);
+    check_as(api, &|id, spec| sight.service(id, spec), state, changes)
+}
+
+/// The same without a caller.
+///
+/// # Errors
+/// The first conflict. It names only services for which `is_visible` holds.
+pub fn check_as(
+    api: &Api,
+    is_visible: &dyn Fn(&ServiceId, &ServiceSpec) -> bool,
+    state: &State,
+    changes: &[ServiceChange],
+) -> Result<(), Conflict> {
     let mut specs = changes.iter().filter_map(|change| change.wanted.spec());
     if specs.all(|spec| exposures(spec).is_empty()) {
         return Ok(());
@@ -39,12 +53,11 @@ pub fn check(
         let info = &*row.info;
         Agent { info, own_ports }
     });
-    let sight = api.policy.sight(caller);
     let services = state.services.services();
     let cluster = Cluster {
         services: services.map(|(id, row)| (id, &*row.spec)).collect(),
         agents: agents.collect(),
-        is_visible: &|id: &ServiceId, spec: &ServiceSpec| sight.service(id, spec),
+        is_visible,
     };
     let redefined = changes.iter().filter(|it| it.wanted != Wanted::Restart);
     let redefined: Vec<_> = redefined

@@ -5,4 +5,5 @@
 
 pub mod lanes;
 pub mod limits;
+pub mod rollouts;
 pub mod sites;

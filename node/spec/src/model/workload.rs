@@ -11,6 +11,7 @@ use super::job::{
 use super::network::{Network, Port, PortMapping};
 use super::policy::{Autoscale, Backoff, KillFirst, Pod, Priority, Restart, Unreachable, Update};
 use super::scalar::{Cpus, Duration, Instances, Percent, Size};
+use super::sites::Sites;
 use super::task::{Command, EnvValue, Fetch, Image, Ipc, Limits, Template, Volume};
 
 /// Adds the keys of everything that runs a command.
@@ -92,6 +93,9 @@ macro_rules! workload {
                 /// The site whose agents run it, also while they cannot reach a master: the agents with the attribute
                 /// `site:NAME`. A job with a site needs a `schedule`, and one of those agents runs each due time.
                 pub site: Option<String>,
+                /// Deploys it to every site that matches, in a rollout with canary sites and waves. Each site gets the
+                /// service `NAME/SITE`, or the job `NAME_SITE`.
+                pub sites: Option<Sites>,
                 /// `"host"`, `"bridge"`, `"none"`, the name of a CNI network, or a list of such names. Default: `"host"`.
                 pub network: OneOrMany<Short<Network>>,
                 /// Files that the agent renders before the command starts, by path.

@@ -208,12 +208,12 @@ impl<'a> Scope<'a> {
     }
 }
 
-fn is_name(name: &str) -> bool {
+pub(super) fn is_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
     !name.is_empty() && name.chars().all(is_allowed)
 }
 
-fn size(content: &Content) -> usize {
+pub(super) fn size(content: &Content) -> usize {
     let node = |node: &Node| size_of::<Node>() + size(&node.content);
     match content {
         Content::Null => 0,
@@ -225,7 +225,7 @@ fn size(content: &Content) -> usize {
 
 /// A variable's value at the position of its reference. A string that spells a number or a boolean becomes a literal,
 /// which is read as either.
-fn placed(content: Content, position: Position) -> Content {
+pub(super) fn placed(content: Content, position: Position) -> Content {
     let node = |node: Node| {
         let content = placed(node.content, position);
         Node { position, content }

@@ -9,6 +9,7 @@ use super::lanes::LaneRoute;
 use super::marathon::Marathon;
 use super::orders::StatusRoute;
 use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
+use super::rollouts::RolloutRoute;
 use super::security::SecurityRoute;
 use super::sites::SiteRoute;
 
@@ -76,6 +77,8 @@ pub enum Endpoint {
     Members(Members),
     /// Ours: the status of sites.
     Sites(SiteRoute),
+    /// Ours: definitions for many sites, and their rollouts.
+    Rollouts(RolloutRoute),
     /// Ours: the keys of the gossip.
     Keyring(KeyringRoute),
     /// Ours: the leading master.
@@ -185,6 +188,8 @@ pub enum Ours {
     Agents,
     /// Order something of an agent.
     AgentOrder(AgentVerb, String),
+    /// The metrics of an agent, through its tunnel.
+    AgentMetrics(String),
     /// Start a migrating drain of an agent.
     Migrate(String),
     /// The progress of drains and rebalances.
@@ -379,6 +384,7 @@ impl Endpoint {
             Endpoint::Members(_) => "members",
             Endpoint::Sites(_) => "sites",
             Endpoint::Keyring(_) => "keyring",
+            Endpoint::Rollouts(_) => "deployments",
             Endpoint::Marathon(_) => "marathon",
             Endpoint::Chronos(_) => "chronos",
             Endpoint::Apply => "apply",
@@ -439,6 +445,8 @@ impl Endpoint {
                 &["POST"]
             }
             Endpoint::Lanes(which) => which.methods(),
+            Endpoint::Rollouts(route) if route.changes() => &["POST"],
+            Endpoint::Rollouts(_) => &["GET"],
             Endpoint::Marathon(which) => which.methods(),
             Endpoint::Chronos((_, which)) => which.methods(),
             Endpoint::Members(which) if which.changes() => &["POST"],
@@ -471,6 +479,7 @@ impl Ours {
             | Ours::JobsResume
             | Ours::JobRuns(_)
             | Ours::JobOrder(..) => "jobs",
+            Ours::AgentMetrics(_) => "metrics",
             Ours::Targets => "targets",
             Ours::Published => "published",
             Ours::Traefik => "traefik",
@@ -536,6 +545,7 @@ impl Ours {
             | Ours::Jobs
             | Ours::JobRuns(_)
             | Ours::Roles
+            | Ours::AgentMetrics(_)
             | Ours::Targets
             | Ours::Published
             | Ours::Traefik

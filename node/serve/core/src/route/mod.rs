@@ -9,12 +9,14 @@ pub mod endpoint;
 mod lanes;
 pub mod marathon;
 pub mod orders;
+pub mod rollouts;
 pub mod security;
 pub mod sites;
 
 use chronos::Chronos;
 use marathon::{Marathon, PATTERNS};
 use orders::{JobVerb, Members, TrashRoute};
+use rollouts::{RolloutRoute, RolloutVerb};
 use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
 use sites::SiteRoute;
@@ -225,6 +227,9 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("agents/{agent}/migrate", |id| {
         Endpoint::Ours(Ours::Migrate(id))
     }),
+    ("agents/{agent}/metrics", |id| {
+        Endpoint::Ours(Ours::AgentMetrics(id))
+    }),
     ("migrations", |_| Endpoint::Ours(Ours::Migrations)),
     ("rebalance", |_| Endpoint::Ours(Ours::Rebalance)),
     ("maintenance", |_| Endpoint::Ours(Ours::Maintenance)),
@@ -311,6 +316,23 @@ const OURS: &[(&str, MakeEndpoint)] = &[
         deploy(Deployments::Steer(Steer::Resume, id))
     }),
     ("rollouts", |_| deploy(Deployments::Rollouts)),
+    ("apply-sites", |_| Endpoint::Rollouts(RolloutRoute::Apply)),
+    ("site-rollouts", |_| Endpoint::Rollouts(RolloutRoute::List)),
+    ("site-rollouts/{name}", |name| {
+        Endpoint::Rollouts(RolloutRoute::One(name))
+    }),
+    ("site-rollouts/{name}/pause", |name| {
+        steer(RolloutVerb::Pause, name)
+    }),
+    ("site-rollouts/{name}/resume", |name| {
+        steer(RolloutVerb::Resume, name)
+    }),
+    ("site-rollouts/{name}/rollback", |name| {
+        steer(RolloutVerb::Rollback, name)
+    }),
+    ("site-rollouts/{name}/remove", |name| {
+        steer(RolloutVerb::Remove, name)
+    }),
     ("history/{service}", |id| deploy(Deployments::History(id))),
     ("definitions/{service}", |id| {
         deploy(Deployments::Definition(id))
@@ -354,6 +376,10 @@ fn order_job(verb: JobVerb, job: String) -> Endpoint {
 
 fn deploy(which: Deployments) -> Endpoint {
     Endpoint::Ours(Ours::Deployments(which))
+}
+
+fn steer(verb: RolloutVerb, name: String) -> Endpoint {
+    Endpoint::Rollouts(RolloutRoute::Steer(verb, name))
 }
 
 fn trash(route: TrashRoute) -> Endpoint {

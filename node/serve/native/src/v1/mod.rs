@@ -1,5 +1,6 @@
 //! Shoal's own API, `/shoal/v1`: JSON in, JSON out, errors that say what, why and what to do.
 
+mod agent_metrics;
 mod agents;
 mod backup;
 mod deployments;
@@ -153,6 +154,7 @@ impl Call<'_> {
             Ours::RunKill(run) => self.kill_run(&run).await,
             Ours::Specs(name) => self.specs(name).await,
             Ours::Roles => self.roles().await,
+            Ours::AgentMetrics(agent) => self.agent_metrics(&agent).await,
             Ours::Targets => self.targets().await,
             Ours::Published => self.published().await,
             Ours::Traefik => self.traefik().await,

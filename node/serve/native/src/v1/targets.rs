@@ -29,6 +29,9 @@ impl Call<'_> {
             Some(json!({ "targets": [http.to_string()], "labels": labels }))
         });
         let mut targets: Vec<Value> = nodes.collect();
+        if sight.prefix().is_none() {
+            targets.extend(self.relayed_targets(&view.state));
+        }
         for (id, row) in services.services() {
             if !sight.service(id, &row.spec) {
                 continue;

@@ -1,0 +1,132 @@
+//! Passes the commands for services on to definitions for many sites.
+
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_spec::read::{self, MultiSite};
+
+use super::{ApplyFlags, ChangeFlags, ServicesCommand};
+use crate::definitions::{Definition, Kind};
+use crate::output::OutputForm;
+use crate::site_rollouts::{self, Wait};
+
+fn wait(flags: ChangeFlags) -> Wait {
+    flags.wait.then_some(flags.timeout)
+}
+
+/// Takes the definitions for many sites out of a list.
+pub(super) fn split(definitions: &mut Vec<Definition>) -> Vec<MultiSite> {
+    let taken = definitions.extract_if(.., |one| one.sites.is_some());
+    taken.filter_map(|one| one.sites).collect()
+}
+
+/// Takes them out of a list and plans them. Returns their JSON and their lines.
+pub(super) fn plan(
+    client: &Client,
+    definitions: &mut Vec<Definition>,
+) -> Result<(Vec<Value>, String), Failure> {
+    let many = split(definitions);
+    many.iter()
+        .map(|one| site_rollouts::plan(client, one))
+        .collect()
+}
+
+/// Refuses what `shoal apply` cannot do with or to such definitions, before anything is sent.
+pub(super) fn check(
+    client: &Client,
+    flags: &ApplyFlags,
+    ordinary: &[Definition],
+    many: &[MultiSite],
+) -> Result<(), Failure> {
+    if let Some(one) = many
+        .first()
+        .filter(|_| flags.stops.is_some() || flags.indexes.is_some())
+    {
+        let why = format!(
+            "--canaries and --indexes do not apply to {}, which has `sites`",
+            one.name
+        );
+        return Err(Failure::new(
+            Exit::Usage,
+            why,
+            "set `sites.canaries` in its file",
+        ));
+    }
+    if ordinary.iter().all(|one| one.native.is_none()) {
+        return Ok(());
+    }
+    for rollout in site_rollouts::list(client)? {
+        let MultiSite { kind, name, .. } = rollout.wanted;
+        let is_job = kind == read::Kind::Job;
+        if let Some(one) = ordinary
+            .iter()
+            .find(|it| it.name == name && it.kind != Kind::Lane && (it.kind == Kind::Job) == is_job)
+        {
+            let why = format!(
+                "{}: {name} is deployed with `sites`, and this definition has none",
+                one.origin
+            );
+            let remove = if is_job { "job remove" } else { "stop --wait" };
+            return Err(Failure::new(
+                Exit::Failed,
+                why,
+                format!("add `sites`, or first run `shoal {remove} {name}`"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn apply(
+    client: &Client,
+    form: OutputForm,
+    flags: ChangeFlags,
+    many: &[MultiSite],
+) -> Result<(), Failure> {
+    let apply = |one| site_rollouts::apply(client, form, one, flags.force, wait(flags));
+    many.iter().try_for_each(apply)
+}
+
+/// Runs a command that found no service, if it names a definition for many sites. Otherwise it returns `failure`.
+pub(super) fn retry(
+    client: &Client,
+    form: OutputForm,
+    command: &ServicesCommand,
+    failure: Failure,
+) -> Result<(), Failure> {
+    use ServicesCommand::*;
+    let name = match command {
+        Scale(flags) => &flags.service,
+        Restart(flags) | Suspend(flags) | Stop(flags) => &flags.service,
+        History(flags) => &flags.service,
+        Rollback(flags) => &flags.service,
+        Pause(flags) | Resume(flags) => &flags.name,
+        Diff(flags) => &flags.name,
+        Apply(_) | Plan(_) | Services | Deployments(_) => return Err(failure),
+    };
+    let Ok(Some(rollout)) = site_rollouts::find(client, name) else {
+        return Err(failure);
+    };
+    let (wanted, name) = (&rollout.wanted, &rollout.wanted.name);
+    match command {
+        Stop(flags) => site_rollouts::remove(client, form, wanted, wait(flags.change)),
+        Pause(_) => site_rollouts::steer(client, form, wanted, "pause"),
+        Resume(_) => site_rollouts::steer(client, form, wanted, "resume"),
+        Rollback(flags) if flags.earlier.is_none() => {
+            site_rollouts::rollback(client, form, wanted, wait(flags.change))
+        }
+        Rollback(_) => {
+            let why =
+                format!("{name} has `sites`, and can only roll back to its last complete version");
+            Err(Failure::new(Exit::Usage, why, "omit VERSION"))
+        }
+        Scale(_) | Restart(_) | Suspend(_) | History(_) | Diff(_) | Apply(_) | Plan(_)
+        | Services | Deployments(_) => {
+            let why = format!("{name} has `sites`, and this command needs a single service");
+            let hint = format!(
+                "change its file and apply it, or name one of the services in `shoal status {name}`"
+            );
+            Err(Failure::new(Exit::Usage, why, hint))
+        }
+    }
+}

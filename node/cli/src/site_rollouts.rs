@@ -1,0 +1,408 @@
+//! What `shoal apply`, `status`, `promote` and the other commands do with a definition for many sites.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_spec::read::{Kind, MultiSite};
+use shoal_spec::site_rollouts::{
+    APPLY_PATH, AppliedSites, ApplySites, PATH, RolloutState, SiteRollout, SiteRollouts, SiteState,
+};
+
+use crate::limits::{LISTED_SITES, SITE_ROLLOUT_POLL};
+use crate::list::confirm;
+use crate::output::{Column, OutputForm, printable, say, table, text_at};
+
+/// How long `--wait` waits, if it is given.
+pub(crate) type Wait = Option<Duration>;
+
+/// All definitions for many sites. A master of release 0.1 has none.
+pub(crate) fn list(client: &Client) -> Result<Vec<SiteRollout>, Failure> {
+    let all: Option<SiteRollouts> = fetch(client, PATH)?;
+    Ok(all.unwrap_or_default().rollouts)
+}
+
+/// The definition of a service with this name, or else of a job.
+pub(crate) fn find(client: &Client, name: &str) -> Result<Option<SiteRollout>, Failure> {
+    match name.is_empty() {
+        true => Ok(None),
+        false => fetch(client, &format!("{PATH}/{}", encode(name))),
+    }
+}
+
+/// The definition of exactly this kind and name.
+pub(crate) fn find_exact(
+    client: &Client,
+    kind: Kind,
+    name: &str,
+) -> Result<Option<SiteRollout>, Failure> {
+    fetch(client, &path(kind, name, ""))
+}
+
+fn fetch<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, Failure> {
+    match client.get(path) {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        document => parse(document?).map(Some),
+    }
+}
+
+fn path(kind: Kind, name: &str, verb: &str) -> String {
+    format!("{PATH}/{}{verb}?kind={}", encode(name), kind.table())
+}
+
+fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    serde_json::from_value(document).map_err(|error| {
+        let why = format!("cannot read the master's response: {error}");
+        Failure::new(
+            Exit::Failed,
+            why,
+            "use the same release of `shoal` as the master",
+        )
+    })
+}
+
+fn submit(
+    client: &Client,
+    wanted: &MultiSite,
+    force: bool,
+    dry_run: bool,
+) -> Result<AppliedSites, Failure> {
+    let request = ApplySites {
+        wanted: wanted.clone(),
+        force,
+        dry_run,
+    };
+    let response = client.post(APPLY_PATH, &json!(request));
+    parse(response.map_err(|failure| match failure.exit {
+        Exit::NoMaster => failure,
+        Exit::NotFound => Failure::new(
+            Exit::Failed,
+            "the master is too old for `sites`",
+            "upgrade the cluster",
+        ),
+        _ => {
+            let error = format!("cannot apply {}: {}", wanted.name, failure.error);
+            Failure { error, ..failure }
+        }
+    })?)
+}
+
+/// `shoal apply` of one definition.
+pub(crate) fn apply(
+    client: &Client,
+    form: OutputForm,
+    wanted: &MultiSite,
+    force: bool,
+    wait: Wait,
+) -> Result<(), Failure> {
+    let applied = submit(client, wanted, force, false)?;
+    let (name, version) = (&wanted.name, applied.version);
+    let mut document = json!(applied);
+    document[wanted.kind.table()] = json!(name);
+    let sites = applied.create.len() + applied.update.len() + applied.keep.len();
+    if sites == 0 && !applied.unchanged {
+        say(format!(
+            "warning: no site matches {name} yet; `shoal site list` lists the sites"
+        ));
+    }
+    let ended = wait.map(|timeout| follow(client, wanted, version, timeout));
+    let line = match (ended.transpose()?, applied.unchanged) {
+        (Some(rollout), false) => format!("{name} is deployed: {rollout}\n"),
+        (Some(rollout), true) => format!("{name} is unchanged: {rollout}\n"),
+        (None, true) => format!("{name} is unchanged\n"),
+        (None, false) => format!(
+            "{name}: rollout of version {version} started ({})\n",
+            effects(&applied)
+        ),
+    };
+    confirm(form, &document, &line)
+}
+
+/// `shoal plan` of one definition: its JSON and its line.
+pub(crate) fn plan(client: &Client, wanted: &MultiSite) -> Result<(Value, String), Failure> {
+    let applied = submit(client, wanted, false, true)?;
+    let changes = match find_exact(client, wanted.kind, &wanted.name)? {
+        None => "new".to_owned(),
+        Some(_) if applied.unchanged => "none".to_owned(),
+        Some(old) => {
+            let (old, new) = (&old.wanted.definition, &wanted.definition);
+            let keys = old
+                .keys()
+                .chain(new.keys())
+                .filter(|key| old.get(*key) != new.get(*key));
+            Vec::from_iter(keys.map(String::as_str).collect::<BTreeSet<_>>()).join(" ")
+        }
+    };
+    let (kind, name) = (wanted.kind.table(), &wanted.name);
+    let line = match applied.unchanged {
+        true => format!("{kind} {name}: no changes"),
+        false => format!("{kind} {name}: {changes} ({})", effects(&applied)),
+    };
+    let mut document = json!(applied);
+    (document[kind], document["changes"]) = (json!(name), json!(changes));
+    Ok((document, printable(&line) + "\n"))
+}
+
+/// What a new version does, as in `update a, b; remove c`.
+fn effects(applied: &AppliedSites) -> String {
+    let lists = [
+        ("create", &applied.create),
+        ("update", &applied.update),
+        ("remove", &applied.remove),
+    ];
+    let lists = lists.into_iter().filter(|(_, sites)| !sites.is_empty());
+    let parts = lists.map(|(verb, sites)| match sites.len() > LISTED_SITES {
+        true => format!("{verb} {} sites", sites.len()),
+        false => format!("{verb} {}", sites.join(", ")),
+    });
+    let text = parts.collect::<Vec<_>>().join("; ");
+    if text.is_empty() {
+        "no site changes".to_owned()
+    } else {
+        text
+    }
+}
+
+/// Polls until `is_over` accepts the rollout or its absence.
+fn poll(
+    client: &Client,
+    wanted: &MultiSite,
+    timeout: Duration,
+    is_over: impl Fn(Option<&SiteRollout>) -> bool,
+) -> Result<Option<SiteRollout>, Failure> {
+    let (deadline, name) = (Instant::now() + timeout, &wanted.name);
+    loop {
+        let is_late = Instant::now() >= deadline;
+        match find_exact(client, wanted.kind, name) {
+            // The next leader continues the rollout.
+            Err(failure) if failure.exit == Exit::NoMaster && !is_late => {}
+            Ok(Some(rollout)) if is_late && !is_over(Some(&rollout)) => {
+                let why = format!(
+                    "timed out waiting for the rollout of {name}, which continues: {rollout}"
+                );
+                return Err(Failure::new(
+                    Exit::Failed,
+                    why,
+                    format!("`shoal status {name}` shows each site"),
+                ));
+            }
+            Ok(rollout) if !is_over(rollout.as_ref()) => {}
+            polled => return polled,
+        }
+        sleep(SITE_ROLLOUT_POLL);
+    }
+}
+
+/// Waits until the rollout of a version is complete. Like a deployment, it fails if it pauses.
+fn follow(
+    client: &Client,
+    wanted: &MultiSite,
+    version: u64,
+    timeout: Duration,
+) -> Result<SiteRollout, Failure> {
+    let is_running = |it: &SiteRollout| it.version == version && it.state == RolloutState::Running;
+    let ended = poll(client, wanted, timeout, |it| !it.is_some_and(is_running))?;
+    let ended = ended.filter(|it| it.version == version && it.state != RolloutState::Removing);
+    let name = &wanted.name;
+    let rollout = ended.ok_or_else(|| {
+        let why = format!("the rollout of {name} was superseded by a later change");
+        Failure::new(Exit::Failed, why, "")
+    })?;
+    let failed = rollout
+        .sites
+        .iter()
+        .filter_map(|it| Some((&it.site, it.error.as_ref()?)));
+    for (site, error) in failed.take(LISTED_SITES) {
+        say(format!("warning: site {site} failed: {error}"));
+    }
+    if rollout.state == RolloutState::Complete {
+        return Ok(rollout);
+    }
+    let why = format!(
+        "the rollout of {name} is {}: {rollout}",
+        state(rollout.state)
+    );
+    Err(Failure::new(Exit::Failed, why, next_step(&rollout)))
+}
+
+fn state(state: RolloutState) -> &'static str {
+    match state {
+        RolloutState::Running => "running",
+        RolloutState::AwaitingPromotion => "awaiting promotion",
+        RolloutState::Paused => "paused",
+        RolloutState::Halted => "paused by failures",
+        RolloutState::Complete => "complete",
+        RolloutState::Removing => "removing",
+    }
+}
+
+fn next_step(rollout: &SiteRollout) -> String {
+    let name = &rollout.wanted.name;
+    let undo = format!("`shoal rollback {name}` undoes it");
+    match rollout.state {
+        RolloutState::AwaitingPromotion => {
+            format!("`shoal promote {name}` continues it, and {undo}")
+        }
+        RolloutState::Paused => format!("`shoal resume {name}` continues it, and {undo}"),
+        RolloutState::Halted => {
+            format!(
+                "apply a corrected file; `shoal resume {name}` retries and continues it, and {undo}"
+            )
+        }
+        RolloutState::Complete if rollout.count(SiteState::Failed) > 0 => {
+            format!("`shoal resume {name}` retries the failed sites")
+        }
+        RolloutState::Running | RolloutState::Complete | RolloutState::Removing => String::new(),
+    }
+}
+
+fn post(client: &Client, wanted: &MultiSite, verb: &str) -> Result<SiteRollout, Failure> {
+    let path = path(wanted.kind, &wanted.name, &format!("/{verb}"));
+    parse(client.post(&path, &json!({}))?)
+}
+
+/// `shoal pause` or `shoal resume`, depending on `verb`.
+pub(crate) fn steer(
+    client: &Client,
+    form: OutputForm,
+    wanted: &MultiSite,
+    verb: &str,
+) -> Result<(), Failure> {
+    let (rollout, name) = (post(client, wanted, verb)?, &wanted.name);
+    let line = match verb {
+        "pause" => format!("the rollout of {name} is paused; `shoal resume` continues it\n"),
+        _ => format!("the rollout of {name} is resumed\n"),
+    };
+    confirm(form, &json!(rollout), &line)
+}
+
+/// `shoal rollback`.
+pub(crate) fn rollback(
+    client: &Client,
+    form: OutputForm,
+    wanted: &MultiSite,
+    wait: Wait,
+) -> Result<(), Failure> {
+    let (rollout, name) = (post(client, wanted, "rollback")?, &wanted.name);
+    let restored = rollout.restores.unwrap_or_default();
+    let Some(timeout) = wait else {
+        let line = format!("{name}: rollback to version {restored} started\n");
+        return confirm(form, &json!(rollout), &line);
+    };
+    let rollout = follow(client, wanted, rollout.version, timeout)?;
+    let line = format!("{name} is rolled back to version {restored}: {rollout}\n");
+    confirm(form, &json!(rollout), &line)
+}
+
+/// `shoal stop` and `shoal job remove`.
+pub(crate) fn remove(
+    client: &Client,
+    form: OutputForm,
+    wanted: &MultiSite,
+    wait: Wait,
+) -> Result<(), Failure> {
+    let (rollout, name) = (post(client, wanted, "remove")?, &wanted.name);
+    let mut line = format!("{name}: removal from its sites started\n");
+    if let Some(timeout) = wait {
+        let is_removing = |it: &SiteRollout| it.state == RolloutState::Removing;
+        if poll(client, wanted, timeout, |it| !it.is_some_and(is_removing))?.is_some() {
+            let why = format!("{name} was applied again during its removal");
+            return Err(Failure::new(Exit::Failed, why, ""));
+        }
+        line = format!("{name} is removed\n");
+    }
+    confirm(form, &json!(rollout), &line)
+}
+
+/// `shoal status NAME`.
+pub(crate) fn status(form: OutputForm, rollout: &SiteRollout) -> Result<(), Failure> {
+    let columns = [
+        Column {
+            heading: "SITE",
+            cell: |row| text_at(row, "/site"),
+        },
+        Column {
+            heading: "STATE",
+            cell: |row| text_at(row, "/state"),
+        },
+        Column {
+            heading: "VERSION",
+            cell: |row| text_at(row, "/version"),
+        },
+        Column {
+            heading: "NAME",
+            cell: |row| text_at(row, "/member"),
+        },
+        Column {
+            heading: "ERROR",
+            cell: |row| text_at(row, "/error"),
+        },
+    ];
+    let (wanted, state) = (&rollout.wanted, state(rollout.state));
+    let mut text = format!(
+        "{} {}, {}\n",
+        wanted.kind.table(),
+        wanted.name,
+        version(rollout)
+    );
+    text += &format!("rollout {state}: {rollout}\n\n");
+    let rows: Vec<Value> = rollout.sites.iter().map(|site| json!(site)).collect();
+    text += &table(&rows, &columns);
+    let hint = next_step(rollout);
+    if !hint.is_empty() {
+        text += &format!("\n{hint}\n");
+    }
+    confirm(form, &json!(rollout), &text)
+}
+
+fn version(rollout: &SiteRollout) -> String {
+    match rollout.restores {
+        Some(restored) => format!(
+            "version {} (rollback to version {restored})",
+            rollout.version
+        ),
+        None => format!("version {}", rollout.version),
+    }
+}
+
+/// Whether a rollout still has work, or has failed sites.
+pub(crate) fn is_open(rollout: &SiteRollout) -> bool {
+    rollout.state != RolloutState::Complete
+        || rollout.count(SiteState::Updated) < rollout.sites.len()
+}
+
+/// A table of rollouts, after an empty line. Empty if there are none.
+pub(crate) fn summary(rollouts: &[SiteRollout]) -> String {
+    let columns = [
+        Column {
+            heading: "ROLLOUT",
+            cell: |row| text_at(row, "/0"),
+        },
+        Column {
+            heading: "VERSION",
+            cell: |row| text_at(row, "/1"),
+        },
+        Column {
+            heading: "STATE",
+            cell: |row| text_at(row, "/2"),
+        },
+        Column {
+            heading: "SITES",
+            cell: |row| text_at(row, "/3"),
+        },
+    ];
+    let row =
+        |it: &SiteRollout| json!([it.wanted.name, it.version, state(it.state), it.to_string()]);
+    match rollouts.is_empty() {
+        true => String::new(),
+        false => format!(
+            "\n{}",
+            table(&Vec::from_iter(rollouts.iter().map(row)), &columns)
+        ),
+    }
+}

@@ -1,0 +1,161 @@
+//! Checks a new version of a definition against the cluster, and works out what it changes.
+
+use http::StatusCode;
+use shoal_http::reply::{self, Reply};
+use shoal_master::View;
+use shoal_serve_core::publishing;
+use shoal_spec::read::MultiSite;
+use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
+
+use super::act::{Member, change_to};
+use super::decide::Object;
+use super::observe::{object, select};
+use super::permit::{Permit, samples};
+use super::record::Rollout;
+use crate::limits::SITE_ROLLOUTS;
+
+/// The result of a request, and the record to write unless it changes nothing.
+pub(super) fn plan(
+    permit: Permit<'_>,
+    view: &View,
+    request: &ApplySites,
+) -> Result<(AppliedSites, Option<Rollout>), Box<Reply>> {
+    let (wanted, state) = (&request.wanted, &*view.state);
+    let (name, kind) = (&wanted.name, wanted.kind.table());
+    permit.name(wanted)?;
+    permit.define(&samples(wanted)?)?;
+    let mut rollout = state.records.get::<Rollout>(name).unwrap_or_default();
+    let old = rollout.target.read();
+    match &old {
+        Some(old) => permit.change(state, &rollout, old)?,
+        None if object(state, wanted.kind, name, "") != Object::Absent => {
+            let hint = "remove it first, or use another name";
+            return Err(conflict(
+                format!("{kind} {name} already exists without `sites`"),
+                hint,
+            ));
+        }
+        None if state.records.list::<Rollout>().count() >= SITE_ROLLOUTS => {
+            let error = format!(
+                "the cluster has {SITE_ROLLOUTS} definitions with `sites`, which is the limit"
+            );
+            return Err(conflict(error, "remove one"));
+        }
+        None => {}
+    }
+    if old.as_ref() == Some(wanted) && !rollout.is_removing {
+        let applied = AppliedSites {
+            version: rollout.target.number,
+            unchanged: true,
+            ..AppliedSites::default()
+        };
+        return Ok((applied, None));
+    }
+    let mut applied = compare(permit, view, &rollout, wanted)?;
+    check_selection(request, &applied)?;
+    rollout.define(serde_json::to_string(wanted).expect("a definition is JSON"));
+    applied.version = rollout.target.number;
+    Ok((applied, Some(rollout)))
+}
+
+/// Refuses a selector or canary sites that look misspelled.
+fn check_selection(request: &ApplySites, applied: &AppliedSites) -> Result<(), Box<Reply>> {
+    let wanted = &request.wanted;
+    let (name, kind) = (&wanted.name, wanted.kind.table());
+    let matched = || {
+        applied
+            .create
+            .iter()
+            .chain(&applied.update)
+            .chain(&applied.keep)
+    };
+    if matched().next().is_none()
+        && !applied.remove.is_empty()
+        && !request.force
+        && !request.dry_run
+    {
+        let error = format!(
+            "`sites` matches no site, so {kind} {name} would be removed from all its sites"
+        );
+        return Err(conflict(
+            error,
+            "correct `sites`, or confirm with --force (`\"force\": true` in the request)",
+        ));
+    }
+    let canaries = wanted.sites().canaries;
+    if matched().next().is_some()
+        && !canaries.is_empty()
+        && !matched().any(|it| canaries.contains(it))
+    {
+        let error = format!(
+            "none of the canary sites exists and matches: {:.200}",
+            canaries.join(", ")
+        );
+        return Err(conflict(
+            error,
+            "correct `sites.canaries`; `shoal site list` lists the sites",
+        ));
+    }
+    Ok(())
+}
+
+/// Reads the definition for each site that matches now, and sorts the sites by what happens to them.
+fn compare(
+    permit: Permit<'_>,
+    view: &View,
+    rollout: &Rollout,
+    wanted: &MultiSite,
+) -> Result<AppliedSites, Box<Reply>> {
+    let (state, sites) = (&*view.state, wanted.sites());
+    let selected = select(state, &sites, rollout);
+    let (mut applied, mut changes) = (AppliedSites::default(), Vec::new());
+    for site in selected.keys() {
+        let rendered = wanted.render(&sites, site);
+        let member = rendered.and_then(|rendered| Member::read(wanted.kind, &rendered));
+        let member = member.map_err(|why| {
+            let error = format!("the definition is invalid for the site {site}");
+            Box::new(reply::problem(
+                StatusCode::BAD_REQUEST,
+                error,
+                reply::excerpt(&why),
+                "",
+            ))
+        })?;
+        permit.define(std::slice::from_ref(&member))?;
+        if let Member::Service(app) = member {
+            changes.push(change_to(view, *app));
+        }
+        let (known, name) = (rollout.sites.get(site), wanted.member(site));
+        let list = match object(state, wanted.kind, &name, site) {
+            Object::Absent | Object::Stopping => &mut applied.create,
+            Object::Present { number, .. } => {
+                // The leader claims a new member a moment after it has written it.
+                let known = known.filter(|it| it.owned.map_or(it.is_busy(), |own| own == number));
+                let known = known.ok_or_else(|| {
+                    let error = format!("{name} exists, and this definition did not create it");
+                    conflict(error, "remove it first, or use another name")
+                })?;
+                match known.digest == wanted.digest(&sites, site) {
+                    true => &mut applied.keep,
+                    false => &mut applied.update,
+                }
+            }
+        };
+        list.push(site.clone());
+    }
+    let checked = publishing::check(permit.api, permit.caller, state, &changes);
+    checked.map_err(|it| conflict(it.error, it.hint))?;
+    let owned = rollout
+        .sites
+        .iter()
+        .filter(|(_, site)| site.owned.is_some());
+    let dropped = owned
+        .map(|(name, _)| name)
+        .filter(|name| !selected.contains_key(*name));
+    applied.remove = dropped.cloned().collect();
+    Ok(applied)
+}
+
+pub(super) fn conflict(error: String, hint: &str) -> Box<Reply> {
+    Box::new(reply::problem(StatusCode::CONFLICT, error, "", hint))
+}

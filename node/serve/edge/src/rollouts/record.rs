@@ -1,0 +1,246 @@
+//! The ledger record of a definition for many sites, and the changes that an operator makes to it.
+
+use std::collections::BTreeMap;
+
+use prost::{Enumeration, Message};
+use shoal_ledger::records::Record;
+use shoal_spec::read::MultiSite;
+use shoal_spec::site_rollouts::{RolloutState, SiteProgress, SiteRollout, SiteState};
+
+/// A definition and its rollout. The record's name is the id of the service, or the name of the job.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct Rollout {
+    /// The newest version.
+    #[prost(message, required, tag = "1")]
+    pub target: Version,
+    /// The version that a rollback restores.
+    #[prost(message, optional, tag = "2")]
+    pub earlier: Option<Version>,
+    /// Whether the target has passed its canary sites.
+    #[prost(bool, tag = "3")]
+    pub is_promoted: bool,
+    /// Whether the target has passed all sites that were connected.
+    #[prost(bool, tag = "4")]
+    pub is_complete: bool,
+    #[prost(bool, tag = "5")]
+    pub is_removing: bool,
+    #[prost(enumeration = "Pause", tag = "6")]
+    pub pause: i32,
+    #[prost(btree_map = "string, message", tag = "7")]
+    pub sites: BTreeMap<String, Site>,
+}
+
+impl Record for Rollout {
+    const KIND: u32 = 11;
+}
+
+/// One version of the definition.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct Version {
+    /// From 1. A rollback gets a new number too.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// A [`MultiSite`] as JSON.
+    #[prost(string, tag = "2")]
+    pub definition: String,
+    /// If it is a rollback, the version that it copies.
+    #[prost(uint64, optional, tag = "3")]
+    pub restores: Option<u64>,
+}
+
+impl Version {
+    /// `None` if a later release wrote a definition that this one cannot read.
+    pub fn read(&self) -> Option<MultiSite> {
+        serde_json::from_str(&self.definition).ok()
+    }
+}
+
+/// Why no further wave starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub(super) enum Pause {
+    None = 0,
+    Promotion = 1,
+    Operator = 2,
+    Failures = 3,
+}
+
+/// One site's part in a rollout.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct Site {
+    /// The ledger's number of the service or the job that the rollout created. Numbers are never reused, so an
+    /// object that an operator created under the same name is never changed or removed.
+    #[prost(uint64, optional, tag = "1")]
+    pub owned: Option<u64>,
+    /// The last version that succeeded, or 0.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// The digest of what it runs, if that is known.
+    #[prost(uint64, optional, tag = "3")]
+    pub digest: Option<u64>,
+    /// The version that `phase` is about.
+    #[prost(uint64, tag = "4")]
+    pub attempt: u64,
+    #[prost(enumeration = "Phase", tag = "5")]
+    pub phase: i32,
+    /// The version of the service that the attempt wrote, in nanoseconds.
+    #[prost(int64, optional, tag = "6")]
+    pub written: Option<i64>,
+    /// Why the attempt failed.
+    #[prost(string, tag = "7")]
+    pub error: String,
+    /// Whether an operator resumed after this attempt failed. It then no longer counts against the budget.
+    #[prost(bool, tag = "8")]
+    pub is_excused: bool,
+    #[prost(bool, tag = "9")]
+    pub is_dark: bool,
+    /// Whether the target selects it.
+    #[prost(bool, tag = "10")]
+    pub is_selected: bool,
+    /// The agents that made it match. They keep it selected while they are in maintenance.
+    #[prost(string, repeated, tag = "11")]
+    pub agents: Vec<String>,
+}
+
+/// The progress of an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub(super) enum Phase {
+    Idle = 0,
+    Pulling = 1,
+    Writing = 2,
+    Watching = 3,
+    Failed = 4,
+    Removing = 5,
+}
+
+impl Site {
+    /// Whether an attempt is in progress.
+    pub fn is_busy(&self) -> bool {
+        matches!(
+            self.phase(),
+            Phase::Pulling | Phase::Writing | Phase::Watching
+        )
+    }
+
+    /// Whether the last attempt was for this version, and failed.
+    pub fn has_failed(&self, version: u64) -> bool {
+        self.phase() == Phase::Failed && self.attempt == version
+    }
+
+    fn state(&self, target: u64) -> SiteState {
+        match self.phase() {
+            _ if !self.is_selected => SiteState::Removing,
+            _ if self.version == target => SiteState::Updated,
+            _ if self.has_failed(target) => SiteState::Failed,
+            _ if self.is_dark => SiteState::Pending,
+            Phase::Pulling => SiteState::Pulling,
+            Phase::Writing | Phase::Watching => SiteState::Deploying,
+            Phase::Idle | Phase::Failed | Phase::Removing => SiteState::Waiting,
+        }
+    }
+}
+
+impl Rollout {
+    /// Starts the rollout of a new version. It supersedes the one in progress.
+    pub fn define(&mut self, definition: String) {
+        if self.is_complete || self.target.restores.is_some() {
+            self.earlier = Some(self.target.clone());
+        }
+        self.begin(definition, None);
+    }
+
+    /// Starts the rollout of the earlier version, without canary sites and without a failure budget.
+    pub fn roll_back(&mut self) -> Result<(), &'static str> {
+        let why = match self.target.restores {
+            Some(_) => "is already rolled back; to change it, apply a file",
+            None => "has no earlier version that was rolled out completely; apply a corrected file",
+        };
+        let earlier = self.earlier.take().ok_or(why)?;
+        self.begin(earlier.definition, Some(earlier.number));
+        Ok(())
+    }
+
+    fn begin(&mut self, definition: String, restores: Option<u64>) {
+        let number = self.target.number + 1;
+        self.target = Version {
+            number,
+            definition,
+            restores,
+        };
+        self.is_promoted = restores.is_some();
+        (self.is_complete, self.is_removing) = (false, false);
+        self.set_pause(Pause::None);
+    }
+
+    /// Lets the deployments in progress finish, and starts no other.
+    pub fn suspend(&mut self) -> Result<(), &'static str> {
+        let target = self.target.number;
+        let is_due = |site: &Site| site.version != target && !site.has_failed(target);
+        match self.pause() {
+            Pause::Promotion | Pause::Operator | Pause::Failures => Err("is already paused"),
+            Pause::None if self.is_complete && !self.sites.values().any(is_due) => {
+                Err("has no rollout in progress")
+            }
+            Pause::None => {
+                self.set_pause(Pause::Operator);
+                Ok(())
+            }
+        }
+    }
+
+    /// Ends a pause, and retries the sites that failed.
+    pub fn resume(&mut self) -> Result<(), &'static str> {
+        let (target, mut retries) = (self.target.number, 0);
+        for site in self.sites.values_mut().filter(|it| it.has_failed(target)) {
+            site.set_phase(Phase::Idle);
+            site.is_excused = true;
+            retries += 1;
+        }
+        if self.pause() == Pause::None && retries == 0 {
+            return Err("is not paused, and no site has failed");
+        }
+        self.is_promoted |= self.pause() == Pause::Promotion;
+        self.set_pause(Pause::None);
+        Ok(())
+    }
+
+    pub fn state(&self) -> RolloutState {
+        let is_active = |site: &Site| {
+            let state = site.state(self.target.number);
+            !site.is_dark && !matches!(state, SiteState::Updated | SiteState::Failed)
+        };
+        match self.pause() {
+            _ if self.is_removing => RolloutState::Removing,
+            Pause::Promotion => RolloutState::AwaitingPromotion,
+            Pause::Operator => RolloutState::Paused,
+            Pause::Failures => RolloutState::Halted,
+            Pause::None if !self.is_complete || self.sites.values().any(is_active) => {
+                RolloutState::Running
+            }
+            Pause::None => RolloutState::Complete,
+        }
+    }
+
+    /// Its document in the API. `wanted` is the target.
+    pub fn describe(&self, wanted: MultiSite) -> SiteRollout {
+        let sites = self.sites.iter().map(|(name, site)| {
+            let state = match self.is_removing {
+                true => SiteState::Removing,
+                false => site.state(self.target.number),
+            };
+            SiteProgress {
+                site: name.clone(),
+                member: site.owned.map(|_| wanted.member(name)),
+                version: (site.version > 0).then_some(site.version),
+                state,
+                error: (state == SiteState::Failed).then(|| site.error.clone()),
+            }
+        });
+        SiteRollout {
+            sites: sites.collect(),
+            wanted,
+            version: self.target.number,
+            restores: self.target.restores,
+            state: self.state(),
+        }
+    }
+}

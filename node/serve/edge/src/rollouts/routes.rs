@@ -1,0 +1,226 @@
+//! `/shoal/v1/site-rollouts` and `/shoal/v1/apply-sites`.
+
+use std::sync::Arc;
+
+use http::{Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde::Serialize;
+use shoal_api::ServiceId;
+use shoal_auth::authorize::{Action, Caller, List, Object};
+use shoal_http::body;
+use shoal_http::bounds::Bounds;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::Transaction;
+use shoal_master::{Answer, Refused, State, View};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::route::rollouts::{RolloutRoute, RolloutVerb};
+use shoal_serve_core::state::Api;
+use shoal_serve_core::{audit, listing, page, responses};
+use shoal_spec::read::{Kind, MultiSite};
+use shoal_spec::site_rollouts::{ApplySites, SiteRollouts};
+
+use super::apply::{self, conflict};
+use super::permit::{Permit, samples, sees};
+use super::record::Rollout;
+use crate::limits::ROLLOUT_COMMIT_ATTEMPTS;
+
+/// A response, and the record to commit before it is sent.
+type Decided = Result<(Reply, Option<(String, Rollout)>), Box<Reply>>;
+
+/// Answers a request.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    route: RolloutRoute,
+    request: Request<Incoming>,
+) -> Reply {
+    let served = serve(api, caller, master, route, request).await;
+    served.unwrap_or_else(|refusal| *refusal)
+}
+
+async fn serve(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    route: RolloutRoute,
+    request: Request<Incoming>,
+) -> Result<Reply, Box<Reply>> {
+    let (parts, incoming) = request.into_parts();
+    let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
+    let mut applied = None;
+    if !route.changes() && !is_read {
+        return Ok(reply::method_not_allowed("GET"));
+    } else if route.changes() {
+        if parts.method != Method::POST {
+            return Ok(reply::method_not_allowed("POST"));
+        }
+        let allowed =
+            api.policy
+                .authorize(caller, Action::Ruled(List::RunTasks), Object::Something);
+        allowed.map_err(|denied| reply::forbidden(&denied))?;
+        page::refuse_form(&parts.headers)?;
+        let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
+        let bytes =
+            bytes.map_err(|error| reply::problem(error.status(), error.to_string(), "", ""))?;
+        if route == RolloutRoute::Apply {
+            let request: ApplySites = serde_json::from_slice(&bytes).map_err(|error| {
+                reply::problem(
+                    StatusCode::BAD_REQUEST,
+                    "invalid request",
+                    reply::excerpt(&error),
+                    "",
+                )
+            })?;
+            audit::name_object(&request.wanted.name);
+            applied = Some(request);
+        }
+    }
+    let call = Arc::new(Call {
+        api: Arc::clone(api),
+        caller: caller.clone(),
+        is_job: query(parts.uri.query(), "kind").as_deref() == Some("job"),
+        route,
+        applied,
+    });
+    commit(master, call).await
+}
+
+/// Decides on the current ledger and commits the result, again if another writer came first.
+async fn commit(master: &Mailbox, call: Arc<Call>) -> Result<Reply, Box<Reply>> {
+    for _ in 0..ROLLOUT_COMMIT_ATTEMPTS {
+        let view = listing::read(master, "no leader can be reached").await;
+        let view = view.map_err(|why| reply::unchanged(why, ""))?;
+        let (mut transaction, call) = (Transaction::new(&view.state.records), Arc::clone(&call));
+        // Reading a definition for hundreds of sites takes too long for the threads that serve Raft.
+        let decided = tokio::task::spawn_blocking(move || call.decide(&view)).await;
+        let (reply, record) =
+            decided.map_err(|error| reply::unchanged(error.to_string(), ""))??;
+        let Some((name, rollout)) = record else {
+            return Ok(reply);
+        };
+        transaction.put(&name, &rollout);
+        let answer = master
+            .ask(shoal_master::Request::ChangeRecords(transaction))
+            .await;
+        let Answer::Refused(refused) = answer else {
+            return Ok(reply);
+        };
+        if matches!(refused, Refused::NeedsLevel(_)) {
+            return Err(conflict(refused.to_string(), ""));
+        } else if refused != Refused::Conflict {
+            return Ok(reply::problem(
+                responses::status_of(&refused),
+                refused.to_string(),
+                "",
+                "",
+            ));
+        }
+    }
+    Ok(reply::unchanged(
+        "the ledger's records keep changing",
+        "try again",
+    ))
+}
+
+struct Call {
+    api: Arc<Api>,
+    caller: Caller,
+    route: RolloutRoute,
+    /// Whether the name in the path is that of a job.
+    is_job: bool,
+    /// The body of [`RolloutRoute::Apply`].
+    applied: Option<ApplySites>,
+}
+
+impl Call {
+    fn permit(&self) -> Permit<'_> {
+        Permit {
+            api: &self.api,
+            caller: &self.caller,
+        }
+    }
+
+    fn decide(&self, view: &View) -> Decided {
+        match &self.route {
+            RolloutRoute::List => {
+                let sight = self.api.policy.sight(&self.caller);
+                let all = view
+                    .state
+                    .records
+                    .list::<Rollout>()
+                    .filter_map(|(_, rollout)| {
+                        let target = rollout.target.read().filter(|it| sees(&sight, it))?;
+                        Some(rollout.describe(target))
+                    });
+                Ok((
+                    json(&SiteRollouts {
+                        rollouts: all.collect(),
+                    }),
+                    None,
+                ))
+            }
+            RolloutRoute::One(name) => {
+                let (rollout, target) = self.find(&view.state, name)?;
+                Ok((json(&rollout.describe(target)), None))
+            }
+            RolloutRoute::Steer(verb, name) => self.steer(&view.state, *verb, name),
+            RolloutRoute::Apply => {
+                let request = self.applied.as_ref().expect("the body was read");
+                let (applied, rollout) = apply::plan(self.permit(), view, request)?;
+                let rollout = rollout.filter(|_| !request.dry_run);
+                Ok((
+                    json(&applied),
+                    rollout.map(|it| (request.wanted.name.clone(), it)),
+                ))
+            }
+        }
+    }
+
+    /// A name means a job only if no service has it, so that `shoal stop NAME` never removes the wrong one.
+    fn find(&self, state: &State, name: &str) -> Result<(Rollout, MultiSite), Box<Reply>> {
+        let id = format!("/{}", name.trim_matches('/'));
+        let is_service = ServiceId::new(&id).is_ok_and(|id| state.services.service(&id).is_some());
+        let get = |name: &str, kind: Kind| {
+            let rollout = state.records.get::<Rollout>(name)?;
+            let target = rollout.target.read().filter(|it| it.kind == kind)?;
+            sees(&self.api.policy.sight(&self.caller), &target).then_some((rollout, target))
+        };
+        let service = get(&id, Kind::Service).filter(|_| !self.is_job);
+        let job = || get(name, Kind::Job).filter(|_| self.is_job || !is_service);
+        service.or_else(job).ok_or_else(|| {
+            let error = format!("no definition with `sites` is named '{name:.200}'");
+            let hint = "`shoal deployments --ended` lists them";
+            Box::new(reply::problem(StatusCode::NOT_FOUND, error, "", hint))
+        })
+    }
+
+    fn steer(&self, state: &State, verb: RolloutVerb, name: &str) -> Decided {
+        let (mut rollout, mut target) = self.find(state, name)?;
+        self.permit().change(state, &rollout, &target)?;
+        let steered = match verb {
+            RolloutVerb::Remove => {
+                rollout.is_removing = true;
+                Ok(())
+            }
+            _ if rollout.is_removing => Err("is being removed; to keep it, apply its file again"),
+            RolloutVerb::Pause => rollout.suspend(),
+            RolloutVerb::Resume => rollout.resume(),
+            RolloutVerb::Rollback => rollout.roll_back(),
+        };
+        steered.map_err(|why| conflict(format!("{} {why}", target.name), ""))?;
+        if verb == RolloutVerb::Rollback {
+            let unreadable = || conflict("cannot read the earlier version".to_owned(), "");
+            target = rollout.target.read().ok_or_else(unreadable)?;
+            self.permit().define(&samples(&target)?)?;
+        }
+        let name = target.name.clone();
+        Ok((json(&rollout.describe(target)), Some((name, rollout))))
+    }
+}
+
+fn json(document: &impl Serialize) -> Reply {
+    let document = serde_json::to_value(document).expect("a document is plain data");
+    reply::json(StatusCode::OK, &document)
+}

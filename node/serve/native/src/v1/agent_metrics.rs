@@ -1,0 +1,72 @@
+//! Relays the `/metrics` of an agent through its tunnel, for agents that Prometheus cannot reach.
+
+use http::StatusCode;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http_body_util::{BodyExt, Limited};
+use serde_json::{Value, json};
+use shoal_http::reply;
+use shoal_master::State;
+
+use super::inside::{away, question};
+use super::{Call, Outcome, names};
+use crate::limits;
+
+impl Call<'_> {
+    pub(super) async fn agent_metrics(&self, name: &str) -> Outcome {
+        let view = self.view().await?;
+        let agent = names::agent_named(&view.state, name)?;
+        let failed = |why: &str| {
+            let error = format!("cannot relay the metrics of agent {agent}: {why}");
+            Box::new(reply::problem(StatusCode::BAD_GATEWAY, error, "", ""))
+        };
+        // A scrape of a dark site must not wait for a tunnel.
+        if !view
+            .state
+            .offers
+            .agent(agent)
+            .is_some_and(|row| row.is_connected())
+        {
+            return Err(failed("it is not connected"));
+        }
+        let mut request = question("/metrics", &[]);
+        if let Some(accept) = self.headers.get(ACCEPT) {
+            request.headers_mut().insert(ACCEPT, accept.clone());
+        }
+        let asked = self.api.tunnels.ask(self.master, agent, request).await;
+        let (parts, body) = asked.map_err(|error| away(&error))?.into_parts();
+        if parts.status == StatusCode::NOT_FOUND {
+            return Err(failed(
+                "it runs release 0.1; upgrade it, or scrape it directly",
+            ));
+        }
+        let body = Limited::new(body, limits::HTTP_BODY_BYTES).collect().await;
+        let body = body.map_err(|_| failed("its response was interrupted"))?;
+        let mut reply = reply::whole(parts.status, "text/plain", body.to_bytes());
+        if let Some(kind) = parts.headers.get(CONTENT_TYPE) {
+            reply.headers_mut().insert(CONTENT_TYPE, kind.clone());
+        }
+        Ok(reply)
+    }
+
+    /// The scrape targets of the agents that gossip only within their sites. Disconnected ones stay listed, so that
+    /// Prometheus reports them as down.
+    pub(super) fn relayed_targets(&self, state: &State) -> Vec<Value> {
+        let remote = state
+            .offers
+            .agents()
+            .filter(|(_, row)| row.info.is_confined());
+        let targets = remote.map(|(agent, row)| {
+            let (name, site) = (row.info.name.as_str(), row.info.site().unwrap_or_default());
+            let labels = json!({
+                "__meta_shoal_node": name,
+                "__meta_shoal_site": &*site,
+                "__metrics_path__": format!("/shoal/v1/agents/{agent}/metrics"),
+                "__scheme__": self.api.scheme(),
+                // The address is the master's, so it cannot identify the agent.
+                "instance": format!("{site}/{name}"),
+            });
+            json!({ "targets": [self.api.board.http().to_string()], "labels": labels })
+        });
+        targets.collect()
+    }
+}
