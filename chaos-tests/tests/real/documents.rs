@@ -71,6 +71,7 @@ documents! {
     lanes: "docs/how-to/lanes.md",
     lifecycle: "docs/how-to/lifecycle.md",
     maintenance: "docs/how-to/maintenance.md",
+    many_sites: "docs/how-to/many-sites.md",
     marathon: "docs/reference/marathon.md",
     members: "docs/how-to/members.md",
     migrate: "docs/how-to/migrate.md",
