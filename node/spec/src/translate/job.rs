@@ -13,7 +13,7 @@ use crate::defaults::{CPUS, JOB_DISK, MANUAL_SCHEDULE, MEMORY};
 use crate::model::{Command, Container, Duration, EnvValue, Job, Network, Pull, Runtime, Short};
 
 /// The time at which schedules are validated. Only a schedule's first run depends on it.
-const VALIDATED_AT: Timestamp = Timestamp::from_nanos(1_700_000_000_000_000_000);
+pub(super) const VALIDATED_AT: Timestamp = Timestamp::from_nanos(1_700_000_000_000_000_000);
 
 pub(super) fn translate(name: &str, job: &Job) -> Result<Translated, Vec<KeyError>> {
     let (mut out, root, own) = (Output::default(), At::default(), job.container());

@@ -1,13 +1,14 @@
 //! A lane as the ledger stores it. Its task keys mean the same as a job's, so a job's translation reads them.
 
+use shoal_api::Role;
 use shoal_api::extension::Extension;
 use shoal_api::lane::LaneSpec;
 use shoal_api::task::Demand;
-use shoal_api::{Role, Timestamp};
 use shoal_builtin::extension::site;
 use shoal_chronos::Dialect;
 
 use super::KeyError;
+use super::job::VALIDATED_AT;
 use crate::defaults::{LANE_SLOTS, LANE_TIMEOUT};
 use crate::limits::{LANE_MAX_SLOTS, LANE_MAX_TIMEOUT};
 use crate::model::{Command, Job, Lane};
@@ -78,7 +79,7 @@ fn read_task(name: &str, lane: &Lane) -> Result<shoal_chronos::Job, Vec<KeyError
         }
         errors
     })?;
-    shoal_chronos::read(&translated.definition, Dialect::Three, Timestamp::default())
+    shoal_chronos::read(&translated.definition, Dialect::Three, VALIDATED_AT)
         .map_err(|why| invalid("", why))
 }
 
