@@ -157,6 +157,37 @@ async fn only_public_routes_answer_without_a_valid_token() {
 }
 
 #[tokio::test]
+async fn a_delegation_opens_one_lane_on_one_node_while_its_token_is_valid() {
+    const STREAM: &str = "/shoal/v1/lanes/lane/stream";
+    let node = Node::new(false, None);
+    let signed = |role, to, path| {
+        let token = Token::parse_api(&node.token(role, None)["Bearer ".len()..]).unwrap();
+        Delegation::header(&token, NodeId(to), path)
+    };
+    let status = async |path, header: &str| {
+        let caller = node.admit(Door::Agent, "POST", path, Some(header)).await;
+        caller.map(|caller| caller.grant.unwrap().role)
+    };
+    let valid = signed("deployer", 1, STREAM);
+    assert_eq!(status(STREAM, &valid).await, Ok(TokenRole::Deployer));
+    let admitted = node.admitted(Some(&valid)).await;
+    assert_eq!(besides(&admitted, &[]), [format!("POST {STREAM}")]);
+    assert_eq!(
+        status("/shoal/v1/lanes/other/stream", &valid).await,
+        Err(401)
+    );
+    assert_eq!(status(STREAM, &signed("admin", 2, STREAM)).await, Err(401));
+    assert_eq!(status(STREAM, &signed("viewer", 1, STREAM)).await, Err(403));
+    let run = "/shoal/v1/lanes/lane/run";
+    assert_eq!(status(run, &signed("admin", 1, run)).await, Err(401));
+    let expired = signed("admin", 1, STREAM);
+    node.change_bundle(|bundle| bundle.api_tokens.last_mut().unwrap().expires = Some(now()));
+    assert_eq!(status(STREAM, &expired).await, Err(401));
+    node.change_bundle(|bundle| bundle.api_tokens.clear());
+    assert_eq!(status(STREAM, &valid).await, Err(401));
+}
+
+#[tokio::test]
 async fn each_role_reaches_only_its_routes() {
     // The ACLs do not apply to tokens.
     let node = Node::new(false, Some(r#"{"permissive": false}"#));
@@ -199,7 +230,7 @@ async fn each_role_reaches_only_its_routes() {
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let workloads = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
-                     tasks/task/ runs jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply";
+                     tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply";
     let workloads: Vec<&str> = workloads.split(' ').collect();
     assert_eq!(besides(&paths.collect(), &workloads), ["/api/v1/scheduler"]);
     for group in ["backup", "audit", "cluster", "keyring", "tokens"] {
@@ -218,7 +249,7 @@ async fn each_role_reaches_only_its_routes() {
     let paths = scoped
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
-    let filtered = "/v2/info /v2/plugins /scheduler/jobs tasks jobs deployments rollouts history/ definitions/ \
+    let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
                     scaling why/ usage events targets trash secrets tokens/self \
                     resolve names published traefik specs status plan";
     let filtered = [workloads, filtered.split(' ').collect()].concat();
