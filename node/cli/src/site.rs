@@ -127,7 +127,10 @@ fn write_list(page: &mut Page, Sites { sites }: &Sites) {
             },
             site.services.len().to_string(),
             site.jobs.len().to_string(),
-            standbys(idle, serving, wanted),
+            match site.state == "dark" {
+                true => String::new(),
+                false => standbys(idle, serving, wanted),
+            },
         ]
     });
     let headings = ["SITE", "STATE", "AGENTS", "SERVICES", "JOBS", "STANDBYS"];
@@ -158,7 +161,14 @@ fn write_status(page: &mut Page, site: &SiteStatus) {
     });
     page.table(["AGENT", "STATE", "ADDRESS", "SILENT"], members);
     let headings = ["SERVICE", "HEALTHY", "STANDBYS", "TAKEOVER", "PUBLISHED"];
-    page.table(headings, site.services.iter().map(service_row));
+    let services = site.services.iter().map(|service| {
+        let mut row = service_row(service);
+        if site.state == "dark" {
+            (row[1], row[2]) = (format!("?/{}", service.instances), String::new());
+        }
+        row
+    });
+    page.table(headings, services);
     let tasks = site.services.iter().flat_map(|service| &service.tasks);
     let tasks = tasks.map(|task| {
         let (id, state, agent) = (task.id.clone(), task.state.clone(), task.agent.clone());
