@@ -251,7 +251,7 @@ async fn each_role_reaches_only_its_routes() {
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
                     scaling why/ usage events targets trash secrets tokens/self \
-                    resolve names published traefik specs status plan";
+                    resolve names published traefik specs status plan site";
     let filtered = [workloads, filtered.split(' ').collect()].concat();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];
     assert_eq!(besides(&paths.collect(), &filtered), rest);
