@@ -1,1 +1,432 @@
-//! Several members on one simulated network.
+//! Tests of several members on one network without delay. Each member's agent does at once what its machine requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use shoal_api::ring::Ring;
+use shoal_api::{Generation, Instant, NodeId, Plants, Timestamp};
+
+use crate::note::{Datagram, Mark, Note, Process};
+use crate::plan::{Job, Member, Service};
+use crate::{Config, Input, Local, MemberState, Output, Plan, Site, State, limits};
+
+const TILL: &str = "/till";
+const AFTER: u64 = 30;
+const CURRENT: i64 = 2;
+
+/// Members are numbered in the order of the service's hash ring.
+struct Net {
+    now: Instant,
+    nodes: Vec<NodeId>,
+    sites: Vec<Site>,
+    locals: Vec<Local>,
+    generation: u64,
+    dead: BTreeSet<usize>,
+    /// The links that drop notes, as (from, to).
+    cut: BTreeSet<(usize, usize)>,
+    /// The requests since the last [`Net::pass`].
+    requests: Vec<String>,
+    datagrams: usize,
+}
+
+fn process(task: &str, state: State) -> Process {
+    Process {
+        service: TILL.to_owned(),
+        task: task.to_owned(),
+        configured: CURRENT,
+        is_standby: task.starts_with("standby"),
+        state: state.into(),
+        ..Process::default()
+    }
+}
+
+impl Net {
+    /// A settled site whose members have these tasks. It wants as many instances as it has.
+    fn new(tasks: &[&[&str]]) -> Net {
+        let ring = Ring::new((1..=tasks.len() as u128).map(NodeId));
+        let initial = |task: &&str| match task.starts_with("standby") {
+            true => process(task, State::Idle),
+            false => process(task, State::Healthy),
+        };
+        let locals = tasks.iter().map(|own| Local {
+            processes: own.iter().map(initial).collect(),
+            marks: Vec::new(),
+        });
+        let mut net = Net {
+            now: Instant::ZERO,
+            nodes: ring.order(TILL).collect(),
+            sites: Vec::new(),
+            locals: locals.collect(),
+            generation: 0,
+            dead: (0..tasks.len()).collect(),
+            cut: BTreeSet::new(),
+            requests: Vec::new(),
+            datagrams: 0,
+        };
+        net.sites = (0..tasks.len()).map(|at| net.machine(at)).collect();
+        let all = net.locals.iter().flat_map(|local| &local.processes);
+        let plan = net.plan(1, all.filter(|one| !one.is_standby).count() as u32);
+        (0..tasks.len()).for_each(|at| net.boot(at, Arc::clone(&plan)));
+        net.expect(2 * AFTER, &[]);
+        net
+    }
+
+    fn plan(&self, index: u64, instances: u32) -> Arc<Plan> {
+        let member = |node: &NodeId| Member {
+            node: (*node).into(),
+            ..Member::default()
+        };
+        Arc::new(Plan {
+            index,
+            members: self.nodes.iter().map(member).collect(),
+            services: vec![Service {
+                id: TILL.to_owned(),
+                instances,
+                configured: CURRENT,
+                takeover_after_ms: AFTER * 1_000,
+                ..Service::default()
+            }],
+            jobs: vec![Job {
+                name: "report".to_owned(),
+                holders: self.nodes.iter().take(2).map(|&one| one.into()).collect(),
+            }],
+            ..Plan::default()
+        })
+    }
+
+    fn machine(&mut self, at: usize) -> Site {
+        self.generation += 1;
+        let config = Config {
+            node: self.nodes[at],
+            generation: Generation(self.generation),
+            plants: Plants::NONE,
+        };
+        Site::new(config, BTreeMap::new())
+    }
+
+    fn boot(&mut self, at: usize, plan: Arc<Plan>) {
+        self.sites[at] = self.machine(at);
+        self.dead.remove(&at);
+        self.step(at, Input::Plan(plan));
+        self.step(at, Input::Local(self.locals[at].clone()));
+    }
+
+    fn reboot(&mut self, at: usize) {
+        self.boot(at, Arc::clone(self.sites[at].plan().unwrap()));
+    }
+
+    fn step(&mut self, at: usize, input: Input) {
+        if self.dead.contains(&at) {
+            return;
+        }
+        let wall = Timestamp::from_nanos(self.now.as_nanos() as i64);
+        self.sites[at].step(self.now, wall, input);
+        while let Some(output) = self.sites[at].poll_output() {
+            match output {
+                Output::Note { to, bytes } => {
+                    assert!(bytes.len() <= limits::DATAGRAM_BYTES);
+                    self.datagrams += 1;
+                    let to = self.nodes.iter().position(|node| *node == to).unwrap();
+                    if !self.cut.contains(&(at, to)) {
+                        let from = self.nodes[at];
+                        self.step(to, Input::Note { from, bytes });
+                    }
+                }
+                Output::TakeOver(task) => {
+                    self.requests.push(format!("start {task}"));
+                    self.set(at, process(&task, State::Healthy));
+                }
+                Output::StandDown(task) => {
+                    self.requests.push(format!("stop {task}"));
+                    self.set(at, process(&task, State::Idle));
+                }
+                Output::JobTaken { job, .. } => self.requests.push(format!("{at} stores {job}")),
+            }
+        }
+    }
+
+    /// Adds or replaces a task of a member.
+    fn set(&mut self, at: usize, process: Process) {
+        let own = &mut self.locals[at].processes;
+        own.retain(|one| one.task != process.task);
+        own.push(process);
+        self.step(at, Input::Local(self.locals[at].clone()));
+    }
+
+    fn pass(&mut self, seconds: u64) -> Vec<String> {
+        for _ in 0..seconds * 20 {
+            self.now = self.now + Duration::from_millis(50);
+            for at in 0..self.sites.len() {
+                if (self.sites[at].next_deadline()).is_some_and(|due| due <= self.now) {
+                    self.step(at, Input::Wake);
+                }
+            }
+        }
+        std::mem::take(&mut self.requests)
+    }
+
+    #[track_caller]
+    fn expect(&mut self, seconds: u64, requests: &[&str]) {
+        assert_eq!(self.pass(seconds), requests);
+    }
+
+    /// The requests come after `seconds`, give or take one interval between notes, and no others follow.
+    #[track_caller]
+    fn expect_after(&mut self, seconds: u64, requests: &[&str]) {
+        self.expect(seconds - 3, &[]);
+        self.expect(7, requests);
+        self.expect(4 * AFTER, &[]);
+    }
+
+    fn isolate(&mut self, at: usize) {
+        for other in 0..self.nodes.len() {
+            self.cut.extend([(at, other), (other, at)]);
+        }
+    }
+
+    fn routes(&self, at: usize) -> BTreeSet<&str> {
+        let all = self.sites[at].view().unwrap().services[0].processes.iter();
+        let routed = all.filter(|one| one.is_routed);
+        routed.map(|one| one.task.as_str()).collect()
+    }
+
+    /// The state of the member `of` in the view of the member `at`.
+    fn state(&self, at: usize, of: usize) -> MemberState {
+        self.sites[at].view().unwrap().members[of].state
+    }
+}
+
+#[test]
+fn the_first_standby_on_the_ring_replaces_a_dead_member_until_it_returns() {
+    let mut net = Net::new(&[&["standby-b"], &["standby-a", "one"], &["two"]]);
+    assert_eq!(net.routes(0), ["one", "two"].into());
+    net.dead.insert(2);
+    net.expect(10, &[]);
+    assert_eq!(net.state(0, 2), MemberState::Silent);
+    assert_eq!(net.routes(0), ["one"].into());
+    net.expect_after(AFTER - 10, &["start standby-b"]);
+    assert_eq!(net.state(1, 2), MemberState::Down);
+    assert_eq!(net.routes(1), ["one", "standby-b"].into());
+    net.reboot(2);
+    net.expect_after(AFTER, &["stop standby-b"]);
+    assert_eq!(net.routes(2), ["one", "two"].into());
+}
+
+#[test]
+fn a_standby_of_the_current_definition_comes_first() {
+    let mut net = Net::new(&[&["standby-old"], &["standby-new"], &["one"]]);
+    let mut old = process("standby-old", State::Idle);
+    old.configured = CURRENT - 1;
+    net.set(0, old);
+    net.dead.insert(2);
+    net.expect_after(AFTER, &["start standby-new"]);
+}
+
+#[test]
+fn standbys_stand_down_in_reverse_order_and_only_for_healthy_instances() {
+    let mut net = Net::new(&[&["standby-a"], &["standby-b"], &["one", "two"]]);
+    net.dead.insert(2);
+    let mut started = net.pass(AFTER + 6);
+    started.sort();
+    assert_eq!(started, ["start standby-a", "start standby-b"]);
+    net.set(2, process("two", State::Unhealthy));
+    net.reboot(2);
+    net.expect_after(AFTER, &["stop standby-b"]);
+    net.set(2, process("two", State::Healthy));
+    net.expect_after(AFTER, &["stop standby-a"]);
+}
+
+#[test]
+fn a_member_that_gossip_calls_alive_gets_three_times_as_long() {
+    let mut net = Net::new(&[&["standby"], &["one"]]);
+    net.step(0, Input::Alive(net.nodes.clone()));
+    net.cut.insert((1, 0));
+    net.expect_after(3 * AFTER, &["start standby"]);
+}
+
+#[test]
+fn an_isolated_member_starts_nothing_and_listens_before_it_decides_again() {
+    let mut net = Net::new(&[&["standby"], &["one"], &["two"]]);
+    net.isolate(0);
+    net.expect(4 * AFTER, &[]);
+    net.cut.remove(&(1, 0));
+    net.expect(2, &[]);
+    net.cut.clear();
+    net.expect(4 * AFTER, &[]);
+}
+
+#[test]
+fn a_paused_member_reads_its_queued_notes_before_it_decides() {
+    let mut net = Net::new(&[&["standby"], &["one"]]);
+    net.dead.insert(0);
+    net.expect(2 * AFTER, &[]);
+    net.dead.clear();
+    net.step(0, Input::Wake);
+    net.expect(4 * AFTER, &[]);
+}
+
+#[test]
+fn after_a_power_cut_one_standby_starts_when_the_members_have_listened() {
+    let mut net = Net::new(&[&["standby-a"], &["standby-b"], &["one"]]);
+    net.dead.extend(0..3);
+    net.expect(600, &[]);
+    net.reboot(1);
+    net.reboot(0);
+    net.expect(AFTER - 1, &[]);
+    net.expect(7, &["start standby-a"]);
+    net.expect(4 * AFTER, &[]);
+}
+
+#[test]
+fn a_planned_restart_is_no_failure_unless_it_takes_too_long() {
+    let mut net = Net::new(&[&["standby"], &["one"]]);
+    let back_within = Duration::from_secs(60);
+    net.step(1, Input::Restarting { back_within });
+    net.expect(55, &[]);
+    assert_eq!(net.state(0, 1), MemberState::Restarting);
+    assert_eq!(net.routes(0), ["one"].into());
+    net.reboot(1);
+    net.expect(2 * AFTER, &[]);
+    net.step(1, Input::Restarting { back_within });
+    net.expect_after(60, &["start standby"]);
+}
+
+#[test]
+fn a_shortfall_without_a_new_failure_must_last() {
+    let mut net = Net::new(&[&["standby-a", "standby-b"], &[], &["one"]]);
+    net.dead.insert(2);
+    net.expect_after(AFTER, &["start standby-a"]);
+    net.step(1, Input::Plan(net.plan(2, 2)));
+    net.expect(AFTER - 5, &[]);
+    net.set(1, process("two", State::Starting));
+    net.expect(4 * AFTER, &[]);
+    net.set(1, process("two", State::Stopping));
+    net.expect(4 * AFTER, &[]);
+    net.set(1, process("two", State::Restarting));
+    net.expect_after(AFTER, &["start standby-b"]);
+}
+
+#[test]
+fn the_newest_plan_of_any_member_says_how_many_are_wanted() {
+    let mut net = Net::new(&[&["standby"], &["one"], &["two"]]);
+    net.step(2, Input::Plan(net.plan(2, 1)));
+    net.expect(1, &[]);
+    net.dead.insert(2);
+    net.expect(4 * AFTER, &[]);
+    assert_eq!(net.sites[0].view().unwrap().services[0].wanted, 1);
+}
+
+#[test]
+fn a_standby_stops_waiting_for_a_member_that_sees_no_shortfall() {
+    let mut net = Net::new(&[&["standby-a"], &["standby-b"], &["one"]]);
+    net.cut.insert((2, 1));
+    net.expect_after(2 * AFTER, &["start standby-b"]);
+}
+
+#[test]
+fn a_stopping_process_leaves_the_routes_of_all_members_at_once() {
+    let mut net = Net::new(&[&["one"], &["two"]]);
+    net.expect(1, &[]);
+    net.set(1, process("two", State::Stopping));
+    assert_eq!(
+        [net.routes(0), net.routes(1)],
+        [["one"].into(), ["one"].into()]
+    );
+}
+
+#[test]
+fn old_notes_and_those_of_other_nodes_are_ignored() {
+    let mut net = Net::new(&[&["one"], &["two"]]);
+    net.reboot(1);
+    net.expect(10, &[]);
+    let note = Note {
+        processes: vec![process("other", State::Healthy)],
+        ..Note::default()
+    };
+    let (member, current) = (net.nodes[1], net.generation);
+    for (from, generation, counter, routed) in [
+        (NodeId(99), current, 1_000, "two"),
+        (member, current - 1, 1_000, "two"),
+        (member, current, 0, "two"),
+        (member, current, 1_000, "other"),
+    ] {
+        let header = Datagram {
+            generation,
+            counter,
+            revision: counter,
+            ..Datagram::default()
+        };
+        let bytes = note.split(&header).remove(0);
+        net.step(0, Input::Note { from, bytes });
+        let bytes = Bytes::from_static(b"\xff\xff");
+        net.step(0, Input::Note { from, bytes });
+        assert_eq!(net.routes(0), ["one", routed].into());
+    }
+}
+
+#[test]
+fn a_large_note_is_assembled_from_parts_of_different_rounds() {
+    let mut net = Net::new(&[&[], &[]]);
+    let tasks = (0..200).map(|number| process(&format!("task-{number}"), State::Healthy));
+    let note = Note {
+        processes: tasks.collect(),
+        ..Note::default()
+    };
+    let (from, generation) = (net.nodes[1], net.generation + 1);
+    let round = |counter| {
+        note.split(&Datagram {
+            generation,
+            counter,
+            revision: 1,
+            ..Datagram::default()
+        })
+    };
+    for bytes in round(1).into_iter().skip(1).rev() {
+        net.step(0, Input::Note { from, bytes });
+    }
+    assert_eq!(net.routes(0).len(), 0);
+    let bytes = round(2).remove(0);
+    net.step(0, Input::Note { from, bytes });
+    assert_eq!(net.routes(0).len(), 200);
+}
+
+#[test]
+fn a_note_beyond_the_limit_leaves_out_processes() {
+    let note = Note {
+        processes: vec![process(&"x".repeat(200), State::Healthy); 1_000],
+        ..Note::default()
+    };
+    let parts = note.split(&Datagram::default());
+    assert!((limits::PARTS - 2..=limits::PARTS).contains(&parts.len()));
+}
+
+#[test]
+fn a_job_mark_counts_once_it_is_at_most_thirty_seconds_ahead() {
+    let mut net = Net::new(&[&[], &[], &[]]);
+    let delays = net.sites.iter().map(|site| site.job_delay("report"));
+    assert!(delays.eq([0, 10, 20].map(Duration::from_secs)));
+    let taken = (net.now + Duration::from_secs(100)).as_nanos() as i64;
+    let job = "report".to_owned();
+    net.locals[0].marks.push(Mark { job, taken });
+    net.dead.insert(2);
+    net.step(0, Input::Local(net.locals[0].clone()));
+    net.expect_after(70, &["1 stores report"]);
+    let known = net.sites.iter().map(|site| site.job_taken("report"));
+    assert!(known.eq([None, Some(Timestamp::from_nanos(taken)), None]));
+}
+
+#[test]
+fn a_site_without_work_sends_nothing_and_does_not_count_that_silence() {
+    let mut net = Net::new(&[&[], &[]]);
+    let mut empty = Plan::clone(&net.plan(2, 0));
+    (empty.services, empty.jobs) = (Vec::new(), Vec::new());
+    (0..2).for_each(|at| net.step(at, Input::Plan(Arc::new(empty.clone()))));
+    net.datagrams = 0;
+    net.expect(4 * AFTER, &[]);
+    assert_eq!(net.datagrams, 0);
+    net.isolate(1);
+    net.step(0, Input::Plan(net.plan(3, 0)));
+    assert_eq!(net.state(0, 1), MemberState::Silent);
+}
