@@ -158,13 +158,13 @@ pub struct Node {
 pub struct Lanes {
     /// By name.
     pub lanes: Vec<LaneRow>,
-    /// One sentence for each agent that is missing from the totals.
+    /// What is missing from the totals.
     pub warnings: Vec<String>,
     /// A few agents that a client can ask when the masters are down.
     pub nodes: Vec<Node>,
 }
 
-/// One lane, summed over the agents in the node's gossip view.
+/// One lane, summed over the agents that the node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LaneRow {
     /// Its name.

@@ -1,8 +1,11 @@
 //! Lists lanes: their records if this node is a master, and the usage that the agents report.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
+use shoal_api::TaskState;
+use shoal_api::member::Member;
 use shoal_auth::authorize::{Caller, user_of};
 use shoal_client::lanes::{LaneRow, Lanes, Usage};
 use shoal_gossip_shell::gossip::Gossip;
@@ -11,6 +14,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_lane_shell::dial::Dialer;
 use shoal_lane_shell::worker;
 use shoal_lanes::LaneRecord;
+use shoal_master::State;
 use shoal_master_shell::records;
 use shoal_serve_core::state::Api;
 use tokio::task::JoinSet;
@@ -40,7 +44,8 @@ pub(super) async fn all(
 ) -> Outcome {
     require_token(api, caller)?;
     let dialer = Dialer::new(api.trust.get().cloned(), headers);
-    let (defined, (used, mut warnings)) = tokio::join!(defined(api), usage(&dialer, gossip));
+    let ((defined, state), (mut used, mut warnings)) =
+        tokio::join!(defined(api), usage(&dialer, gossip));
     let (sight, mut rows) = (api.policy.sight(caller), BTreeMap::new());
     for (name, record) in &defined {
         let user = record.spec().and_then(|spec| spec.task.user);
@@ -48,6 +53,14 @@ pub(super) async fn all(
             rows.insert(name.clone(), LaneRow::default());
         }
     }
+    let mut remote = state.map_or_else(Vec::new, |state| remote(&state, &gossip.members()));
+    remote.retain(|lane| rows.contains_key(&lane.name) && sight.covers_name(&lane.name));
+    if !remote.is_empty() {
+        let warning =
+            "busy slots and queues in remote sites are not counted; ask a node of the site";
+        warnings.push(warning.to_owned());
+    }
+    used.extend(remote);
     for lane in used {
         let record = defined.get(&lane.name);
         let row = rows.entry(lane.name).or_default();
@@ -67,17 +80,43 @@ pub(super) async fn all(
     }))
 }
 
-/// The lanes in the ledger. A master without a quorum returns those that it has applied, and another node none.
-pub(super) async fn defined(api: &Api) -> BTreeMap<String, LaneRecord> {
+/// The lanes in the ledger, and its state. A master without a quorum returns only the lanes that it has applied, and
+/// another node returns nothing.
+pub(super) async fn defined(api: &Api) -> (BTreeMap<String, LaneRecord>, Option<Arc<State>>) {
     let Some(master) = api.master.get() else {
-        return BTreeMap::new();
+        return (BTreeMap::new(), None);
     };
-    let records = match tokio::time::timeout(limits::LANE_READ, records::read(master)).await {
-        Ok(Ok(state)) => state.records.clone(),
-        Ok(Err(_)) | Err(_) => api.board.watch_records().borrow().records.clone(),
+    let state = tokio::time::timeout(limits::LANE_READ, records::read(master)).await;
+    let state = state.ok().and_then(Result::ok);
+    let records = match &state {
+        Some(state) => state.records.clone(),
+        None => api.board.watch_records().borrow().records.clone(),
     };
     let all = records.list().map(|(name, lane)| (name.to_owned(), lane));
-    all.collect()
+    (all.collect(), state)
+}
+
+/// The slots that the ledger shows on agents outside this node's gossip, which it cannot ask.
+fn remote(state: &State, members: &[Member]) -> Vec<Usage> {
+    let pins = state.lane_pins().into_values().flatten();
+    let usage = pins.filter_map(|task| {
+        let (row, assignment) = (task.row, &task.row.assignment);
+        let node = state.offers.agent(assignment.agent)?.info.node;
+        let is_remote = members.binary_search_by_key(&node, |it| it.id).is_err();
+        let is_held = row.kill.is_none() && row.reported == TaskState::Running;
+        let pin = assignment
+            .spec
+            .lane_pin()
+            .filter(|_| is_remote && is_held)?;
+        Some(Usage {
+            name: pin.lane.to_string(),
+            version: pin.version,
+            slots: pin.slots,
+            busy: 0,
+            queued: 0,
+        })
+    });
+    usage.collect()
 }
 
 /// Asks every agent that announces a lane. Returns their answers, and a warning for each failure.

@@ -102,7 +102,7 @@ async fn await_agents(api: &Api, gossip: &Gossip, lane: &str) -> Result<(), Box<
         return Ok(());
     }
     let is_master = api.master.get().is_some();
-    if is_master && !list::defined(api).await.contains_key(lane) {
+    if is_master && !list::defined(api).await.0.contains_key(lane) {
         return Err(lanes::unknown(lane));
     }
     let announced = members.wait_for(|all| workers(all, lane).next().is_some());
