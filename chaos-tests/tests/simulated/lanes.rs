@@ -35,6 +35,6 @@ fn one_seed_is_one_run() {
 
 #[test]
 fn batches_take_little_longer_than_with_an_ideal_scheduler() {
-    let ratio = model::compare(1, 100, 1_000).ratio();
+    let ratio = model::compare(1, 100, 2_000).ratio();
     assert!((1.0..=model::TARGET).contains(&ratio), "{ratio}");
 }
