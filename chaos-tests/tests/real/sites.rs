@@ -64,8 +64,10 @@ impl Shop {
             marks,
         };
         shop.set_up(MASTER, &["init", "--roles=master"]);
-        let token = shop.admin(&["cluster", "token", "create", "--site=shop"]);
-        let token = token.unwrap()["token"].as_str().unwrap().to_owned();
+        let token = until("the master answers", SOON, || {
+            shop.admin(&["cluster", "token", "create", "--site=shop"])
+        });
+        let token = token["token"].as_str().unwrap().to_owned();
         for host in SITE {
             shop.set_up(host, &["join", &token]);
         }
