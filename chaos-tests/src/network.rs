@@ -253,7 +253,19 @@ impl<P: Clone> Network<P> {
         payload: P,
         out: &mut Out<P>,
     ) {
-        let delay = self.delay();
+        let at = now + self.delay();
+        self.send_at(at, number, from, payload, out);
+    }
+
+    /// Sends on a stream. The payload arrives at `at`, or after what was sent before it.
+    pub fn send_at(
+        &mut self,
+        at: Instant,
+        number: StreamNumber,
+        from: Side,
+        payload: P,
+        out: &mut Out<P>,
+    ) {
         let Some(stream) = self.streams.get_mut(&number) else {
             return;
         };
@@ -262,7 +274,7 @@ impl<P: Clone> Network<P> {
             return;
         }
         let lane = &mut stream.lanes[side.lane()];
-        lane.last = lane.last.max(now + delay);
+        lane.last = lane.last.max(at);
         out.push((
             lane.last,
             Carried::Stream {

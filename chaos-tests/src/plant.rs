@@ -15,6 +15,7 @@ use crate::invariants::{
     THE_LIVING_ARE_NOT_FAILED, TIMES_ARE_TOLD, TIMES_RUN_ONCE, UPDATES_ARE_KEPT,
     VOLUMES_KEEP_THEIR_INDEX, VOTES_ARE_KEPT,
 };
+use crate::invariants::{DARK_SITES_ARE_SPARED, SITE_TIMES_RUN_ONCE, STANDBYS_START_WHEN_NEEDED};
 use crate::lanes::checks::{ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE, SLOTS_ARE_RESERVED};
 use crate::worlds::World;
 
@@ -166,6 +167,21 @@ pub const PLANTED: &[Planted] = {
         planted(C, Machine(RestartStartedRuns), &[DELIVERY_IS_KEPT]),
         planted(C, Machine(IgnoreLateReports), &[STARTED_RUNS_ARE_RECORDED]),
         planted(A, Machine(ForgetTimes), &[TIMES_RUN_ONCE, TIMES_ARE_TOLD]),
+        planted(
+            World::Sites,
+            Machine(TimersRunInTheDark),
+            &[DARK_SITES_ARE_SPARED],
+        ),
+        planted(
+            World::Sites,
+            Machine(DecideRightAfterBoot),
+            &[STANDBYS_START_WHEN_NEEDED],
+        ),
+        planted(
+            World::Sites,
+            Machine(ForgetJobMarks),
+            &[SITE_TIMES_RUN_ONCE],
+        ),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),

@@ -21,16 +21,19 @@ pub enum World {
     Alone,
     /// The same with services only, under routine operations and restores from backups.
     Services,
+    /// Agents that form sites, and that replace each other's instances and run jobs without masters.
+    Sites,
 }
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 5] = [
+    pub const ALL: [World; 6] = [
         World::Replicas,
         World::Lanes,
         World::Cluster,
         World::Alone,
         World::Services,
+        World::Sites,
     ];
 
     /// Its name on the command line.
@@ -41,6 +44,7 @@ impl World {
             World::Cluster => "cluster",
             World::Alone => "alone",
             World::Services => "services",
+            World::Sites => "sites",
         }
     }
 
@@ -56,6 +60,7 @@ impl World {
             World::Replicas => Replicas::new(seed, faulty, plant).run(faulty),
             World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
+            World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
             World::Alone => Cluster::alone(seed, faulty, plant).run(faulty),
         }
     }

@@ -12,10 +12,14 @@
 //! planted bug, or for one, in at most N seeds (400 by default) of M minutes (1 by default) each, and
 //! prints a table of what found it and after how many seeds and simulated minutes. Exit code 0 if each
 //! was found as what it is, 1 if one was not.
+//!
+//! `sim --uplinks SITES [--seed S] [--minutes M]`: observes that many idle sites behind slow uplinks for M minutes, and
+//! prints their traffic. Exit code 1 if the cluster is unstable or the traffic exceeds its budget.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use chaos_tests::cluster::uplink;
 use chaos_tests::lanes::model;
 use chaos_tests::plant::{PLANTED, Plant, Planted};
 use chaos_tests::report::{Report, Violation};
@@ -29,6 +33,7 @@ struct Arguments {
     lane_agents: Option<u64>,
     minutes: Option<u64>,
     plants: bool,
+    uplinks: Option<u64>,
     worlds: Vec<World>,
     plant: Option<Plant>,
 }
@@ -37,13 +42,17 @@ struct Arguments {
 const MINUTES: u64 = 5;
 /// Seeds in which a planted bug is looked for, unless it is told.
 const PATIENCE: u64 = 400;
+/// The largest number of sites in the model of uplinks.
+const MOST_SITES: u64 = 2_000;
 
 const HELP: &str = "Runs seeds of the simulator, with M minutes of faults each, and says what they found: \
      exit code 0 if every promise held, 1 if one was broken.\n\
-     With --plants it looks for every planted bug.\n";
+     With --plants it looks for every planted bug.\n\
+     With --uplinks it measures the traffic of that many idle sites behind slow uplinks.\n";
 
 const USAGE: &str = "usage: sim [--plants] [--seeds N] [--seed S] [--minutes M] \
-     [--world replicas|lanes|cluster|alone|services] [--plant BUG]\n       sim --lane-agents N [--seed S]";
+     [--world replicas|lanes|cluster|alone|services|sites] [--plant BUG]\n       sim --lane-agents N [--seed S]\n       \
+     sim --uplinks SITES [--seed S] [--minutes M]";
 
 /// What is asked for; nothing if that is help.
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, String> {
@@ -53,6 +62,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
         lane_agents: None,
         minutes: None,
         plants: false,
+        uplinks: None,
         worlds: World::ALL.to_vec(),
         plant: None,
     };
@@ -77,6 +87,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
             "--lane-agents" => arguments.lane_agents = Some(number()?.clamp(1, 2_000)),
             "--seed" => arguments.first = number()?,
             "--minutes" => arguments.minutes = Some(number()?),
+            "--uplinks" => arguments.uplinks = Some(number()?.clamp(1, MOST_SITES)),
             "--world" => {
                 let world =
                     World::named(&value).ok_or_else(|| format!("there is no world {value}"))?;
@@ -245,6 +256,21 @@ fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
+#[expect(clippy::print_stdout, reason = "the report is what the program is for")]
+fn model_uplinks(sites: u64, arguments: &Arguments) -> ExitCode {
+    let idle = Duration::from_secs(arguments.minutes.unwrap_or(MINUTES) * 60);
+    let report = uplink::model(arguments.first, sites as usize, idle);
+    println!("{sites} sites of three, 600 ms round trip, 10 % loss, idle for {idle:?}");
+    for (name, count) in &report.counts {
+        println!("{name}: {count}");
+    }
+    let Some(violation) = report.violation else {
+        return ExitCode::SUCCESS;
+    };
+    println!("VIOLATION of {violation}");
+    ExitCode::FAILURE
+}
+
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -262,7 +288,10 @@ fn main() -> ExitCode {
             ..
         })) => model_lanes(agents, first),
         Ok(Some(arguments)) if arguments.plants => find_plants(&arguments),
-        Ok(Some(arguments)) => run(&arguments),
+        Ok(Some(arguments)) => match arguments.uplinks {
+            Some(sites) => model_uplinks(sites, &arguments),
+            None => run(&arguments),
+        },
         Err(error) => {
             eprintln!("sim: {error}\n{USAGE}");
             ExitCode::from(2)

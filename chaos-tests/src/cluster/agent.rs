@@ -10,14 +10,16 @@ use shoal_agent::{
     Agent, BootId, Config, ConnectionId, End, Input, KeeperEvent, Output, Record, Recovered, Share,
     Start, Ticket,
 };
+use shoal_api::check::CheckKind;
 use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, MasterMessage};
+use shoal_api::task::Assignment;
 use shoal_api::{
     AgentInfo, Dice, Fence, Generation, HostPort, Name, NodeId, Reason, Resources, Room,
     StatusUpdate, TaskKey, TaskState, UpdateId,
 };
 
-use super::gossip::host_of;
+use super::gossip::{address, host_of};
 use super::processes::Keeper;
 use super::{Cluster, Deed, Event, MASTERS, Packet};
 use crate::disk::{
@@ -81,8 +83,10 @@ pub(super) struct AgentNode {
     /// The highest fence that it obeyed.
     pub(super) obeyed: Fence,
     pub(super) info: AgentInfo,
-    lends: Option<Share>,
-    machine: Option<Agent>,
+    pub(super) lends: Option<Share>,
+    pub(super) machine: Option<Agent>,
+    /// When its machine was last started.
+    pub(super) started: shoal_api::Instant,
     disk: Disk<Records>,
     /// The updates that are on the disk, as far as the agent knows.
     written: BTreeSet<UpdateId>,
@@ -139,7 +143,7 @@ impl AgentNode {
             info: AgentInfo {
                 node,
                 name: Name::new(&format!("agent-{at}")).expect("letters and digits are a name"),
-                http: HostPort::new(&format!("10.0.0.{}", MASTERS + at + 1), 5051),
+                http: HostPort::new(&address(Host(MASTERS + at)).ip().to_string(), 5051),
                 resources: Resources::parse(&text).expect("the text is well formed"),
                 attributes: Vec::new(),
                 version: Arc::from("0.1.0"),
@@ -147,6 +151,7 @@ impl AgentNode {
             // Every other one, each of them another part.
             lends: Share::new((at % 2 * (20 + 20 * at)) as u8),
             machine: None,
+            started: shoal_api::Instant::ZERO,
             written: BTreeSet::new(),
             disk: Disk::new(Records::default(), honesty),
             generation: Generation(0),
@@ -184,7 +189,9 @@ impl Cluster {
         let life = self.hosts.get(host).life;
         let seed = self.dice.next_u64();
         let plants = Plant::machine(self.plant);
+        let started = self.queue.now();
         let agent = self.agent(host);
+        agent.started = started;
         let config = Config {
             info: agent.info.clone(),
             generation: agent.generation,
@@ -294,6 +301,10 @@ impl Cluster {
         }
         let stream = self.network.open(self.queue.now(), host, to);
         self.agent(host).connections.insert(connection, stream);
+        if self.sites.is_some() {
+            let (conn, protocol) = (shoal_master::Conn(stream.0), shoal_api::Protocol::NEWEST);
+            self.step_master(to, shoal_master::Input::SessionConnected { conn, protocol });
+        }
         self.step_agent(host, Input::Connected { connection });
     }
 
@@ -422,7 +433,9 @@ impl Cluster {
 
     fn agent_dials(&mut self, host: Host, connection: ConnectionId, to: &HostPort) {
         let Some(to) = host_of(to) else { return };
-        let wait = if self.network.is_connected(host, to) {
+        let wait = if let Some(wait) = self.slow_dial() {
+            wait
+        } else if self.network.is_connected(host, to) {
             self.network.delay() * 2
         } else {
             Duration::from_secs(3)
@@ -466,21 +479,11 @@ impl Cluster {
             }
             Output::Signal { task, signal } => self.ask_keeper(host, Deed::Signal(task, signal)),
             Output::Probe {
-                task,
                 kind,
                 assignment,
+                task,
                 ..
-            } => {
-                let (probe, _) = assignment.spec.probe(kind).expect("it has such a check");
-                let (found, why) = (probe.nothing(), Arc::from("nobody looks"));
-                let probed = Input::Probed {
-                    task,
-                    kind,
-                    found,
-                    why,
-                };
-                self.step_agent(host, probed);
-            }
+            } => self.probe(host, task, kind, &assignment),
             Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
             Output::TrashVolume(volume) => {
                 if let Some(key) = volume.terms.volume().map(shoal_api::trash::VolumeKey::of) {
@@ -493,7 +496,13 @@ impl Cluster {
             | Output::GiveUp { .. }
             | Output::Lane(_)
             | Output::OpenTunnel(_) => {}
-            Output::Prepare(_) | Output::Note { .. } => {}
+            Output::Prepare(spawn) => {
+                let (task, result) = (spawn.assignment.key.clone(), Ok(()));
+                self.step_agent(host, Input::Prepared { task, result });
+            }
+            Output::Note { to, bytes } => {
+                self.step_gossip(host, shoal_membership::Input::Direct { to, bytes });
+            }
             // Nobody brings a program for executors: agents stand for those of pods.
             Output::Answer { .. }
             | Output::ToExecutor { .. }
@@ -506,6 +515,17 @@ impl Cluster {
                 self.tell(&Fact::Unsettled(detail));
             }
         }
+    }
+
+    fn probe(&mut self, host: Host, task: TaskKey, kind: CheckKind, assignment: &Assignment) {
+        let (probe, _) = assignment.spec.probe(kind).expect("it has such a check");
+        let probed = Input::Probed {
+            found: self.health_of(&task).unwrap_or(probe.nothing()),
+            task,
+            kind,
+            why: Arc::from("nobody looks"),
+        };
+        self.step_agent(host, probed);
     }
 
     fn checkpoint(&mut self, host: Host, ticket: Ticket, record: Record) {
@@ -524,6 +544,7 @@ impl Cluster {
             }
         }
         self.takes_time(host, &record);
+        self.site_records(host, &record);
         self.preempted += u64::from(matches!(record, Record::Preempted { .. }));
         let through = self.agent(host).disk.write((ticket, record));
         if !self.hosts.get(host).disk_full {
@@ -574,10 +595,12 @@ impl Cluster {
                     self.last_run = run;
                     self.spawned(host, &key);
                     self.fires(host, &assignment);
+                    self.site_process_starts(host, &assignment);
                 }
                 self.keeper_tells(host, &key);
             }
             Deed::Signal(task, signal) => {
+                self.site_process_stops(host, &task);
                 if let Some((run, exit, wait)) = self.agent(host).keeper.signal(&task, signal) {
                     let deed = Deed::Exit {
                         task,

@@ -73,7 +73,7 @@ fn name(text: &str) -> JobName {
     JobName::new(text).expect("it is a name")
 }
 
-fn trigger(first: Timestamp, period: Duration) -> Trigger {
+pub(super) fn trigger(first: Timestamp, period: Duration) -> Trigger {
     Trigger::Schedule(Schedule {
         first,
         times: None,
@@ -87,7 +87,7 @@ fn trigger(first: Timestamp, period: Duration) -> Trigger {
     })
 }
 
-fn spec(dice: &mut Dice, trigger: Trigger) -> JobSpec {
+pub(super) fn spec(dice: &mut Dice, trigger: Trigger) -> JobSpec {
     let runs = between(dice, Duration::ZERO, 3 * SECOND);
     JobSpec {
         task: template(dice, runs),

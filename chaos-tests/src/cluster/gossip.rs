@@ -9,7 +9,7 @@ use shoal_api::member::{Member, MemberEvent, MemberStatus, Tags};
 use shoal_api::{HostPort, Name, NodeId};
 use shoal_membership::{Config, Input, Label, Membership, NodeTags, Output};
 
-use super::{CLUSTER, Cluster, Event, MASTERS, NODES, Packet};
+use super::{CLUSTER, Cluster, Event, MASTERS, Packet};
 use crate::invariants::Fact;
 use crate::network::Host;
 use crate::plant::Plant;
@@ -43,9 +43,12 @@ fn declared_dead(event: &MemberEvent) -> Option<&Member> {
     }
 }
 
+/// The address of the first host.
+const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+
 /// Where a host gossips.
-fn address(host: Host) -> SocketAddr {
-    let ip = Ipv4Addr::new(10, 0, 0, host.0 as u8 + 1);
+pub(super) fn address(host: Host) -> SocketAddr {
+    let ip = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + host.0 as u32);
     SocketAddr::new(IpAddr::V4(ip), 7946)
 }
 
@@ -53,8 +56,8 @@ fn host_at(address: SocketAddr) -> Option<Host> {
     let IpAddr::V4(ip) = address.ip() else {
         return None;
     };
-    let host = usize::from(ip.octets()[3]).checked_sub(1)?;
-    (host < NODES).then_some(Host(host))
+    let host = ip.to_bits().checked_sub(FIRST_ADDRESS.to_bits())?;
+    Some(Host(host as usize))
 }
 
 /// Where a host's peer port is.
@@ -101,13 +104,16 @@ impl Cluster {
             self.agents[host.0 - MASTERS].raise_generation()
         };
         let seed = self.dice.next_u64();
-        let label = Label::new("").expect("an empty label is short");
+        let site = self.remote_site(host);
+        let label = Label::new(site.unwrap_or_default()).expect("the label is short");
         let mut config = Config::new(node, generation, name, label, address(host), seed);
         config.plants = Plant::machine(self.plant);
         config.tags = NodeTags::new(tags).expect("the tags are few");
         let now = self.hosts.clock(host, self.queue.now());
         let mut machine = Membership::new(config, now).expect("the configuration is sound");
-        let seeds = (0..MASTERS).map(|at| address(Host(at))).collect();
+        let masters = (0..MASTERS).map(Host).filter(|_| site.is_none());
+        let seeds = masters.chain(self.neighbours(host).iter().copied());
+        let seeds = seeds.map(address).collect();
         machine.step(now, Input::Join { seeds });
         self.gossips[host.0] = Gossip {
             machine: Some(machine),
@@ -134,7 +140,7 @@ impl Cluster {
         }
     }
 
-    fn step_gossip(&mut self, host: Host, input: Input) {
+    pub(super) fn step_gossip(&mut self, host: Host, input: Input) {
         let now = self.hosts.clock(host, self.queue.now());
         let calendar = self.hosts.calendar(host, self.queue.now());
         if let Some(machine) = &mut self.gossips[host.0].machine {
@@ -176,6 +182,7 @@ impl Cluster {
                         self.step_master(host, shoal_master::Input::Member(event));
                     } else {
                         self.masters_seen(host);
+                        self.members_seen(host);
                     }
                 }
                 Output::Time { .. } if host.0 < MASTERS => {}
@@ -183,9 +190,11 @@ impl Cluster {
                     self.step_agent(host, shoal_agent::Input::Witness { node, time });
                 }
                 // A wiped master's name is still its old self's until that one has failed.
-                Output::NameRefused { .. }
-                | Output::SeedAnswered { .. }
-                | Output::Direct { .. } => {}
+                Output::NameRefused { .. } | Output::SeedAnswered { .. } => {}
+                Output::Direct { from, bytes } => {
+                    self.site_note_arrives(host, from);
+                    self.step_agent(host, shoal_agent::Input::Note { from, bytes });
+                }
                 Output::Superseded { by } => {
                     let detail = format!("host {} is superseded by life {by}", host.0);
                     self.tell(&Fact::Unsettled(detail));
@@ -254,8 +263,25 @@ impl Cluster {
         found.map(|member| member.status)
     }
 
-    /// The masters that a node sees by gossip, with their nodes.
+    /// Sends the agent of a site the members that its gossip calls alive or suspect.
+    pub(super) fn members_seen(&mut self, host: Host) {
+        let machine = self.gossips[host.0].machine.as_ref();
+        let Some(machine) = machine.filter(|_| self.sites.is_some()) else {
+            return;
+        };
+        let alive = machine
+            .members()
+            .filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
+        let alive = alive.map(|member| member.id).collect();
+        self.step_agent(host, shoal_agent::Input::Alive(alive));
+    }
+
+    /// The masters that a node sees by gossip, with their nodes. A remote agent has them in its configuration.
     pub(super) fn masters_in_gossip(&self, host: Host) -> Vec<(NodeId, HostPort)> {
+        if self.remote_site(host).is_some() {
+            let masters = self.masters.iter().enumerate();
+            return (masters.map(|(at, one)| (one.node, peer(Host(at))))).collect();
+        }
         let Some(machine) = &self.gossips[host.0].machine else {
             return Vec::new();
         };

@@ -18,6 +18,7 @@ pub mod processes;
 mod restore;
 mod services;
 mod settle;
+mod sites;
 mod storage;
 pub mod times;
 mod traffic;
@@ -49,6 +50,7 @@ pub(crate) use builtin::steady_service;
 use framework::Framework;
 use gossip::Gossip;
 use master::MasterNode;
+pub use sites::uplink;
 use traffic::Packet;
 
 /// Masters in this world.
@@ -205,6 +207,8 @@ pub struct Cluster {
     alone: Option<alone::Alone>,
     /// The operator of a cluster that runs only services.
     workload: Option<services::Workload>,
+    /// The sites that the agents form, if they do.
+    sites: Option<sites::Sites>,
     /// Faults that are at work, and when the last one began or ended.
     trouble: (usize, Instant),
     settled_at: Instant,
@@ -240,18 +244,26 @@ impl Cluster {
             Option<services::Workload>,
         ),
     ) -> Cluster {
+        let mut world = Cluster::assemble(seed, plan, plant, AGENTS);
+        (world.times, world.alone, world.workload) = (times, alone, workload);
+        world.begin();
+        world
+    }
+
+    /// A world with that many agents in which nothing is scheduled yet.
+    fn assemble(seed: u64, plan: Vec<Planned>, plant: Option<Plant>, agents: usize) -> Cluster {
         let dice = Dice::new(seed).child("cluster");
-        let hosts = HOSTS;
+        let hosts = HOSTS - AGENTS + agents;
         let ids: Vec<RaftId> = (0..MASTERS).map(|at| RaftId(at as u64 + 1)).collect();
-        let mut world = Cluster {
+        Cluster {
             queue: Queue::default(),
             network: Network::new(hosts, dice.child("network")),
             hosts: Hosts::new(hosts, dice.child("hosts")),
             masters: (0..MASTERS)
                 .map(|at| MasterNode::founder(at, &ids, plant))
                 .collect(),
-            agents: (0..AGENTS).map(|at| AgentNode::new(at, plant)).collect(),
-            gossips: (0..NODES).map(|_| Gossip::default()).collect(),
+            agents: (0..agents).map(|at| AgentNode::new(at, plant)).collect(),
+            gossips: (0..MASTERS + agents).map(|_| Gossip::default()).collect(),
             frameworks: (0..FRAMEWORKS)
                 .map(|at| Framework::new(at, MASTERS, dice.child(&format!("framework {at}"))))
                 .collect(),
@@ -273,28 +285,35 @@ impl Cluster {
             happened: 0,
             handed: handed::Handed::default(),
             echoes: echo::Echoes::new(dice.child("echoes")),
-            times,
-            alone,
-            workload,
+            times: None,
+            alone: None,
+            workload: None,
+            sites: None,
             trouble: (0, Instant::ZERO),
             settled_at: Instant::ZERO,
             aimed: Aimed::new(dice.child("ambushes")),
             seed,
-        };
-        if !world.has_frameworks() {
-            world.hosts.let_calendars_agree();
         }
-        world.begin();
-        world
+    }
+
+    /// The number of masters and agents.
+    fn nodes(&self) -> usize {
+        MASTERS + self.agents.len()
     }
 
     /// Whether anybody uses the cluster but those who have jobs in it.
     fn has_frameworks(&self) -> bool {
-        self.times.is_none() && self.alone.is_none() && self.workload.is_none()
+        self.times.is_none()
+            && self.alone.is_none()
+            && self.workload.is_none()
+            && self.sites.is_none()
     }
 
     fn begin(&mut self) {
-        for host in 0..NODES {
+        if !self.has_frameworks() {
+            self.hosts.let_calendars_agree();
+        }
+        for host in 0..self.nodes() {
             let at = Instant::ZERO + Duration::from_millis(self.dice.below(300));
             self.queue.push(at, Event::Start { host: Host(host) });
         }
@@ -310,12 +329,12 @@ impl Cluster {
             }
         }
         for framework in 0..FRAMEWORKS {
-            self.hosts.start(Host(NODES + framework));
+            self.hosts.start(Host(self.nodes() + framework));
             if self.has_frameworks() {
                 self.queue.push(Instant::ZERO, Event::Look { framework });
             }
         }
-        self.hosts.start(Host(HOSTS - 1));
+        self.hosts.start(Host(self.nodes() + FRAMEWORKS));
         self.queue.push(Instant::ZERO + ASK, Event::Operate);
         for (number, planned) in self.plan.iter().enumerate() {
             self.queue.push(planned.at, Event::Begin(number));
@@ -339,6 +358,9 @@ impl Cluster {
         }
         if self.workload.is_some() {
             return self.live_with_services(calm);
+        }
+        if self.sites.is_some() {
+            return self.live_in_sites(calm);
         }
         self.run_until(calm);
         self.network.set_weather(Weather::FAIR);
@@ -379,12 +401,20 @@ impl Cluster {
         ];
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));
         counts.extend(self.workload.map(|own| ("restores", own.restores)));
+        let mut violation = self.watch.violation().cloned();
+        if let Some(sites) = &self.sites {
+            counts.retain(|(name, _)| ["events", "faults", "index", "processes"].contains(name));
+            counts.extend(sites.counts());
+            if let Some(violation) = &mut violation {
+                violation.detail += &sites.timeline(&self.plan, violation.at);
+            }
+        }
         Report {
             seed: self.seed,
             trace: self.trace,
             simulated: self.queue.now().since(Instant::ZERO),
             counts,
-            violation: self.watch.violation().cloned(),
+            violation,
         }
     }
 
@@ -401,7 +431,7 @@ impl Cluster {
     fn bound(&mut self) {
         self.happened += 1;
         let seconds = self.queue.now().since(Instant::ZERO).as_secs() + 10;
-        if self.happened > seconds * EVENTS_PER_SECOND {
+        if self.happened > seconds * EVENTS_PER_SECOND * self.nodes().div_ceil(NODES) as u64 {
             let detail = format!(
                 "{} events in {seconds} s: it does not come to rest",
                 self.happened

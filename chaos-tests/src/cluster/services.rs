@@ -121,7 +121,11 @@ fn definition(dice: &mut Dice) -> ServiceSpec {
     as_pod(spec, tasks)
 }
 
-fn change(service: &ServiceId, known: Option<&ServiceRow>, wanted: Wanted) -> ServicesCommand {
+pub(super) fn change(
+    service: &ServiceId,
+    known: Option<&ServiceRow>,
+    wanted: Wanted,
+) -> ServicesCommand {
     ServicesCommand::Change {
         changes: vec![ServiceChange {
             service: service.clone(),

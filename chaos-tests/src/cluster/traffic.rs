@@ -61,6 +61,9 @@ impl Cluster {
     }
 
     pub(super) fn send_stream(&mut self, stream: StreamNumber, from: Side, packet: Packet) {
+        if self.send_slowly(stream, from, &packet) {
+            return;
+        }
         let mut out = Out::new();
         self.network
             .send(self.queue.now(), stream, from, packet, &mut out);
@@ -180,12 +183,13 @@ impl Cluster {
 
     /// One end of a stream learns that it is gone.
     fn lost(&mut self, stream: StreamNumber, side: Side, me: Host, other: Host) {
+        let nodes = self.nodes();
         match (me.0, other.0) {
             (..MASTERS, ..MASTERS) => self.peer_lost(stream, side, me, other),
-            (..MASTERS, MASTERS..NODES) => self.session_lost(me, stream),
-            (..MASTERS, NODES..) => self.subscription_lost(me, stream),
-            (MASTERS..NODES, _) => self.master_lost(me, stream),
-            (NODES.., _) => self.line_lost(me.0 - NODES, stream),
+            (..MASTERS, other) if other < nodes => self.session_lost(me, stream),
+            (..MASTERS, _) => self.subscription_lost(me, stream),
+            (agent, _) if agent < nodes => self.master_lost(me, stream),
+            (framework, _) => self.line_lost(framework - nodes, stream),
         }
     }
 }

@@ -4,10 +4,12 @@
 mod acknowledged_is_durable;
 mod applied_once;
 mod convergence;
+mod dark_sites_are_spared;
 mod delivery_is_kept;
 mod drains_keep_minimum;
 mod equal_hashes;
 mod given_up_jobs_rest;
+mod heals_cause_no_outage;
 mod histories_merge;
 mod instances_stay;
 mod losses_are_noticed;
@@ -23,12 +25,20 @@ mod one_end;
 mod one_leader;
 mod one_system_instance;
 mod past_times_stay_past;
+mod picture;
+mod processes_are_delegated;
+mod quiet_sites_are_covered;
 mod reads_are_current;
 mod reconciliations_are_current;
 mod reports_are_durable;
 mod rescinds_are_told;
 mod restores_wait_and_adopt;
+mod site_jobs_keep_firing;
+mod site_times_run_once;
+mod standbys_start_when_needed;
+mod standbys_stay_while_needed;
 mod started_runs_are_recorded;
+mod takeovers_are_prompt;
 mod tasks_have_owners;
 mod the_living_are_not_failed;
 mod times_are_told;
@@ -59,10 +69,12 @@ use crate::report::Violation;
 pub use acknowledged_is_durable::NAME as ACKNOWLEDGED_IS_DURABLE;
 pub use applied_once::NAME as APPLIED_ONCE;
 pub use convergence::NAME as CONVERGENCE;
+pub use dark_sites_are_spared::NAME as DARK_SITES_ARE_SPARED;
 pub use delivery_is_kept::NAME as DELIVERY_IS_KEPT;
 pub use drains_keep_minimum::NAME as DRAINS_KEEP_MINIMUM;
 pub use equal_hashes::NAME as EQUAL_HASHES;
 pub use given_up_jobs_rest::NAME as GIVEN_UP_JOBS_REST;
+pub use heals_cause_no_outage::NAME as HEALS_CAUSE_NO_OUTAGE;
 pub use histories_merge::NAME as HISTORIES_MERGE;
 pub use instances_stay::NAME as INSTANCES_STAY;
 pub use losses_are_noticed::NAME as LOSSES_ARE_NOTICED;
@@ -78,12 +90,20 @@ pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
 pub use one_system_instance::NAME as ONE_SYSTEM_INSTANCE;
 pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
+pub use picture::{JobPicture, MemberPicture, ServicePicture, SiteEvent, SitePicture, TaskPicture};
+pub use processes_are_delegated::NAME as PROCESSES_ARE_DELEGATED;
+pub use quiet_sites_are_covered::NAME as QUIET_SITES_ARE_COVERED;
 pub use reads_are_current::NAME as READS_ARE_CURRENT;
 pub use reconciliations_are_current::NAME as RECONCILIATIONS_ARE_CURRENT;
 pub use reports_are_durable::NAME as REPORTS_ARE_DURABLE;
 pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
 pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
+pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
+pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
+pub use standbys_start_when_needed::NAME as STANDBYS_START_WHEN_NEEDED;
+pub use standbys_stay_while_needed::NAME as STANDBYS_STAY_WHILE_NEEDED;
 pub use started_runs_are_recorded::NAME as STARTED_RUNS_ARE_RECORDED;
+pub use takeovers_are_prompt::NAME as TAKEOVERS_ARE_PROMPT;
 pub use tasks_have_owners::NAME as TASKS_HAVE_OWNERS;
 pub use the_living_are_not_failed::NAME as THE_LIVING_ARE_NOT_FAILED;
 pub use times_are_told::NAME as TIMES_ARE_TOLD;
@@ -336,6 +356,8 @@ pub enum Fact<'a> {
         /// Whether it is on the agent's disk, as that told the agent.
         written: bool,
     },
+    /// The true state of a site, and what has just happened in it.
+    Site(&'a SitePicture, SiteEvent<'a>),
     /// A framework is told a task's state.
     Told {
         /// Which framework.
@@ -437,6 +459,31 @@ impl Watch {
         watch
             .invariants
             .retain(|one| one.name() != UPDATES_ARE_KEPT);
+        watch
+    }
+
+    /// The invariants of sites, and those of a cluster that concern their tasks.
+    pub fn of_sites() -> Watch {
+        let mut watch = Watch::of_replicas();
+        let own: [Box<dyn Invariant>; 16] = [
+            Box::new(offers_conserve::OffersConserve),
+            Box::new(tasks_have_owners::TasksHaveOwners),
+            Box::new(no_task_twice::NoTaskTwice::default()),
+            Box::new(no_overcommit::NoOvercommit),
+            Box::new(reports_are_durable::ReportsAreDurable),
+            Box::new(times_run_once::TimesRunOnce::default()),
+            Box::new(histories_merge::HistoriesMerge::default()),
+            Box::new(dark_sites_are_spared::DarkSitesAreSpared::default()),
+            Box::new(heals_cause_no_outage::HealsCauseNoOutage),
+            Box::new(processes_are_delegated::ProcessesAreDelegated::default()),
+            Box::new(quiet_sites_are_covered::QuietSitesAreCovered),
+            Box::new(site_jobs_keep_firing::SiteJobsKeepFiring::default()),
+            Box::new(site_times_run_once::SiteTimesRunOnce::default()),
+            Box::new(standbys_start_when_needed::StandbysStartWhenNeeded::default()),
+            Box::new(standbys_stay_while_needed::StandbysStayWhileNeeded::default()),
+            Box::new(takeovers_are_prompt::TakeoversArePrompt::default()),
+        ];
+        watch.invariants.extend(own);
         watch
     }
 

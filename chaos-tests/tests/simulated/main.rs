@@ -7,4 +7,5 @@ mod lanes;
 mod plants;
 mod replicas;
 mod services;
+mod sites;
 mod times;

@@ -85,3 +85,9 @@ fn bugs_in_services_are_found() {
     ];
     find_all(World::Services, &names);
 }
+
+#[test]
+fn bugs_in_sites_are_found() {
+    let names = ["DecideRightAfterBoot", "TimersRunInTheDark"];
+    find_all(World::Sites, &names);
+}

@@ -1,0 +1,251 @@
+//! A cluster whose agents form sites, each with services, standbys, a job and a lane.
+//!
+//! Sites lose their uplink, their machines and their power while an operator deploys and scales. After the faults
+//! everything must converge to its definition. Then all of it is removed.
+
+mod faults;
+mod observe;
+mod operate;
+pub mod uplink;
+mod work;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::job::JobName;
+use shoal_api::site::{ATTRIBUTE, CONFINED};
+use shoal_api::{Attribute, AttributeValue, Dice, Instant, ServiceId, ServiceSpec, TaskKey};
+
+use super::builtin::any;
+use super::{Cluster, MASTERS};
+use crate::faults::{Fault, Planned};
+use crate::invariants::{Fact, MemberPicture, SitePicture, Watch};
+use crate::network::Host;
+use crate::plant::Plant;
+use work::Shape;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// When the jobs are first due and the faults begin. Everything is deployed by then.
+const FIRST: Instant = Instant::from_nanos(20_000_000_000);
+/// The time to converge after the faults. It exceeds the longest backoff of a pin plus a rolling update.
+const CONVERGES_WITHIN: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The operator changes services and lanes.
+    Operating,
+    /// The operator only creates what is missing.
+    Watching,
+    Removing,
+}
+
+/// The state of this world.
+#[derive(Debug)]
+pub(super) struct Sites {
+    dice: Dice,
+    phase: Phase,
+    all: Vec<Site>,
+    /// The site of each agent.
+    site_of: Vec<usize>,
+    /// When each task's process started, until it is signalled.
+    started: BTreeMap<TaskKey, Instant>,
+    /// The tasks that masters have killed.
+    killed: BTreeSet<TaskKey>,
+    takeovers: u64,
+    log: Vec<(Instant, String)>,
+    /// Present in the model of slow uplinks, which injects no faults.
+    uplink: Option<uplink::Uplinks>,
+}
+
+#[derive(Debug, Default)]
+struct Site {
+    name: Arc<str>,
+    hosts: Vec<Host>,
+    /// Whether its agents gossip only with each other and are confined to its work.
+    is_remote: bool,
+    services: Vec<Service>,
+    /// The period of its job.
+    period: Duration,
+    picture: SitePicture,
+}
+
+#[derive(Debug)]
+struct Service {
+    id: ServiceId,
+    shape: Shape,
+    after: Duration,
+    /// Its first definition.
+    spec: ServiceSpec,
+    /// The number of instances in each member's plan, when that member last ran.
+    planned: Vec<usize>,
+    is_changing: bool,
+}
+
+impl Sites {
+    /// Sites of these sizes, without work.
+    fn new(dice: Dice, sizes: &[usize]) -> Sites {
+        let (mut all, mut site_of) = (Vec::new(), Vec::new());
+        for (number, size) in sizes.iter().enumerate() {
+            let first = MASTERS + site_of.len();
+            site_of.extend(std::iter::repeat_n(number, *size));
+            all.push(Site {
+                name: Arc::from(format!("shop-{number}")),
+                hosts: (first..first + size).map(Host).collect(),
+                is_remote: true,
+                ..Site::default()
+            });
+        }
+        Sites {
+            dice,
+            phase: Phase::Watching,
+            all,
+            site_of,
+            started: BTreeMap::new(),
+            killed: BTreeSet::new(),
+            takeovers: 0,
+            log: Vec::new(),
+            uplink: None,
+        }
+    }
+
+    /// What the report counts.
+    pub(super) fn counts(&self) -> Vec<(&'static str, u64)> {
+        let mut counts = vec![("takeovers", self.takeovers)];
+        counts.extend(self.uplink.iter().flat_map(|uplink| uplink.results.clone()));
+        counts
+    }
+
+    /// The faults and what agents did until `end`, one per line.
+    pub(super) fn timeline(&self, plan: &[Planned], end: Instant) -> String {
+        let faults = plan.iter().map(|planned| {
+            let until = planned.at + planned.lasts;
+            (planned.at, format!("until {until}: {:?}", planned.fault))
+        });
+        let mut lines: Vec<_> = self.log.iter().cloned().chain(faults).collect();
+        lines.retain(|(at, _)| *at <= end && self.uplink.is_none());
+        lines.sort_by_key(|(at, _)| *at);
+        let lines = lines.iter().map(|(at, line)| format!("\n  {at} {line}"));
+        lines.collect()
+    }
+}
+
+impl Site {
+    fn job(&self) -> JobName {
+        JobName::new(&format!("report-{}", self.name)).expect("it is a name")
+    }
+
+    fn add_service(&mut self, dice: &mut Dice, name: &str, shape: Shape, counts: (u32, u32)) {
+        let after = any(dice, [15, 15, 20, 30]) * SECOND;
+        self.services.push(Service {
+            id: ServiceId::new(&format!("/{}/{name}", self.name)).expect("it is a path"),
+            shape,
+            after,
+            spec: work::service(dice, &self.name, shape, counts, after),
+            planned: vec![0; self.hosts.len()],
+            is_changing: true,
+        });
+    }
+}
+
+impl Cluster {
+    /// A cluster of sites, with episodes of faults that begin within `faulty`.
+    pub fn of_sites(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
+        let mut dice = Dice::new(seed).child("sites");
+        let sizes = any::<&[usize], 4>(&mut dice, [&[3, 2], &[3, 2], &[3, 2], &[5]]);
+        let mut sites = Sites::new(dice.child("operator"), sizes);
+        sites.phase = any(&mut dice, [Phase::Operating, Phase::Watching]);
+        for site in &mut sites.all {
+            site.is_remote = dice.chance(500);
+            site.period = any(&mut dice, [25, 30, 45]) * SECOND;
+            let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
+            let shapes = [("till", any(&mut dice, shapes)), ("sync", Shape::Worker)];
+            for (name, shape) in shapes {
+                let counts = shape.counts(&mut dice, site.hosts.len());
+                site.add_service(&mut dice, name, shape, counts);
+            }
+        }
+        let plan = faults::draw(&mut dice.child("faults"), &sites.all, FIRST + faulty);
+        let mut world = Cluster::with_sites(seed, plan, plant, sites);
+        world.watch = Watch::of_sites();
+        world
+    }
+
+    fn with_sites(seed: u64, plan: Vec<Planned>, plant: Option<Plant>, mut sites: Sites) -> Self {
+        let mut world = Cluster::assemble(seed, plan, plant, sites.site_of.len());
+        for site in &mut sites.all {
+            let size = site.hosts.len();
+            for host in &site.hosts {
+                let agent = &mut world.agents[host.0 - MASTERS];
+                let names = std::iter::once(ATTRIBUTE).chain(site.is_remote.then_some(CONFINED));
+                agent.info.attributes.extend(names.map(|name| Attribute {
+                    name: Arc::from(name),
+                    value: AttributeValue::Text(Arc::clone(&site.name)),
+                }));
+                agent.info.version = Arc::from(env!("CARGO_PKG_VERSION"));
+                agent.lends = None;
+                site.picture.members.push(MemberPicture {
+                    node: agent.node,
+                    up_since: None,
+                    hears: vec![true; size],
+                    last_note: vec![Instant::ZERO; size],
+                    sees_alive: vec![false; size],
+                });
+            }
+            site.picture.has_wrong_clocks = world.plan.iter().any(|planned| {
+                matches!(planned.fault, Fault::Clock { host, .. } if site.hosts.contains(&host))
+            });
+            let (name, hosts, is_remote) = (&site.name, &site.hosts, site.is_remote);
+            let line = format!("{name}: {hosts:?}, remote: {is_remote}");
+            sites.log.push((Instant::ZERO, line));
+        }
+        world.sites = Some(sites);
+        world.begin();
+        world
+    }
+
+    fn site_at(&self, host: Host) -> Option<&Site> {
+        let sites = self.sites.as_ref()?;
+        Some(&sites.all[sites.position(host)?.0])
+    }
+
+    /// The name of a host's site, if that is remote.
+    pub(super) fn remote_site(&self, host: Host) -> Option<&str> {
+        let site = self.site_at(host).filter(|site| site.is_remote)?;
+        Some(&site.name)
+    }
+
+    /// The hosts of a host's site.
+    pub(super) fn neighbours(&self, host: Host) -> &[Host] {
+        self.site_at(host).map_or(&[], |site| &site.hosts)
+    }
+
+    /// Runs the faults, the convergence and the removal.
+    pub(super) fn live_in_sites(&mut self, calm: Instant) {
+        if self.has_slow_uplinks() {
+            return self.measure_uplinks(calm.since(Instant::ZERO));
+        }
+        let ends = self.plan.iter().map(|planned| planned.at + planned.lasts);
+        self.run_until(ends.fold(calm, Instant::max));
+        self.enter_phase(Phase::Watching);
+        self.expect_within(CONVERGES_WITHIN, Cluster::unconverged_sites);
+        self.settled_at = self.queue.now();
+        self.enter_phase(Phase::Removing);
+        self.expect_within(CONVERGES_WITHIN, |world| {
+            world.unsettled_tasks().or_else(|| world.unsettled_world())
+        });
+        self.tell(&Fact::AllTold);
+    }
+
+    fn expect_within(&mut self, limit: Duration, open: fn(&Cluster) -> Option<String>) {
+        if let Some(what) = self.settle_by(self.queue.now() + limit, open) {
+            self.tell(&Fact::Unsettled(what));
+        }
+    }
+
+    fn enter_phase(&mut self, phase: Phase) {
+        if let Some(sites) = &mut self.sites {
+            sites.phase = phase;
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Source: docs/internals/sites.md. While fewer than half of a site's agents have a session, its unreachable instances
+//! most likely still run. Masters keep them, and create no replacements.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use shoal_api::{AgentId, InstanceId, Instant, Timestamp};
+use shoal_builtin::services::{Fate, ServiceRow};
+use shoal_master::State;
+
+use super::{Fact, Invariant};
+
+/// The invariant's name in reports.
+pub const NAME: &str = "masters neither replace nor expunge the instances of a dark site";
+
+/// How long the leader may take to notice that a site is dark.
+const NOTICED: Duration = Duration::from_secs(3);
+
+/// One service of a dark site.
+#[derive(Debug)]
+struct Dark {
+    since: Instant,
+    version: Timestamp,
+    /// The instances that are not being killed.
+    kept: BTreeSet<InstanceId>,
+    /// Those of them that are unreachable.
+    lost: BTreeMap<InstanceId, AgentId>,
+}
+
+impl Dark {
+    fn of(state: &State, row: &ServiceRow, since: Instant) -> Dark {
+        let (mut kept, mut lost) = (BTreeSet::new(), BTreeMap::new());
+        for (id, instance) in state.services.instances_of(row.number) {
+            let placed = instance.placed();
+            if placed.is_none_or(|placed| placed.fate == Fate::Stays) {
+                kept.insert(id);
+                let placed = placed.filter(|placed| placed.lost.is_some());
+                lost.extend(placed.map(|placed| (id, placed.agent)));
+            }
+        }
+        let version = row.version;
+        Dark {
+            since,
+            version,
+            kept,
+            lost,
+        }
+    }
+
+    /// What masters did to the instances between this ledger and the next, unless an operator asked for it.
+    fn change(&self, next: &Dark, state: &State) -> Option<String> {
+        if self.version != next.version {
+            return None;
+        }
+        // An instance whose agent has reconnected may have ended by itself.
+        let is_away = |agent| (state.offers.agent(agent)).is_none_or(|row| !row.is_connected());
+        let mut lost = self.lost.iter();
+        if let Some((id, _)) = lost.find(|(id, agent)| !next.kept.contains(id) && is_away(**agent))
+        {
+            return Some(format!("{id:?} is expunged"));
+        }
+        let is_replaced = next.kept.len() > self.kept.len() && !next.lost.is_empty();
+        is_replaced.then(|| format!("one of {:?} is replaced", next.lost))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DarkSitesAreSpared {
+    /// The services of dark sites, by number.
+    dark: BTreeMap<u64, Dark>,
+}
+
+impl Invariant for DarkSitesAreSpared {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+        let Fact::Ledger { state, .. } = fact else {
+            return Ok(());
+        };
+        let (earlier, now) = (std::mem::take(&mut self.dark), state.charter.time());
+        for site in state.sites().values().filter(|site| site.is_dark()) {
+            for (id, row) in &site.services {
+                let before = earlier.get(&row.number);
+                let after = Dark::of(state, row, before.map_or(now, |before| before.since));
+                if let Some(before) = before.filter(|before| before.since + NOTICED <= now)
+                    && let Some(change) = before.change(&after, state)
+                {
+                    return Err(format!("the site of {id} is dark, but {change}"));
+                }
+                self.dark.insert(row.number, after);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,88 @@
+//! Source: docs/internals/sites.md. A standby starts only if its agent has run for `takeover_after`, hears half of the
+//! site, and has been unable to see the wanted number of processes for that long.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use shoal_api::{Instant, NodeId, ServiceId, TaskKey};
+
+use super::picture::{NOTE_LAG, ServicePicture, SitePicture};
+use super::{Fact, Invariant, SiteEvent};
+
+/// The invariant's name in reports.
+pub const NAME: &str = "a standby starts only if it is ready and a process is missing";
+
+/// A member's silence counts from its last note, which may be this much older than its failure.
+const NOTE_AGE: Duration = Duration::from_secs(7);
+
+impl StandbysStartWhenNeeded {
+    fn record_shortages(&mut self, site: &SitePicture) {
+        for service in &site.services {
+            for (at, member) in site.members.iter().enumerate() {
+                let healthy = service.tasks.iter().filter(|task| task.is_healthy);
+                let seen = healthy.filter(|task| site.reaches(task.member, at));
+                if seen.count() < service.wanted_max {
+                    let times = self.lacked.entry((member.node, service.id.clone()));
+                    times.or_default().insert(site.now);
+                }
+            }
+        }
+    }
+
+    /// Why a member may not start a standby now.
+    fn objection(&self, site: &SitePicture, at: usize, service: &ServicePicture) -> Option<String> {
+        let (member, now, after) = (&site.members[at], site.now, service.after);
+        let uptime = now.since(member.up_since?);
+        if uptime < after {
+            return Some(format!("its agent started only {uptime:?} ago"));
+        }
+        let notes = member.last_note.iter().enumerate();
+        let heard = notes.filter(|(other, last)| *other == at || now.since(**last) <= 3 * after);
+        if heard.count() < site.needs() {
+            return Some("its agent hears less than half of the site".to_owned());
+        }
+        let times = self.lacked.get(&(member.node, service.id.clone()));
+        let lacked = |from: Instant, to: Instant| {
+            times.is_some_and(|times| times.range(from..=to).next().is_some())
+        };
+        if !lacked(now - NOTE_LAG, now) {
+            return Some("no process is missing".to_owned());
+        }
+        let is_early = !lacked(now - after - NOTE_LAG, now - after + NOTE_AGE);
+        is_early.then(|| format!("no process was missing {after:?} ago"))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct StandbysStartWhenNeeded {
+    /// When each member could see fewer healthy processes of a service than wanted.
+    lacked: BTreeMap<(NodeId, ServiceId), BTreeSet<Instant>>,
+    /// Standbys whose process was started and not stopped. Their agent may restart it like that of any instance.
+    serving: BTreeSet<TaskKey>,
+}
+
+impl Invariant for StandbysStartWhenNeeded {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+        let Fact::Site(site, event) = fact else {
+            return Ok(());
+        };
+        self.record_shortages(site);
+        match event {
+            SiteEvent::Starts(member, task) if task.spec.is_standby() => {
+                let is_takeover = self.serving.insert(task.key.clone());
+                let service = site.service_of(task).filter(|_| is_takeover);
+                let why = service.and_then(|service| self.objection(site, *member, service));
+                why.map_or(Ok(()), |why| Err(format!("{} starts, but {why}", task.key)))
+            }
+            SiteEvent::Stops(task) => {
+                self.serving.remove(&task.key);
+                Ok(())
+            }
+            SiteEvent::Tick | SiteEvent::Starts(..) | SiteEvent::Kills(_) => Ok(()),
+        }
+    }
+}

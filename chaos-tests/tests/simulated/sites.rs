@@ -1,0 +1,41 @@
+//! Sites that lose their uplink, their machines and their power, and idle sites behind slow uplinks.
+
+use std::time::Duration;
+
+use chaos_tests::cluster::uplink;
+use chaos_tests::report::Report;
+use chaos_tests::worlds::World;
+
+const FAULTY: Duration = Duration::from_secs(60);
+
+fn count(report: &Report, name: &str) -> u64 {
+    let found = report.counts.iter().find(|(own, _)| *own == name);
+    found.unwrap_or_else(|| panic!("{name} is not counted")).1
+}
+
+#[test]
+fn standbys_take_over_and_sites_converge() {
+    let mut takeovers = 0;
+    for seed in 1..=6 {
+        let report = World::Sites.run(seed, FAULTY, None);
+        if let Some(violation) = &report.violation {
+            panic!("seed {seed}: {violation}");
+        }
+        takeovers += count(&report, "takeovers");
+    }
+    assert!(takeovers >= 3, "only {takeovers} takeovers");
+}
+
+#[test]
+fn one_seed_is_one_run() {
+    let trace = || World::Sites.run(3, FAULTY, None).trace;
+    assert_eq!(trace(), trace());
+}
+
+#[test]
+fn idle_sites_behind_slow_uplinks_are_stable_and_cheap() {
+    let report = uplink::model(1, 4, Duration::from_secs(300));
+    assert_eq!(report.violation, None);
+    let bytes = count(&report, "bytes per site and day");
+    assert!((1_000_000..20_000_000).contains(&bytes), "{bytes}");
+}
