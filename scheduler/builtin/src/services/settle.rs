@@ -35,7 +35,9 @@ impl Services {
         let Some(goal) = row.map(|row| row.goal.clone()) else {
             return;
         };
-        self.give_up(service, &goal.spec, now.time, out);
+        if !self.are_timers_paused(service, *now) {
+            self.give_up(service, &goal.spec, now.time, out);
+        }
         self.drop_outdated(service);
         if level1::counts_instances(now.level) {
             self.keep_count(service, &goal, *now, out);

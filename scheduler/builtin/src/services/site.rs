@@ -73,9 +73,14 @@ impl Services {
         }
     }
 
+    /// Whether the unreachable instances of a service are kept, even those that were already inactive.
+    pub(super) fn are_timers_paused(&self, service: u64, now: Moment) -> bool {
+        self.is_dark(service) && !now.plants.has(Plant::TimersRunInTheDark)
+    }
+
     /// When the timers start for an instance that becomes unreachable now.
     pub(super) fn lost_since(&self, service: u64, now: Moment) -> Instant {
-        match self.is_dark(service) && !now.plants.has(Plant::TimersRunInTheDark) {
+        match self.are_timers_paused(service, now) {
             true => Instant::NEVER,
             false => now.time,
         }
