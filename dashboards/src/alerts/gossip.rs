@@ -21,6 +21,9 @@ pub fn alerts() -> Vec<Alert> {
 
 fn split() -> Alert {
     let alive = select(&catalogue::MEMBERS, &[("status", "alive")]);
+    // The agents of a remote site gossip only with each other.
+    let in_site = select(&catalogue::SITE_MEMBERS, &[]);
+    let alive = format!("{alive} unless on (job, instance) {in_site}");
     Alert::warning(
         "ShoalGossipSplit",
         "5m",
@@ -58,6 +61,14 @@ fn split() -> Alert {
         (
             r#"shoal_members{job="shoal",instance="b",status="alive"}"#,
             "1x150 3x10",
+        ),
+        (
+            r#"shoal_members{job="shoal",instance="c",status="alive"}"#,
+            "2x160",
+        ),
+        (
+            r#"shoal_site_members{job="shoal",instance="c",state="up"}"#,
+            "2x160",
         ),
     ])
 }
