@@ -2,4 +2,5 @@
 
 mod local_jobs;
 mod script;
+mod standbys;
 mod transcripts;
