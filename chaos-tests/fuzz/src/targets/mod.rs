@@ -11,6 +11,7 @@ mod native;
 mod peers;
 mod planted;
 mod samples;
+mod sites;
 mod texts;
 mod tokens;
 
@@ -23,7 +24,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 42] = [
+pub const TARGETS: [Target; 44] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -57,6 +58,8 @@ pub const TARGETS: [Target; 42] = [
     peers::AGENT_MESSAGE,
     peers::MASTER_MESSAGE,
     lanes::MESSAGE,
+    sites::NOTE,
+    sites::PLAN,
     joins::JOIN_TOKEN,
     joins::ENROLL_REQUEST,
     ledger::ENTRY,

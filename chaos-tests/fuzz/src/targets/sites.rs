@@ -1,0 +1,163 @@
+//! What the member of a site reads: plans from masters, and notes from other members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use shoal_api::{Generation, Instant, NodeId, Plants, Timestamp};
+use shoal_site::note::{Datagram, Mark, Note, Port, Process, Wanted};
+use shoal_site::plan::{Job, Member, Service};
+use shoal_site::{Config, Input, Local, Output, Plan, Site, State, limits};
+
+use crate::target::{Memory, Target, Verdict};
+
+const OWN: NodeId = NodeId(1);
+const NEIGHBOUR: NodeId = NodeId(2);
+const STANDBY: &str = "till.standby-1-1";
+
+/// Two bytes decode to an empty service or process, of which the machine and its views hold several copies.
+const MEMORY: Memory = Memory {
+    fixed: 1024 * 1024,
+    per_byte: 1024,
+};
+
+pub const NOTE: Target = Target {
+    name: "site-note",
+    covers: "a note from another member of a site, as one datagram and as the content of several",
+    run: note,
+    seeds: || {
+        let note = sample_note();
+        vec![note.split(&header()).remove(0).into(), note.encode_to_vec()]
+    },
+    memory: MEMORY,
+};
+
+pub const PLAN: Target = Target {
+    name: "site-plan",
+    covers: "the plan of a site, from a master or from the agent's checkpoint",
+    run: plan,
+    seeds: || vec![sample_plan().encode_to_vec()],
+    memory: MEMORY,
+};
+
+fn note(bytes: &[u8]) -> Verdict {
+    let mut datagrams = vec![Bytes::copy_from_slice(bytes)];
+    let note = Note::decode(bytes).ok();
+    datagrams.extend(note.iter().flat_map(|note| note.split(&header())));
+    exercise(sample_plan(), datagrams);
+    Verdict::when(note.is_some() || Datagram::decode(bytes).is_ok())
+}
+
+fn plan(bytes: &[u8]) -> Verdict {
+    let Some(plan) = Plan::parse(bytes) else {
+        return Verdict::Refused;
+    };
+    assert_eq!(Plan::parse(&plan.encode_to_vec()).as_ref(), Some(&plan));
+    exercise(plan, sample_note().split(&header()));
+    Verdict::Accepted
+}
+
+/// Runs a member with one idle standby until its neighbour is down. It may start that standby once, and nothing else.
+fn exercise(plan: Plan, datagrams: Vec<Bytes>) {
+    let config = Config {
+        node: OWN,
+        generation: Generation(1),
+        plants: Plants::NONE,
+    };
+    let local = Local {
+        processes: vec![process(STANDBY, State::Idle)],
+        marks: Vec::new(),
+    };
+    let from = NEIGHBOUR;
+    let notes = datagrams.into_iter();
+    let notes = notes.map(|bytes| Input::Note { from, bytes });
+    let inputs = [Input::Plan(Arc::new(plan)), Input::Local(local)].into_iter();
+    let inputs = inputs.chain(notes).chain(vec![Input::Wake; 4]);
+    let (mut site, mut now) = (Site::new(config, BTreeMap::new()), Instant::ZERO);
+    let mut may_start = Some(STANDBY);
+    for input in inputs {
+        if input == Input::Wake {
+            now = now + limits::SILENCE - limits::NOTE_INTERVAL;
+        }
+        site.step(now, Timestamp::default(), input);
+        while let Some(output) = site.poll_output() {
+            match output {
+                Output::Note { bytes, .. } => assert!(bytes.len() <= limits::DATAGRAM_BYTES),
+                Output::TakeOver(task) => assert_eq!(may_start.take(), Some(&*task)),
+                Output::StandDown(task) => panic!("{task} stands down, but has not started"),
+                Output::JobTaken { taken, .. } => {
+                    assert!(taken <= Timestamp::default() + limits::MARK_AHEAD);
+                }
+            }
+        }
+    }
+}
+
+fn header() -> Datagram {
+    Datagram {
+        generation: 1,
+        counter: 1,
+        revision: 1,
+        ..Datagram::default()
+    }
+}
+
+fn process(task: &str, state: State) -> Process {
+    Process {
+        service: "/till".to_owned(),
+        task: task.to_owned(),
+        configured: 1,
+        is_standby: task == STANDBY,
+        state: state.into(),
+        is_ready: false,
+        ports: vec![Port {
+            name: "http".to_owned(),
+            number: 31_000,
+        }],
+    }
+}
+
+fn sample_note() -> Note {
+    Note {
+        incarnation: 1,
+        index: 8,
+        services: vec![Wanted {
+            id: "/till".to_owned(),
+            instances: 1,
+            configured: 1,
+            takeover_after_ms: 15_000,
+        }],
+        processes: vec![process("till.1", State::Healthy)],
+        marks: vec![Mark {
+            job: "report".to_owned(),
+            taken: 1,
+        }],
+    }
+}
+
+fn sample_plan() -> Plan {
+    let member = |node: NodeId| Member {
+        node: node.into(),
+        name: node.to_string(),
+        host: "10.0.0.1".to_owned(),
+        ..Member::default()
+    };
+    Plan {
+        site: "shop".to_owned(),
+        incarnation: 1,
+        index: 7,
+        members: vec![member(OWN), member(NEIGHBOUR)],
+        services: vec![Service {
+            id: "/till".to_owned(),
+            instances: 1,
+            takeover_after_ms: 15_000,
+            ..Service::default()
+        }],
+        jobs: vec![Job {
+            name: "report".to_owned(),
+            holders: vec![NEIGHBOUR.into(), OWN.into()],
+        }],
+        ..Plan::default()
+    }
+}
