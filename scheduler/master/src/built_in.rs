@@ -13,8 +13,8 @@ use shoal_api::job::JobRunId;
 use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{
-    AgentId, FrameworkId, FrameworkInfo, InstanceId, NodeId, Reason, Role, Slot, Source, StreamId,
-    TaskId, TaskState,
+    AgentId, FormatLevel, FrameworkId, FrameworkInfo, InstanceId, NodeId, Reason, Role, Slot,
+    Source, StreamId, TaskId, TaskState,
 };
 use shoal_builtin::services::{Claim, Consequence, Moment, Seen};
 use shoal_builtin::{JobsCommand, ServicesCommand, jobs};
@@ -47,6 +47,11 @@ pub fn is_built_in(framework: &FrameworkId) -> bool {
         id,
         "shoal-runs" | "shoal-services" | "shoal-jobs" | PINS_FRAMEWORK
     )
+}
+
+/// As [`is_built_in`], at a format level. At level 1 the id of the pins framework belongs to whichever framework takes it.
+pub(crate) fn is_built_in_at(level: FormatLevel, framework: &FrameworkId) -> bool {
+    is_built_in(framework) && (level > FormatLevel::FIRST || framework.as_str() != PINS_FRAMEWORK)
 }
 
 /// The stream of runs: a built-in framework has one for ever, held by no master.
@@ -230,7 +235,7 @@ impl Join<'_> {
                     framework, notice, ..
                 } = effect
                     && let Notice::Update(status) = &**notice
-                    && is_built_in(framework)
+                    && is_built_in_at(self.header.level(), framework)
                 {
                     let (framework, status) = (framework.clone(), status.clone());
                     self.answer_update(framework, status, &mut touched);
@@ -240,7 +245,7 @@ impl Join<'_> {
                     && let Notice::ExecutorEnded {
                         agent, executor, ..
                     } = &**notice
-                    && is_built_in(framework)
+                    && is_built_in_at(self.header.level(), framework)
                 {
                     let (executor, agent) = (executor.clone(), *agent);
                     self.clear_homes_of(&executor, agent);
@@ -465,7 +470,8 @@ impl Claims {
 }
 
 /// Whether a command of somebody's would take the built-in framework's stream, or end what it rests on.
-pub(crate) fn of_built_in(command: &OffersCommand) -> bool {
+pub(crate) fn of_built_in(level: FormatLevel, command: &OffersCommand) -> bool {
+    let is_built_in = |framework| is_built_in_at(level, framework);
     match command {
         OffersCommand::Subscribed { subscribe, .. }
         | OffersCommand::SubscribedWith { subscribe, .. } => {

@@ -11,7 +11,7 @@ use shoal_builtin::RunsCommand;
 use shoal_offers::{MaintenanceCommand, OffersCommand, Refusal, RemovalCause};
 use shoal_quorum::{MembershipChange, RaftRole};
 
-use crate::built_in::{is_built_in, jobs_framework};
+use crate::built_in::{is_built_in_at, jobs_framework};
 use crate::files::FileAsker;
 use crate::input::{Answer, Ask, Output, Refused, Request};
 use crate::lazy::Decline;
@@ -108,7 +108,7 @@ impl Master {
 
     fn call(&mut self, ask: Ask, call: FrameworkCall) {
         // Its stream is no secret, and nobody else's.
-        if is_built_in(&call.framework) {
+        if is_built_in_at(self.state.level(), &call.framework) {
             let refusal = Refused::Offers(Refusal::UnknownFramework);
             self.answer(ask, Answer::Refused(refusal));
             return;
@@ -309,7 +309,7 @@ impl Master {
     }
 
     fn remove_framework(&mut self, ask: Ask, framework: FrameworkId) {
-        if is_built_in(&framework) {
+        if is_built_in_at(self.state.level(), &framework) {
             let why = "the built-in framework cannot be removed";
             let refusal = Refusal::InvalidFramework(Arc::from(why));
             self.answer(ask, Answer::Refused(Refused::Offers(refusal)));

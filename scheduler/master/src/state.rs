@@ -572,7 +572,7 @@ impl Join<'_> {
     }
 
     fn apply_offers_command(&mut self, command: OffersCommand) -> Outcome {
-        if of_built_in(&command) {
+        if of_built_in(self.header.level(), &command) {
             let why = "the built-in framework is the cluster's own";
             return Outcome::Offers(Err(Refusal::InvalidFramework(Arc::from(why))));
         }

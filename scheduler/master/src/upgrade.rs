@@ -130,6 +130,14 @@ impl Master {
                 "cannot finalize the upgrade while the quorum is changing; try again in a moment";
             return Err(Refused::Quorum(Arc::from(why)));
         }
+        let pins = crate::pins_framework();
+        if self.state.level() == FormatLevel::FIRST && self.state.offers.framework(&pins).is_some()
+        {
+            let why = format!(
+                "cannot finalize the upgrade: format level 2 reserves the framework id {pins}; tear that framework down"
+            );
+            return Err(Refused::Quorum(Arc::from(why)));
+        }
         let progress = self.quorum.progress();
         let describe = |raft: RaftId| {
             let row = self.state.charter.master(raft);

@@ -172,7 +172,10 @@ impl Master {
     /// Answers the framework's offers.
     pub(crate) fn place_pins(&mut self) {
         let (framework, stream) = (pins_framework(), PINS_STREAM);
-        let Some(lead) = &mut self.lead else { return };
+        let is_ours = crate::built_in::is_built_in_at(self.state.level(), &framework);
+        let Some(lead) = self.lead.as_mut().filter(|_| is_ours) else {
+            return;
+        };
         let (pins, mut commands, mut declined) = (&mut lead.edge.pins, Vec::new(), Vec::new());
         for row in self.state.offers.offers_of(&framework) {
             let mut offer = row.offer.clone();
