@@ -153,6 +153,11 @@ impl NodeVerifier {
                 if state.bundle.is_evicted(info.identity.node) {
                     return Err(HandshakeError::Evicted(info.identity.node));
                 }
+                // A site's machine must not receive the work of other sites, whatever it announces in gossip.
+                let site = &info.identity.site;
+                if self.2.is_some() && site.is_some() && *site != state.info.identity.site {
+                    return Err(HandshakeError::Untrusted);
+                }
                 info
             }
             Anchor::Pin(pin) => chain::pinned(chain, pin).ok_or(HandshakeError::OtherPin)?,
