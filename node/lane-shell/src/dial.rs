@@ -134,6 +134,8 @@ impl Dialer {
         let trust = self.trust.as_ref().filter(uses_tls);
         let authorization = match (&self.login, trust) {
             (Login::Token(token), Some(_)) => Some(Delegation::header(token, agent.id, path)),
+            // A node that has TLS may have received the password through it.
+            (Login::Password(_), None) if self.trust.is_some() => None,
             (Login::Password(header), _) => Some(header.clone()),
             (Login::Token(_), None) | (Login::Anonymous, _) => None,
         };
