@@ -50,6 +50,9 @@ pub async fn tasks(
 ) -> Option<Reply> {
     let window = api.agent.get()?;
     let site = window.site.borrow().clone()?;
+    if site.plan.services.is_empty() && site.plan.jobs.is_empty() {
+        return None;
+    }
     let upgrade = hyper::upgrade::on(&mut request);
     let (parts, incoming) = request.into_parts();
     let call = Call {
