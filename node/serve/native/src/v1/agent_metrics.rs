@@ -42,7 +42,13 @@ impl Call<'_> {
         let body = Limited::new(body, limits::HTTP_BODY_BYTES).collect().await;
         let body = body.map_err(|_| failed("its response was interrupted"))?;
         let mut reply = reply::whole(parts.status, "text/plain", body.to_bytes());
-        if let Some(kind) = parts.headers.get(CONTENT_TYPE) {
+        // The agent must not be able to serve a page from the master's origin.
+        let is_metrics = |kind: &&http::HeaderValue| {
+            let kind = kind.to_str().unwrap_or_default();
+            let (essence, _) = kind.split_once(';').unwrap_or((kind, ""));
+            matches!(essence, "text/plain" | "application/openmetrics-text") && !kind.contains(',')
+        };
+        if let Some(kind) = parts.headers.get(CONTENT_TYPE).filter(is_metrics) {
             reply.headers_mut().insert(CONTENT_TYPE, kind.clone());
         }
         Ok(reply)
