@@ -71,6 +71,10 @@ pub(super) async fn write(
             {
                 return Some(Ok(0));
             }
+            let site = shoal_api::site::policy_in(&job.demands);
+            if let Some(Err(why)) = site.map(|own| jobs.check_site_size(&job.name, &own.site)) {
+                return Some(Err(why));
+            }
             let write = job.into_write(WriteMode::Apply, now);
             match jobs.write_command(write, view.state.level(), now) {
                 Some(command) => outcome(master.ask(Request::ChangeJobs(command)).await),
@@ -104,7 +108,11 @@ async fn write_service(api: &Api, master: &Mailbox, view: &View, app: App) -> Op
 async fn change_service(master: &Mailbox, view: &View, change: ServiceChange) -> Answer {
     let others = match locking(&view.state.services, &change.service) {
         Some((_, deployment)) if deployment.before.len() == 1 => Others::Cancel,
-        Some(_) | None => Others::Respect,
+        // The ledger would refuse it, and the leader repeats this at every tick.
+        Some((id, _)) => {
+            return Answer::Refused(Refused::Service(ServiceRefusal::Locked(vec![id])));
+        }
+        None => Others::Respect,
     };
     let (changes, groups) = (vec![change], Vec::new());
     let command = ServicesCommand::Change {

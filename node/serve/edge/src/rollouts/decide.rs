@@ -180,6 +180,8 @@ fn check_budget(rollout: &mut Rollout, policy: &Sites) {
     let target = rollout.target.number;
     let sites = rollout.sites.values();
     let failed = sites.filter(|it| it.is_selected && it.has_failed(target) && !it.is_excused);
+    // A site that appears later has nothing to lose, and must not stop the others from catching up.
+    let failed = failed.filter(|it| !rollout.is_complete || it.version > 0);
     if failed.count() > policy.max_failures.unwrap_or(0) as usize
         && rollout.target.restores.is_none()
     {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use prost::Message as _;
 use shoal_host::stop::Stop;
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, View};
@@ -99,7 +100,8 @@ impl Leader {
             return;
         };
         let (seen, outcomes) = (view.clone(), self.outcomes.clone());
-        let Ok(steps) = tokio::task::spawn_blocking(move || advance_all(&seen, &outcomes)).await
+        let Ok(mut steps) =
+            tokio::task::spawn_blocking(move || advance_all(&seen, &outcomes)).await
         else {
             return;
         };
@@ -108,9 +110,11 @@ impl Leader {
             target,
             before,
             after,
-        } in &steps
+        } in &mut steps
         {
-            if after.is_removing && after.sites.is_empty() {
+            if transaction.encoded_len() > crate::limits::ROLLOUT_COMMIT_BYTES {
+                after.clone_from(before);
+            } else if after.is_removing && after.sites.is_empty() {
                 transaction.delete::<Rollout>(&target.name);
             } else if after != before {
                 transaction.put(&target.name, after);
