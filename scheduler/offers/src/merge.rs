@@ -415,6 +415,11 @@ impl Offers {
             && !level1::keeps_stale_starting_state(context.header.level())
         {
             self.change_task(key, |row| row.reported = report.state);
+        } else if (row.reported, report.state) == (TaskState::Running, TaskState::Starting)
+            && report.assignment.spec.is_standby()
+        {
+            // Only a standby goes back to STARTING, when it returns to idle.
+            self.change_task(key, |row| row.reported = TaskState::Starting);
         }
     }
 }
