@@ -693,6 +693,10 @@ tests:
         values: "3x160"
       - series: "shoal_members{job=\"shoal\",instance=\"b\",status=\"alive\"}"
         values: "1x150 3x10"
+      - series: "shoal_members{job=\"shoal\",instance=\"c\",status=\"alive\"}"
+        values: "2x160"
+      - series: "shoal_site_members{job=\"shoal\",instance=\"c\",state=\"up\"}"
+        values: "2x160"
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalGossipSplit
@@ -1202,4 +1206,94 @@ tests:
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalTrustBundleStale
+        exp_alerts: []
+  - name: ShoalSiteDark fires
+    interval: 15s
+    input_series:
+      - series: "shoal_site_dark{job=\"shoal\",instance=\"m1\",site=\"shop-1\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalSiteDark
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              site: "shop-1"
+            exp_annotations:
+              summary: "Site shop-1 is cut off from the masters"
+              description: "Fewer than half of the site's agents are connected. If only the uplink is down, its services and jobs keep running and standbys take over. Deployments wait, and a used standby is not replaced."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalSiteDark"
+  - name: ShoalSiteDark is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_site_dark{job=\"shoal\",instance=\"m1\",site=\"shop-1\"}"
+        values: "1x160"
+      - series: "shoal_site_dark{job=\"shoal\",instance=\"m2\",site=\"shop-1\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalSiteDark
+        exp_alerts: []
+  - name: ShoalSiteStandbysMissing fires
+    interval: 15s
+    input_series:
+      - series: "shoal_site_standbys_missing{job=\"shoal\",instance=\"m1\",site=\"shop-1\"}"
+        values: "1x160"
+      - series: "shoal_site_dark{job=\"shoal\",instance=\"m1\",site=\"shop-1\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalSiteStandbysMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              site: "shop-1"
+            exp_annotations:
+              summary: "Site shop-1 has fewer idle standbys than its services declare"
+              description: "If the site loses its uplink and then a machine, that machine's instances may not be replaced."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalSiteStandbysMissing"
+  - name: ShoalSiteStandbysMissing is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_site_standbys_missing{job=\"shoal\",instance=\"m1\",site=\"shop-1\"}"
+        values: "1x160"
+      - series: "shoal_site_dark{job=\"shoal\",instance=\"m1\",site=\"shop-1\"}"
+        values: "1x160"
+      - series: "shoal_site_standbys_missing{job=\"shoal\",instance=\"m1\",site=\"shop-2\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalSiteStandbysMissing
+        exp_alerts: []
+  - name: ShoalLaneQueueLong fires
+    interval: 15s
+    input_series:
+      - series: "shoal_lane_queued_reservations{job=\"shoal\",instance=\"a\",lane=\"quick\"}"
+        values: "9x160"
+      - series: "shoal_lane_slots{job=\"shoal\",instance=\"a\",lane=\"quick\",state=\"busy\"}"
+        values: "4x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalLaneQueueLong
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              lane: "quick"
+            exp_annotations:
+              summary: "Lane quick has more queued reservations than slots"
+              description: "Tasks arrive faster than the lane finishes them. They start late, and a full queue refuses new ones."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLaneQueueLong"
+  - name: ShoalLaneQueueLong is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_lane_queued_reservations{job=\"shoal\",instance=\"a\",lane=\"quick\"}"
+        values: "3x160"
+      - series: "shoal_lane_slots{job=\"shoal\",instance=\"a\",lane=\"quick\",state=\"busy\"}"
+        values: "4x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalLaneQueueLong
         exp_alerts: []

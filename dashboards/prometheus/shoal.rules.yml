@@ -225,7 +225,7 @@ groups:
   - name: shoal-gossip
     rules:
       - alert: ShoalGossipSplit
-        expr: "max by (job) (shoal_members{status=\"alive\"}) - min by (job) (shoal_members{status=\"alive\"}) > 0"
+        expr: "max by (job) (shoal_members{status=\"alive\"} unless on (job, instance) shoal_site_members) - min by (job) (shoal_members{status=\"alive\"} unless on (job, instance) shoal_site_members) > 0"
         for: 5m
         labels:
           severity: warning
@@ -399,3 +399,32 @@ groups:
           summary: "{{ $labels.instance }} receives no trust updates from the masters"
           description: "The node still accepts API tokens and nodes that were revoked since its last update, and it misses new gossip keys."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalTrustBundleStale"
+  - name: shoal-edge
+    rules:
+      - alert: ShoalSiteDark
+        expr: "min by (job, site) (shoal_site_dark) == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Site {{ $labels.site }} is cut off from the masters"
+          description: "Fewer than half of the site's agents are connected. If only the uplink is down, its services and jobs keep running and standbys take over. Deployments wait, and a used standby is not replaced."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalSiteDark"
+      - alert: ShoalSiteStandbysMissing
+        expr: "min by (job, site) (shoal_site_standbys_missing) > 0 unless min by (job, site) (shoal_site_dark) == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Site {{ $labels.site }} has fewer idle standbys than its services declare"
+          description: "If the site loses its uplink and then a machine, that machine's instances may not be replaced."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalSiteStandbysMissing"
+      - alert: ShoalLaneQueueLong
+        expr: "sum by (job, lane) (shoal_lane_queued_reservations) > sum by (job, lane) (shoal_lane_slots)"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Lane {{ $labels.lane }} has more queued reservations than slots"
+          description: "Tasks arrive faster than the lane finishes them. They start late, and a full queue refuses new ones."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLaneQueueLong"
