@@ -21,6 +21,7 @@ const NOTICED: Duration = Duration::from_secs(3);
 struct Dark {
     since: Instant,
     version: Timestamp,
+    wanted: usize,
     /// The instances that are not being killed.
     kept: BTreeSet<InstanceId>,
     /// Those of them that are unreachable.
@@ -42,6 +43,7 @@ impl Dark {
         Dark {
             since,
             version,
+            wanted: row.goal.instances as usize,
             kept,
             lost,
         }
@@ -59,7 +61,9 @@ impl Dark {
         {
             return Some(format!("{id:?} is expunged"));
         }
-        let is_replaced = next.kept.len() > self.kept.len() && !next.lost.is_empty();
+        // Filling a vacant place replaces nothing.
+        let is_replaced =
+            next.kept.len() > self.kept.len().max(next.wanted) && !next.lost.is_empty();
         is_replaced.then(|| format!("one of {:?} is replaced", next.lost))
     }
 }
