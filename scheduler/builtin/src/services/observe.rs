@@ -226,6 +226,9 @@ impl Services {
         let matters = placed.state == TaskState::Running || placed.lost != was.lost;
         self.instances
             .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
+        if was.lost.is_some() && !is_lost {
+            self.yield_to_replacement(id, &was, now, out);
+        }
         matters
     }
 

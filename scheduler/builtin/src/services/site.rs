@@ -118,6 +118,31 @@ impl Services {
         })
     }
 
+    /// Kills an inactive instance of a site service that has returned, if its replacement is healthy. After a reboot
+    /// its agent reports it as running before it has a process, so keeping the older one would cause an outage.
+    pub(super) fn yield_to_replacement(
+        &mut self,
+        id: InstanceId,
+        was: &super::row::Placed,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        let spec = self.service_of(id).map(|(_, row)| &row.goal.spec);
+        if !spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
+            return;
+        }
+        let own = self.identified(id.service).find(|(one, ..)| *one == id);
+        let index = own.and_then(|(.., identity)| Some(identity?.index));
+        let is_replaced = self.identified(id.service).any(|(other, row, identity)| {
+            other != id
+                && identity.is_some_and(|identity| Some(identity.index) == index)
+                && row.placed().is_some_and(|placed| placed.serves())
+        });
+        if is_replaced {
+            self.end(id, out);
+        }
+    }
+
     /// Drops the actions that would interrupt a site service when its agents reconnect.
     pub(super) fn spare_site(&self, row: &ServiceRow, members: &[Member], actions: &mut Actions) {
         if row.goal.spec.site().is_none() {
