@@ -20,7 +20,9 @@ impl StandbysStartWhenNeeded {
         for service in &site.services {
             for (at, member) in site.members.iter().enumerate() {
                 let healthy = service.tasks.iter().filter(|task| task.is_healthy);
-                let seen = healthy.filter(|task| site.reaches(task.member, at));
+                // After a restart, gossip accepts a neighbour's notes only once that has answered a challenge.
+                let is_linked = |other: usize| site.reaches(other, at) && site.reaches(at, other);
+                let seen = healthy.filter(|task| is_linked(task.member));
                 if seen.count() < service.wanted_max {
                     let times = self.lacked.entry((member.node, service.id.clone()));
                     times.or_default().insert(site.now);
