@@ -48,7 +48,8 @@ impl Call<'_> {
             }
             let masters = enroll::masters(&self.api.board, records);
             let masters: Vec<_> = masters.into_iter().map(|master| master.peer).collect();
-            if masters.is_empty() {
+            // A new master commits its certificate authority just after it is elected.
+            if masters.is_empty() || Authority::of(records).is_err() {
                 let hint = "retry in a moment";
                 return Err(Box::new(reply::unchanged("the master is starting", hint)));
             }
