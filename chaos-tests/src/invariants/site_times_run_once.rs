@@ -23,7 +23,7 @@ struct First {
     site: NodeId,
     member: usize,
     at: Instant,
-    /// The members that could hear it throughout [`STORED`].
+    /// The members that had a two-way link to it throughout [`STORED`].
     informed: BTreeSet<usize>,
 }
 
@@ -41,10 +41,12 @@ impl Invariant for SiteTimesRunOnce {
         let Fact::Site(site, event) = fact else {
             return Ok(());
         };
+        // A restarted agent can send notes only to the neighbours that it has heard since.
+        let are_linked = |a: usize, b: usize| site.reaches(a, b) && site.reaches(b, a);
         for first in self.started.values_mut() {
             let is_recent = site.now.since(first.at) < STORED;
             if is_recent && site.members[0].node == first.site {
-                (first.informed).retain(|other| site.reaches(first.member, *other));
+                (first.informed).retain(|other| are_linked(first.member, *other));
             }
         }
         let SiteEvent::Starts(member, task) = event else {
@@ -58,7 +60,7 @@ impl Invariant for SiteTimesRunOnce {
                 site: site.members[0].node,
                 member: *member,
                 at: site.now,
-                informed: all.filter(|other| site.reaches(*member, *other)).collect(),
+                informed: all.filter(|other| are_linked(*member, *other)).collect(),
             };
             self.started.insert((firing.job, firing.due), first);
             return Ok(());
