@@ -26,10 +26,10 @@ const SITE: [usize; 3] = [2, 3, 4];
 /// Milliseconds between two scheduled times of the job.
 const PERIOD: u64 = 5_000;
 
-/// Each process serves its task id.
+/// Each process serves its task id. The directory is relative, because the task's user may not enter `TMPDIR`.
 const SERVICE: &str = r#"
 [service.till]
-command = "echo till $MESOS_TASK_ID | tee index.html; exec /usr/bin/python3 -m http.server $PORT_HTTP"
+command = "echo till $MESOS_TASK_ID | tee index.html; exec /usr/bin/python3 -m http.server -d . $PORT_HTTP"
 site = "shop"
 standby = 1
 takeover_after = "15s"

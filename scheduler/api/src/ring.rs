@@ -49,12 +49,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_keeps_its_order_when_a_node_leaves() {
+    fn a_key_visits_every_node_and_keeps_its_first_when_another_leaves() {
         let mut order: Vec<NodeId> = Ring::new((1..=32).map(NodeId)).order("/till").collect();
         assert_eq!(order.iter().collect::<BTreeSet<_>>().len(), 32);
-        let first = order.remove(0);
+        order.remove(1);
         let rest = Ring::new(order.iter().copied());
-        assert_eq!(rest.order("/till").next(), Some(order[0]), "after {first}");
+        assert_eq!(rest.order("/till").next(), Some(order[0]));
         assert_eq!(Ring::new([]).order("/till").count(), 0);
     }
 

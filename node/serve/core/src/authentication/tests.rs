@@ -170,8 +170,6 @@ async fn a_delegation_opens_one_lane_on_one_node_while_its_token_is_valid() {
     };
     let valid = signed("deployer", 1, STREAM);
     assert_eq!(status(STREAM, &valid).await, Ok(TokenRole::Deployer));
-    let admitted = node.admitted(Some(&valid)).await;
-    assert_eq!(besides(&admitted, &[]), [format!("POST {STREAM}")]);
     assert_eq!(
         status("/shoal/v1/lanes/other/stream", &valid).await,
         Err(401)
@@ -185,6 +183,10 @@ async fn a_delegation_opens_one_lane_on_one_node_while_its_token_is_valid() {
     assert_eq!(status(STREAM, &expired).await, Err(401));
     node.change_bundle(|bundle| bundle.api_tokens.clear());
     assert_eq!(status(STREAM, &valid).await, Err(401));
+    // Last, because its many refusals throttle the caller.
+    let valid = signed("deployer", 1, STREAM);
+    let admitted = node.admitted(Some(&valid)).await;
+    assert_eq!(besides(&admitted, &[]), [format!("POST {STREAM}")]);
 }
 
 #[tokio::test]
@@ -217,6 +219,7 @@ async fn each_role_reaches_only_its_routes() {
         "GET /system/stats.json",
     ];
     let rest = [
+        "GET /shoal/v1/agents/agent/metrics",
         "GET /shoal/v1/leader",
         "GET /shoal/v1/targets",
         "GET /shoal/v1/tokens/self",
@@ -230,7 +233,8 @@ async fn each_role_reaches_only_its_routes() {
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let workloads = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
-                     tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply";
+                     tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
+                     site-rollouts/";
     let workloads: Vec<&str> = workloads.split(' ').collect();
     assert_eq!(besides(&paths.collect(), &workloads), ["/api/v1/scheduler"]);
     for group in ["backup", "audit", "cluster", "keyring", "tokens"] {
