@@ -1,7 +1,7 @@
 //! Rollouts across sites: one definition gives each matching site an ordinary service or job.
 //!
-//! A rollout is a [`record`] in the ledger. The routes change what is wanted. The leader [`observe`]s the sites, lets
-//! [`decide`] advance the record, commits it, and only then acts on it. Each action can be repeated, so a new leader
+//! A rollout is a `record` in the ledger. The routes change what is wanted. The leader `observe`s the sites, lets
+//! `decide` advance the record, commits it, and only then acts on it. Each action can be repeated, so a new leader
 //! continues from the record alone.
 
 mod act;
