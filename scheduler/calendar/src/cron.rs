@@ -168,7 +168,7 @@ impl Cron {
     }
 }
 
-/// Rewrites the spellings that [`field`] and release 0.1 do not read: full names of months and weekdays, ranges that wrap
+/// Rewrites the spellings that `field` and release 0.1 do not read: full names of months and weekdays, ranges that wrap
 /// around such as `SAT-SUN`, and `@DAILY` in upper case. Returns `None` if `text` has none.
 pub fn expand(text: &str) -> Option<String> {
     if text.trim_start().starts_with('@') {
