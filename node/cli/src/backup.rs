@@ -12,11 +12,11 @@ use shoal_disk::{Backup, create_private};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Progress;
 
-use crate::drain::parse;
 use crate::flags::BackupFlags;
 use crate::list::confirm;
 use crate::offline::failed;
 use crate::output::{Column, OutputForm, calendar, print_list, say, text_at};
+use crate::response::parse;
 
 /// Takes a backup.
 ///

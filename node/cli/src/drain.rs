@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::Instant;
 
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_client::drain::{
@@ -18,6 +17,7 @@ use crate::agents_flags::DrainFlags;
 use crate::limits;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, printable, say, table, text_at};
+use crate::response::parse;
 
 const COLUMNS: [Column; 4] = [
     Column {
@@ -145,16 +145,6 @@ pub(crate) fn migrations(client: &Client) -> Result<Migrations, Failure> {
 fn status(client: &Client, agent: &str) -> Result<Option<DrainStatus>, Failure> {
     let mut drains = migrations(client)?.drains.into_iter();
     Ok(drains.find(|drain| drain.agent == agent || drain.name == agent))
-}
-
-pub(crate) fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document).map_err(|error| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot parse the API's answer: {error}"),
-            "",
-        )
-    })
 }
 
 pub(crate) fn to_json(document: &impl serde::Serialize) -> Value {

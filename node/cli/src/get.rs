@@ -100,12 +100,5 @@ fn fetch(client: &Client, path: &str) -> Result<Specs, Failure> {
             false => failure,
         }
     })?;
-    serde_json::from_value(document).map_err(|error| {
-        let why = format!("cannot read the master's response: {error}");
-        Failure::new(
-            Exit::Failed,
-            why,
-            "use the same release of `shoal` as the master",
-        )
-    })
+    crate::response::parse(document)
 }

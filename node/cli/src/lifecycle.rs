@@ -5,20 +5,20 @@ use std::time::Instant;
 
 use clap::Subcommand;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::lifecycle::{
     CaStatus, ClusterStatus, ENFORCE_PATH, Enforce, NODES_PATH, NodeEntry, NodeTrust,
     ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH, evict_path,
 };
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::Failure;
 
 use crate::ask;
 use crate::limits::{ROTATION_POLL, ROTATION_WAIT};
 use crate::list::confirm;
 use crate::members::some_of;
 use crate::output::{Column, OutputForm, calendar, print_list, printable, text_at};
+use crate::response::parse;
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -182,14 +182,6 @@ fn describe_eviction(node: &NodeEntry) -> String {
         );
     }
     format!("evicted {name}\n")
-}
-
-fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document).map_err(|error| {
-        let error = format!("cannot read the master's answer: {error}");
-        let hint = "use the same version of `shoal` as the masters";
-        Failure::new(Exit::Failed, error, hint)
-    })
 }
 
 fn to_json(document: &impl Serialize) -> Value {

@@ -9,11 +9,12 @@ use shoal_client::client::Client;
 use shoal_client::drain::{REBALANCE_PATH, RebalancePlan, RebalanceRequest};
 use shoal_host::failure::{Exit, Failure};
 
-use crate::drain::{is_unsupported, migrations, parse, to_json, unsupported};
+use crate::drain::{is_unsupported, migrations, to_json, unsupported};
 use crate::flags::seconds;
 use crate::limits;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, print_text, say, table, text_at};
+use crate::response::parse;
 
 /// `shoal rebalance`.
 #[derive(Args, Clone, Debug)]

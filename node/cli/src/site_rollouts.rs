@@ -17,6 +17,7 @@ use shoal_spec::site_rollouts::{
 use crate::limits::{LISTED_SITES, SITE_ROLLOUT_POLL};
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, printable, say, table, text_at};
+use crate::response::parse;
 
 /// How long `--wait` waits, if it is given.
 pub(crate) type Wait = Option<Duration>;
@@ -53,17 +54,6 @@ fn fetch<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, 
 
 fn path(kind: Kind, name: &str, verb: &str) -> String {
     format!("{PATH}/{}{verb}?kind={}", encode(name), kind.table())
-}
-
-fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document).map_err(|error| {
-        let why = format!("cannot read the master's response: {error}");
-        Failure::new(
-            Exit::Failed,
-            why,
-            "use the same release of `shoal` as the master",
-        )
-    })
 }
 
 fn submit(

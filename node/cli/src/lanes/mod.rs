@@ -21,6 +21,7 @@ use crate::definitions::Definition;
 use crate::limits::LANE_POLL;
 use crate::list::confirm;
 use crate::output::{Column, OutputForm, print_list, printable, say, text_at};
+use crate::response::parse;
 
 /// The commands of lanes, apart from `shoal run --lane`.
 #[derive(Clone, Debug, Subcommand)]
@@ -99,17 +100,6 @@ fn fetch(client: &Client) -> Result<Lanes, Failure> {
     let lanes: Lanes = parse(document.map_err(too_old)?)?;
     nodes::remember(client, &lanes.nodes);
     Ok(lanes)
-}
-
-fn parse<T: serde::de::DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document).map_err(|error| {
-        let why = format!("cannot read the node's response: {error}");
-        Failure::new(
-            Exit::Failed,
-            why,
-            "use the same release of `shoal` as the node",
-        )
-    })
 }
 
 fn too_old(failure: Failure) -> Failure {

@@ -17,10 +17,10 @@ use shoal_spec::export::{self, Specs};
 use super::history::timestamp;
 use super::plan::{apps_of, removed_by};
 use super::stored::found;
-use super::wait::parse;
 use super::{older, pods};
 use crate::definitions::{Definition, Kind, VariableFlags, Warnings, load};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
+use crate::response::parse;
 
 /// `shoal diff`.
 #[derive(Args, Clone, Debug)]

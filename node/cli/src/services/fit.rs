@@ -9,7 +9,6 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, stored};
 
 use super::stored::found;
-use super::wait;
 use crate::output::printable;
 use crate::placement;
 
@@ -27,7 +26,7 @@ pub(super) fn forecast(
     request: &PlanRequest,
 ) -> Result<Option<Forecast>, Failure> {
     found(client.post(PLAN_PATH, &json!(request)))?
-        .map(wait::parse)
+        .map(crate::response::parse)
         .transpose()
 }
 

@@ -7,9 +7,9 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{AUTO_ROLLBACK, absolute};
 
-use super::wait::parse;
 use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
+use crate::response::parse;
 
 /// `shoal history`.
 pub(super) fn history(

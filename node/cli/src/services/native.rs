@@ -10,12 +10,12 @@ use shoal_spec::apply::{Applied, Apply, Outcome, PATH};
 use shoal_spec::model::{Percent, Share};
 use shoal_spec::read::Spec;
 
-use super::wait::parse;
 use super::{ApplyFlags, Lines, await_deployment, report};
 use crate::definitions::Definition;
 use crate::limits::LISTED_ADDRESSES;
 use crate::list::confirm;
 use crate::output::{OutputForm, print_text, printable, say};
+use crate::response::parse;
 
 /// Splits definitions into requests. Only one deployment can order services, so native services that depend on each
 /// other share a request. Every other definition has its own, and fails or rolls back alone.

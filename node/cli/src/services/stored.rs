@@ -8,7 +8,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{App, keep_equivalent, with_defaults};
 
-use super::{diff, pods, wait};
+use super::{diff, pods};
 use crate::definitions::{Definition, Kind};
 
 /// Turns "not found" into `None`.
@@ -29,7 +29,7 @@ pub(super) fn current(
 ) -> Result<Option<Value>, Failure> {
     let id = wanted.id.as_str();
     if let Some(response) = found(client.get(&format!("{DEFINITIONS_PATH}/{}", encode(id))))? {
-        let mut stored: StoredDefinition = wait::parse(response)?;
+        let mut stored: StoredDefinition = crate::response::parse(response)?;
         if file.native.is_none() {
             // The master keeps the native-only fields, so they are no difference.
             stored.definition.remove(Extension::KEY);

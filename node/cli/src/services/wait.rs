@@ -4,8 +4,6 @@ use std::io::{self, IsTerminal, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 use shoal_host::failure::{Exit, Failure};
@@ -13,6 +11,7 @@ use shoal_host::failure::{Exit, Failure};
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
 use crate::output::{printable, text_at};
+use crate::response::parse;
 
 /// The interval between polls.
 const POLL: Duration = Duration::from_millis(100);
@@ -131,12 +130,6 @@ pub(super) fn rollouts(
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
         document => Ok(Some(parse::<Rollouts>(document?)?.rollouts)),
     }
-}
-
-/// Converts a response to its type.
-pub(super) fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document)
-        .map_err(|error| failed(format!("cannot read the master's response: {error}"), ""))
 }
 
 /// A progress line on standard error, shown only on a terminal.

@@ -6,7 +6,6 @@ mod text;
 
 use clap::Args;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::published::{self, Published, PublishedPort};
@@ -16,6 +15,7 @@ use shoal_http::query::encode;
 
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
+use crate::response::parse;
 use crate::site_rollouts;
 use crate::style::Style;
 pub use detail::job;
@@ -111,16 +111,6 @@ fn too_old(failure: Failure) -> Failure {
         "this master is too old for `shoal status`",
         hint,
     )
-}
-
-fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document).map_err(|error| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot parse the master's response: {error}"),
-            "",
-        )
-    })
 }
 
 /// The published ports of all services or of one. Adds a problem for each port that an agent cannot listen on.
