@@ -11,14 +11,22 @@ use crate::io::Output;
 use crate::limits;
 use crate::machine::{Membership, Phase};
 use crate::message::{Life, kind, wire};
+use crate::schedule::Timer;
 
 impl Membership {
-    /// Sends to the member's last known address, whatever its status.
+    /// Sends to the member's last known address, whatever its status. If the member is unknown, the seeds are asked
+    /// again soon: a site that boots while it is split forms separate groups.
     pub(crate) fn send_direct(&mut self, to: NodeId, bytes: Bytes) {
         let sendable = self.phase != Phase::Ended
             && to != self.config.id
             && bytes.len() <= limits::DIRECT_BYTES;
-        let Some(row) = self.table.get(to).filter(|_| sendable) else {
+        if !sendable {
+            return;
+        }
+        let Some(row) = self.table.get(to) else {
+            if !self.seeds.is_empty() {
+                (self.schedule).hasten(self.now + self.timing.join, Timer::Join);
+            }
             return;
         };
         let address = row.member().gossip;
