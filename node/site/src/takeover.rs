@@ -41,6 +41,8 @@ pub(crate) struct Takeover {
     pub ring: Vec<NodeId>,
     /// For each missing process, when it may be replaced. Earliest first.
     shortfall: VecDeque<Instant>,
+    /// The same for the processes that are missing on the members that are up. A takeover needs both to be due.
+    unheard: VecDeque<Instant>,
     /// The members with processes of the service that were down at the last census.
     down: BTreeSet<NodeId>,
     /// Since when this member has announced its idle standbys as ready.
@@ -67,6 +69,12 @@ impl Entry<'_> {
     }
 }
 
+/// Sets the number of vacancies. New ones are due at `due`. A new process fills the one that has been vacant longest.
+fn set_vacancies(vacancies: &mut VecDeque<Instant>, count: usize, due: Instant) {
+    vacancies.drain(..vacancies.len().saturating_sub(count));
+    vacancies.resize(count, due);
+}
+
 impl Takeover {
     /// Whether this member announces its idle standbys as ready.
     pub fn is_ready(&self) -> bool {
@@ -81,7 +89,7 @@ impl Takeover {
     /// The injected bug: treats every wait as over.
     pub fn skip_waits(&mut self) {
         self.ready_since = self.ready_since.map(|_| Instant::ZERO);
-        (self.shortfall.iter_mut()).for_each(|due| *due = Instant::ZERO);
+        (self.shortfall.iter_mut().chain(&mut self.unheard)).for_each(|due| *due = Instant::ZERO);
     }
 
     /// Updates the missing processes. Those of a member that has just gone down are due at once, because the member
@@ -98,15 +106,20 @@ impl Takeover {
             self.shortfall.push_front(Instant::ZERO);
         }
         self.down = lost.iter().map(|entry| entry.node).collect();
-        // A new process fills the place that has been vacant longest.
-        let filled = self.shortfall.len().saturating_sub(missing);
-        self.shortfall.drain(..filled);
-        self.shortfall.resize(missing, now + census.after);
+        set_vacancies(&mut self.shortfall, missing, now + census.after);
+        // The last note of a silent member can hide a vacancy that is newer than its silence.
+        let heard = present
+            .iter()
+            .filter(|entry| entry.member == MemberState::Up);
+        let unheard = (census.wanted as usize).saturating_sub(heard.count());
+        let due = now + census.after.saturating_sub(limits::SILENCE);
+        set_vacancies(&mut self.unheard, unheard.min(limits::SHORTFALL), due);
     }
 
     /// The task ids of this member's standbys that start now.
     pub fn choose_starts(&mut self, now: Instant, census: &Census<'_>) -> Vec<String> {
-        let due = self.shortfall.iter().filter(|due| **due <= now).count();
+        let count_due = |times: &VecDeque<Instant>| times.iter().filter(|due| **due <= now).count();
+        let due = count_due(&self.shortfall).min(count_due(&self.unheard));
         let is_settled = (self.ready_since).is_some_and(|since| since + limits::SETTLE <= now);
         let mut ready = census.entries.clone();
         ready.retain(|entry| {

@@ -430,3 +430,14 @@ fn a_site_without_work_sends_nothing_and_does_not_count_that_silence() {
     net.step(0, Input::Plan(net.plan(3, 0)));
     assert_eq!(net.state(0, 1), MemberState::Silent);
 }
+
+#[test]
+fn a_vacancy_that_a_silent_member_hides_waits_for_its_own_delay() {
+    let mut net = Net::new(&[&["standby-a", "one"], &["two"], &[]]);
+    net.set(2, process("surplus", State::Healthy));
+    net.expect(1, &[]);
+    net.dead.insert(2);
+    net.expect(AFTER - 5, &[]);
+    net.set(1, process("two", State::Restarting));
+    net.expect_after(AFTER - limits::SILENCE.as_secs(), &["start standby-a"]);
+}
