@@ -110,3 +110,7 @@ pub const FORWARDABLE_PORTS: usize = 1024;
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// The longest lifetime of an API token that expires. Longer: 400.
 pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(3_650 * 86_400);
+/// How long a security request waits for a new master to commit its CA. Longer: it is answered without. Ours.
+pub const FIRST_RECORDS: Duration = Duration::from_secs(8);
+/// How often such a request checks again. Ours.
+pub const FIRST_RECORDS_POLL: Duration = Duration::from_millis(20);

@@ -13,11 +13,14 @@ use shoal_ledger::records::{Records, Transaction};
 use shoal_master_shell::records;
 use shoal_pki::{ClusterKey, PkiError, TrustStore};
 use shoal_serve_core::route::security::SecurityRoute;
+use tokio::time::Instant;
 
 use super::{Call, Outcome, refusal};
+use crate::limits;
 
 impl Call<'_> {
     pub(super) async fn security(&self, route: SecurityRoute) -> Outcome {
+        self.await_first_records().await;
         match route {
             SecurityRoute::Cluster(route) => self.cluster(route).await,
             SecurityRoute::JoinTokens(route) => self.join_tokens(route).await,
@@ -25,6 +28,20 @@ impl Call<'_> {
             SecurityRoute::Secrets(route) => self.secrets(route).await,
             SecurityRoute::Audit => self.audit().await,
             SecurityRoute::Backups => self.backups().await,
+        }
+    }
+
+    /// Waits for a new TLS master to commit its CA and to learn the masters, which happens just after the first
+    /// election. A command that directly follows `shoal cluster init` or `restore` therefore succeeds.
+    async fn await_first_records(&self) {
+        let Some(trust) = self.api.trust.get() else {
+            return;
+        };
+        let deadline = Instant::now() + limits::FIRST_RECORDS;
+        let is_starting =
+            || self.api.board.masters().is_empty() || matches!(trust.seed(), Ok(Some(_)));
+        while is_starting() && Instant::now() < deadline {
+            tokio::time::sleep(limits::FIRST_RECORDS_POLL).await;
         }
     }
 
