@@ -343,11 +343,27 @@ pub(crate) fn status(form: OutputForm, rollout: &SiteRollout) -> Result<(), Fail
     text += &format!("rollout {state}: {rollout}\n\n");
     let rows: Vec<Value> = rollout.sites.iter().map(|site| json!(site)).collect();
     text += &table(&rows, &columns);
+    text += &locks(rollout);
     let hint = next_step(rollout);
     if !hint.is_empty() {
         text += &format!("\n{hint}\n");
     }
     confirm(form, &json!(rollout), &text)
+}
+
+/// One line for each site that waits for another deployment, after an empty line. Empty if there are none.
+fn locks(rollout: &SiteRollout) -> String {
+    let lines = rollout.sites.iter().filter_map(|it| {
+        let (site, deployment) = (&it.site, it.locked_by.as_ref()?);
+        let line =
+            format!("site {site} waits for deployment {deployment}, which locks its service");
+        Some(printable(&line) + "\n")
+    });
+    let lines: String = lines.collect();
+    match lines.is_empty() {
+        true => lines,
+        false => format!("\n{lines}`shoal deployments` shows the progress of each deployment\n"),
+    }
 }
 
 fn version(rollout: &SiteRollout) -> String {

@@ -120,6 +120,8 @@ pub struct SiteProgress {
     pub state: SiteState,
     /// Why it failed.
     pub error: Option<String>,
+    /// The id of a deployment that must end before its service can be changed.
+    pub locked_by: Option<String>,
 }
 
 /// The state of one site in a rollout.
@@ -132,7 +134,7 @@ pub enum SiteState {
     Pulling,
     /// Its deployment is in progress.
     Deploying,
-    /// Its wave has not started.
+    /// Its wave has not started, or another deployment locks its service.
     Waiting,
     /// It is dark, and catches up when it reconnects.
     Pending,

@@ -22,6 +22,8 @@ pub(super) struct Observation {
     /// The digest of what the target gives it.
     pub digest: Option<u64>,
     pub object: Object,
+    /// See [`Site::locked_by`].
+    pub locked_by: Option<String>,
     /// The state of what the attempt wrote.
     pub health: Health,
     /// The result of its current action, once that has one.
@@ -103,6 +105,7 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
 fn claim(site: &mut Site, seen: &Observation) {
     (site.is_dark, site.is_selected) = (seen.is_dark, seen.in_target);
     site.agents.clone_from(&seen.agents);
+    site.locked_by.clone_from(&seen.locked_by);
     let (present, is_of_site) = match seen.object {
         Object::Present { number, is_of_site } => (Some(number), is_of_site),
         Object::Absent | Object::Stopping => (None, false),

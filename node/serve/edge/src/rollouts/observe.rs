@@ -90,6 +90,7 @@ pub(super) fn sites(
             let is_current = site.is_some_and(|it| it.version == rollout.target.number);
             let watched = site.filter(|it| matches!(it.phase(), Phase::Watching | Phase::Failed));
             let written = watched.and_then(|it| it.written).map(Timestamp::from_nanos);
+            let has_work = !is_current || site.is_some_and(|it| it.phase() == Phase::Removing);
             let agents = selected.get(name).or_else(|| earlier.get(name));
             Observation {
                 in_target: selected.contains_key(name),
@@ -100,6 +101,9 @@ pub(super) fn sites(
                     .then(|| target.digest(&policy, name))
                     .flatten(),
                 object: object(state, target.kind, &member, name),
+                locked_by: (has_work && target.kind == Kind::Service)
+                    .then(|| blocking(&state.services, &member))
+                    .flatten(),
                 health: match (written, target.kind) {
                     (None, _) => Health::Unproven,
                     (Some(_), Kind::Job) => Health::Healthy,
@@ -145,6 +149,13 @@ pub(super) fn locking<'a>(
 ) -> Option<(DeploymentId, &'a DeploymentRow)> {
     let mut all = services.deployments();
     all.find(|(_, row)| row.runs() && row.before.iter().any(|(own, _)| own == id))
+}
+
+/// The deployment that a rollout must wait for: one that also changes other services, or that removes this one.
+fn blocking(services: &Services, member: &str) -> Option<String> {
+    let id = ServiceId::new(member).ok()?;
+    let (deployment, row) = locking(services, &id)?;
+    (row.before.len() > 1 || services.service(&id).is_none()).then(|| deployment.to_string())
 }
 
 /// The state of the version `written` of a service.

@@ -99,6 +99,9 @@ pub(super) struct Site {
     /// The agents that made it match. They keep it selected while they are in maintenance.
     #[prost(string, repeated, tag = "11")]
     pub agents: Vec<String>,
+    /// The id of a deployment that locks its service, and that the rollout cannot supersede.
+    #[prost(string, optional, tag = "12")]
+    pub locked_by: Option<String>,
 }
 
 /// The progress of an attempt.
@@ -126,12 +129,13 @@ impl Site {
         self.phase() == Phase::Failed && self.attempt == version
     }
 
-    fn state(&self, target: u64) -> SiteState {
+    pub fn state(&self, target: u64) -> SiteState {
         match self.phase() {
             _ if !self.is_selected => SiteState::Removing,
             _ if self.version == target => SiteState::Updated,
             _ if self.has_failed(target) => SiteState::Failed,
             _ if self.is_dark => SiteState::Pending,
+            Phase::Pulling | Phase::Writing if self.locked_by.is_some() => SiteState::Waiting,
             Phase::Pulling => SiteState::Pulling,
             Phase::Writing | Phase::Watching => SiteState::Deploying,
             Phase::Idle | Phase::Failed | Phase::Removing => SiteState::Waiting,
@@ -233,6 +237,8 @@ impl Rollout {
                 version: (site.version > 0).then_some(site.version),
                 state,
                 error: (state == SiteState::Failed).then(|| site.error.clone()),
+                locked_by: (site.locked_by.clone())
+                    .filter(|_| matches!(state, SiteState::Waiting | SiteState::Removing)),
             }
         });
         SiteRollout {

@@ -2,6 +2,7 @@
 
 use prost::Message;
 use shoal_spec::site_rollouts::RolloutState::{self, *};
+use shoal_spec::site_rollouts::SiteState;
 
 use super::*;
 
@@ -66,7 +67,9 @@ impl World {
                 Some(_) if self.broken.contains(name) => Health::Failed("exit 1".to_owned()),
                 Some(_) => Health::Healthy,
             };
-            seen.outcome = action(&site).map(|action| match action {
+            let is_free = |it: &Action| seen.locked_by.is_none() || matches!(it, Action::Pull(_));
+            let action = action(&site).filter(is_free);
+            seen.outcome = action.map(|action| match action {
                 Action::Pull(_) if self.no_image.contains(name) => Err("no image".to_owned()),
                 Action::Pull(_) => Ok(0),
                 Action::Write(version) => {
@@ -201,4 +204,18 @@ fn only_what_the_rollout_created_is_changed_or_removed() {
     world.rollout.is_removing = true;
     world.expect("-b-c", Removing);
     assert!(world.rollout.sites.is_empty());
+}
+
+#[test]
+fn a_locked_site_waits_and_names_the_deployment() {
+    let mut world = World::new("abc");
+    world.site("a").locked_by = Some("7".to_owned());
+    world.define(2);
+    world.expect("b2", Running);
+    let site = &world.rollout.sites["a"];
+    assert_eq!(site.state(2), SiteState::Waiting);
+    assert_eq!(site.locked_by.as_deref(), Some("7"));
+    world.site("a").locked_by = None;
+    world.expect("a2 c2", Complete);
+    assert_eq!(world.rollout.sites["a"].locked_by, None);
 }
