@@ -233,7 +233,11 @@ fn state(state: RolloutState) -> &'static str {
 
 fn next_step(rollout: &SiteRollout) -> String {
     let name = &rollout.wanted.name;
-    let undo = format!("`shoal rollback {name}` undoes it");
+    let undo = match (rollout.rollback_to, rollout.wanted.kind) {
+        (Some(_), _) => format!("`shoal rollback {name}` undoes it"),
+        (None, Kind::Service) => format!("`shoal stop {name}` removes it from all sites"),
+        (None, Kind::Job) => format!("`shoal job remove {name}` removes it from all sites"),
+    };
     match rollout.state {
         RolloutState::AwaitingPromotion => {
             format!("`shoal promote {name}` continues it, and {undo}")

@@ -59,6 +59,8 @@ pub struct SiteRollout {
     pub version: u64,
     /// If it is a rollback, the version that it restores.
     pub restores: Option<u64>,
+    /// The version that a rollback would restore, if there is one.
+    pub rollback_to: Option<u64>,
     /// The state of the rollout.
     pub state: RolloutState,
     /// Its sites, by name.

@@ -246,6 +246,7 @@ impl Rollout {
             wanted,
             version: self.target.number,
             restores: self.target.restores,
+            rollback_to: self.earlier.as_ref().map(|version| version.number),
             state: self.state(),
         }
     }
