@@ -8,6 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 use shoal_client::client::Client;
+use shoal_client::lanes::{self, LaneRow, Lanes};
 use shoal_client::published::{self, Published, PublishedPort};
 use shoal_client::status::{Detail, Overview, PATH, Problem, Severity};
 use shoal_host::failure::{Exit, Failure};
@@ -29,12 +30,14 @@ pub struct StatusFlags {
     pub name: Option<String>,
 }
 
-/// The JSON output: the master's document, and the published ports of its services.
+/// The JSON output: the master's document, the published ports of its services, and the lanes.
 #[derive(Serialize)]
 struct Output<'a, T> {
     #[serde(flatten)]
     status: &'a T,
     published: &'a [PublishedPort],
+    #[serde(skip_serializing_if = "<[LaneRow]>::is_empty")]
+    lanes: &'a [LaneRow],
 }
 
 /// `shoal status`. Problems do not change the exit code.
@@ -46,11 +49,16 @@ pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<
     let Some(name) = &flags.name else {
         let mut overview: Overview = parse(client.get(PATH).map_err(too_old)?)?;
         let published = published(client, None, &mut overview.problems)?;
-        overview::write(&mut page, &overview, &published);
-        print(form, &overview, &published, page)?;
+        let has_leader = has_leader(&overview.problems);
+        let lanes = has_leader.then(|| lanes(client)).flatten();
+        let lanes = lanes.unwrap_or_default();
+        overview::write(&mut page, &overview, &published, &lanes);
+        print(form, &overview, &published, &lanes.lanes, page)?;
         return match form {
-            OutputForm::Table => print_text(&site_rollouts::summary(&site_rollouts::list(client)?)),
-            OutputForm::Json => Ok(()),
+            OutputForm::Table if has_leader => {
+                print_text(&site_rollouts::summary(&site_rollouts::list(client)?))
+            }
+            OutputForm::Table | OutputForm::Json => Ok(()),
         };
     };
     if let Some(rollout) = site_rollouts::find(client, name)? {
@@ -63,19 +71,25 @@ pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<
         .map_or("", |service| &service.summary.service);
     let published = published(client, Some(id), &mut detail.problems)?;
     detail::write(&mut page, &detail, &published);
-    print(form, &detail, &published, page)
+    print(form, &detail, &published, &[], page)
 }
 
 fn print(
     form: OutputForm,
     status: &impl Serialize,
     published: &Published,
+    lanes: &[LaneRow],
     page: Page,
 ) -> Result<(), Failure> {
     let published = &published.ports;
     match form {
         OutputForm::Json => print_json(
-            &serde_json::to_value(Output { status, published }).expect("it is plain data"),
+            &serde_json::to_value(Output {
+                status,
+                published,
+                lanes,
+            })
+            .expect("it is plain data"),
         ),
         OutputForm::Table => print_text(&page.finish()),
     }
@@ -113,13 +127,22 @@ fn too_old(failure: Failure) -> Failure {
     )
 }
 
+fn has_leader(problems: &[Problem]) -> bool {
+    problems.iter().all(|problem| problem.kind != "leader")
+}
+
+/// `None` if the master is too old for lanes, or refuses to list them for this caller.
+fn lanes(client: &Client) -> Option<Lanes> {
+    client.get(lanes::PATH).and_then(parse).ok()
+}
+
 /// The published ports of all services or of one. Adds a problem for each port that an agent cannot listen on.
 fn published(
     client: &Client,
     only: Option<&str>,
     problems: &mut Vec<Problem>,
 ) -> Result<Published, Failure> {
-    let has_leader = problems.iter().all(|problem| problem.kind != "leader");
+    let has_leader = has_leader(problems);
     let query = if has_leader { "" } else { "?stale=ok" };
     let mut published: Published = match client.get(&format!("{}{query}", published::PATH)) {
         Err(failure) if failure.exit == Exit::NotFound || !has_leader => Published::default(),

@@ -1,12 +1,13 @@
 //! The page of `shoal status` without a name.
 
+use shoal_client::lanes::{LaneRow, Lanes};
 use shoal_client::published::Published;
 use shoal_client::status::{JobSummary, Overview, ServiceSummary};
 
 use super::text::{Page, rollout};
 use crate::limits::STATUS_ROWS;
 
-pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published) {
+pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published, lanes: &Lanes) {
     let problems = &overview.problems;
     page.problems(&problems[..problems.len().min(STATUS_ROWS)]);
     more(page, problems.len(), "shoal status -o json");
@@ -53,7 +54,14 @@ pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published)
     page.table(["JOB", "STATE", "LAST RUN", "NEXT RUN"], rows.into_iter());
     more(page, jobs.len(), "shoal jobs");
 
-    if services.is_empty() && jobs.is_empty() {
+    let rows = lanes.lanes.iter().take(STATUS_ROWS).map(lane_row);
+    page.table(["LANE", "AGENTS", "SLOTS", "BUSY", "QUEUED"], rows);
+    more(page, lanes.lanes.len(), "shoal lanes");
+    if !lanes.lanes.is_empty() && !lanes.warnings.is_empty() {
+        page.push("These counts are incomplete; `shoal lanes` shows why.\n");
+    }
+
+    if services.is_empty() && jobs.is_empty() && lanes.lanes.is_empty() {
         page.paragraph();
         page.push(
             "No services or jobs. `shoal init` writes an example, and `shoal apply` deploys it.\n",
@@ -90,6 +98,16 @@ fn service_row(service: &ServiceSummary, published: &Published) -> [String; 6] {
             .map(|one| rollout(one, service.wanted))
             .unwrap_or_default(),
         addresses.map(String::as_str).collect::<Vec<_>>().join(" "),
+    ]
+}
+
+fn lane_row(lane: &LaneRow) -> [String; 5] {
+    [
+        lane.name.clone(),
+        lane.agents.to_string(),
+        lane.slots.to_string(),
+        lane.busy.to_string(),
+        lane.queued.to_string(),
     ]
 }
 
