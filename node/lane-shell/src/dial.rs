@@ -10,6 +10,7 @@ use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use shoal_api::NodeId;
 use shoal_api::member::Member;
 use shoal_auth::tokens::Presented;
 use shoal_client::lanes::{self, Usage};
@@ -37,6 +38,30 @@ enum Login {
     Password(String),
     /// It never leaves this node. Agents receive a [`Delegation`].
     Token(Token),
+}
+
+/// How a call to an agent is protected.
+#[derive(Clone, Copy)]
+enum Channel {
+    Tls,
+    /// This node has TLS, and the agent does not.
+    Downgraded,
+    /// This node has no TLS.
+    Plain,
+}
+
+impl Login {
+    /// The `Authorization` header that an agent receives.
+    fn header(&self, channel: Channel, agent: NodeId, path: &str) -> Option<String> {
+        match (self, channel) {
+            (Login::Token(token), Channel::Tls) => Some(Delegation::header(token, agent, path)),
+            (Login::Password(header), Channel::Tls | Channel::Plain) => Some(header.clone()),
+            // A node that has TLS may have received the password through it.
+            (Login::Password(_), Channel::Downgraded)
+            | (Login::Token(_), Channel::Downgraded | Channel::Plain)
+            | (Login::Anonymous, _) => None,
+        }
+    }
 }
 
 impl fmt::Debug for Dialer {
@@ -132,14 +157,12 @@ impl Dialer {
             tags::uses_tls(agent) || !trust.current().bundle.authority.permissive
         };
         let trust = self.trust.as_ref().filter(uses_tls);
-        let authorization = match (&self.login, trust) {
-            (Login::Token(token), Some(_)) => Some(Delegation::header(token, agent.id, path)),
-            // A node that has TLS may have received the password through it.
-            (Login::Password(_), None) if self.trust.is_some() => None,
-            (Login::Password(header), _) => Some(header.clone()),
-            (Login::Token(_), None) | (Login::Anonymous, _) => None,
+        let channel = match (trust, &self.trust) {
+            (Some(_), _) => Channel::Tls,
+            (None, Some(_)) => Channel::Downgraded,
+            (None, None) => Channel::Plain,
         };
-        if let Some(authorization) = authorization {
+        if let Some(authorization) = self.login.header(channel, agent.id, path) {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request.body(Empty::new()).map_err(failed)?;
@@ -188,5 +211,20 @@ async fn refusal(response: Response<Incoming>) -> DialError {
     DialError {
         why,
         is_rejection: matches!(status.as_u16(), 401 | 403 | 429),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_tls_sends_no_password_in_cleartext() {
+        let password = "Basic b3BzOm9uZQ==";
+        let login = Login::Password(password.to_owned());
+        let sent = |channel| login.header(channel, NodeId(1), lanes::USAGE_PATH);
+        assert_eq!(sent(Channel::Downgraded), None);
+        assert_eq!(sent(Channel::Tls).as_deref(), Some(password));
+        assert_eq!(sent(Channel::Plain).as_deref(), Some(password));
     }
 }

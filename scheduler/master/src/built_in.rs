@@ -505,3 +505,16 @@ pub(crate) fn of_built_in(level: FormatLevel, command: &OffersCommand) -> bool {
         | OffersCommand::QuotasChanged(_) => false,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_of_the_pins_framework_is_reserved_only_from_level_2() {
+        let pins = crate::pins_framework();
+        assert!(!is_built_in_at(FormatLevel::FIRST, &pins));
+        assert!(is_built_in_at(FormatLevel::NEWEST, &pins));
+        assert!(is_built_in_at(FormatLevel::FIRST, &jobs_framework()));
+    }
+}

@@ -61,13 +61,16 @@ impl Cluster {
     }
 
     fn node_issued(&self, node: u128, roles: u32, at: Timestamp) -> Identity {
+        self.issue(&self.named(node, roles), at)
+    }
+
+    fn issue(&self, named: &NodeIdentity, at: Timestamp) -> Identity {
+        let node = named.node.0;
         let data = self.directory.path().join(node.to_string());
         std::fs::create_dir(&data).unwrap();
         let public = TrustStore::node_key(&data).unwrap().public_key();
-        let (authority, named) = (&self.bundle.authority, self.named(node, roles));
-        let certificate = authority
-            .issue(&self.key, &named, &public, &[], at)
-            .unwrap();
+        let authority = &self.bundle.authority;
+        let certificate = authority.issue(&self.key, named, &public, &[], at).unwrap();
         let trust = TrustStore::create(&data, certificate, self.bundle.clone(), Some(&self.key));
         Identity {
             trust: Some(trust.unwrap()),
@@ -462,4 +465,30 @@ async fn large_batches_and_streams_survive_a_move_to_another_runtime() {
     stream.read_to_string(&mut answer).await.unwrap();
     assert_eq!(answer, "done");
     other.join().unwrap();
+}
+
+#[tokio::test]
+async fn only_a_node_of_the_same_site_dials_the_agent_of_a_site() {
+    let cluster = Cluster::new();
+    let agent = |node, site: Option<&str>| {
+        let mut named = cluster.named(node, AGENT);
+        named.site = site.map(Into::into);
+        cluster.issue(&named, clock::calendar()).trust.unwrap()
+    };
+    let acceptor = tls::acceptor(&agent(1, Some("shop"))).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    for (node, site, is_accepted) in [
+        (2, Some("shop"), true),
+        (3, Some("ship"), false),
+        (4, None, false),
+    ] {
+        let (trust, stream) = (
+            agent(node, site),
+            TcpStream::connect(address).await.unwrap(),
+        );
+        let accepting = tls::accept(&acceptor, listener.accept().await.unwrap().0);
+        let (dialed, _accepted) = tokio::join!(connect_node(&trust, NodeId(1), stream), accepting);
+        assert_eq!(dialed.is_ok(), is_accepted, "{site:?}");
+    }
 }

@@ -20,7 +20,7 @@ use super::decide::{self, Action, Outcome};
 use super::observe;
 use super::pull::Pull;
 use super::record::{Phase, Rollout, Site};
-use crate::limits::{ROLLOUT_ERROR_BYTES, ROLLOUT_TICK};
+use crate::limits::{ROLLOUT_COMMIT_BYTES, ROLLOUT_ERROR_BYTES, ROLLOUT_TICK};
 
 /// A rollout, a site and its action.
 type Key = (String, String, Action);
@@ -106,19 +106,13 @@ impl Leader {
             return;
         };
         let mut transaction = Transaction::new(&view.state.records);
-        for Step {
-            target,
-            before,
-            after,
-        } in &mut steps
-        {
-            if transaction.encoded_len() > crate::limits::ROLLOUT_COMMIT_BYTES {
-                after.clone_from(before);
-            } else if after.is_removing && after.sites.is_empty() {
-                transaction.delete::<Rollout>(&target.name);
-            } else if after != before {
-                transaction.put(&target.name, after);
-            }
+        for step in &mut steps {
+            stage(
+                &mut transaction,
+                &step.target.name,
+                &step.before,
+                &mut step.after,
+            );
         }
         if !transaction.is_empty() {
             let answer = self.master.ask(Request::ChangeRecords(transaction)).await;
@@ -202,6 +196,17 @@ impl Leader {
     }
 }
 
+/// Adds the change of a rollout to a transaction. If that is full, it undoes the change in `after`.
+fn stage(transaction: &mut Transaction, name: &str, before: &Rollout, after: &mut Rollout) {
+    if transaction.encoded_len() > ROLLOUT_COMMIT_BYTES {
+        after.clone_from(before);
+    } else if after.is_removing && after.sites.is_empty() {
+        transaction.delete::<Rollout>(name);
+    } else if *after != *before {
+        transaction.put(name, &*after);
+    }
+}
+
 fn advance_all(view: &View, outcomes: &BTreeMap<Key, Outcome>) -> Vec<Step> {
     let darkness = observe::darkness(&view.state);
     let steps = view
@@ -270,5 +275,26 @@ fn export(rollouts: &[SiteRollout]) {
     for state in SiteState::ALL {
         let count: usize = rollouts.iter().map(|it| it.count(state)).sum();
         gauge(&catalogue::SITE_ROLLOUT_SITES, &[state.as_str()]).set(count as f64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_ledger::records::Records;
+
+    use super::*;
+
+    #[test]
+    fn a_full_transaction_defers_the_remaining_rollouts() {
+        let mut transaction = Transaction::new(&Records::default());
+        let before = Rollout::default();
+        let versions = ["a", "b", "c"].map(|name| {
+            let mut after = before.clone();
+            after.define("x".repeat(ROLLOUT_COMMIT_BYTES / 2));
+            stage(&mut transaction, name, &before, &mut after);
+            after.target.number
+        });
+        assert_eq!(versions, [1, 1, 0]);
+        assert!(transaction.encoded_len() < ROLLOUT_COMMIT_BYTES + 1024);
     }
 }

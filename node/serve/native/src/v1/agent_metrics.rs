@@ -43,12 +43,8 @@ impl Call<'_> {
         let body = body.map_err(|_| failed("its response was interrupted"))?;
         let mut reply = reply::whole(parts.status, "text/plain", body.to_bytes());
         // The agent must not be able to serve a page from the master's origin.
-        let is_metrics = |kind: &&http::HeaderValue| {
-            let kind = kind.to_str().unwrap_or_default();
-            let (essence, _) = kind.split_once(';').unwrap_or((kind, ""));
-            matches!(essence, "text/plain" | "application/openmetrics-text") && !kind.contains(',')
-        };
-        if let Some(kind) = parts.headers.get(CONTENT_TYPE).filter(is_metrics) {
+        let kind = parts.headers.get(CONTENT_TYPE);
+        if let Some(kind) = kind.filter(|it| it.to_str().is_ok_and(is_metrics)) {
             reply.headers_mut().insert(CONTENT_TYPE, kind.clone());
         }
         Ok(reply)
@@ -74,5 +70,23 @@ impl Call<'_> {
             json!({ "targets": [self.api.board.http().to_string()], "labels": labels })
         });
         targets.collect()
+    }
+}
+
+fn is_metrics(content_type: &str) -> bool {
+    let (essence, _) = content_type.split_once(';').unwrap_or((content_type, ""));
+    matches!(essence, "text/plain" | "application/openmetrics-text") && !content_type.contains(',')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_metrics;
+
+    #[test]
+    fn only_the_content_types_of_metrics_are_relayed() {
+        assert!(is_metrics("text/plain"));
+        assert!(is_metrics("application/openmetrics-text; version=1.0.0"));
+        assert!(!is_metrics("text/html"));
+        assert!(!is_metrics("text/plain; charset=utf-8, text/html"));
     }
 }

@@ -219,3 +219,14 @@ fn a_locked_site_waits_and_names_the_deployment() {
     world.expect("a2 c2", Complete);
     assert_eq!(world.rollout.sites["a"].locked_by, None);
 }
+
+#[test]
+fn a_new_site_that_fails_does_not_pause_a_complete_rollout() {
+    let mut world = World::new("ab");
+    world.broken = "c";
+    world.add('c');
+    world.expect("c1", Complete);
+    assert!(world.rollout.sites["c"].has_failed(1));
+    world.add('d');
+    world.expect("d1", Complete);
+}
