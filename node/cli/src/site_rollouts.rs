@@ -416,3 +416,48 @@ pub(crate) fn summary(rollouts: &[SiteRollout]) -> String {
         ),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use shoal_spec::site_rollouts::SiteProgress;
+
+    use super::*;
+
+    fn paused() -> SiteRollout {
+        SiteRollout {
+            wanted: MultiSite {
+                kind: Kind::Service,
+                name: "/menu".to_owned(),
+                definition: serde_json::Map::new(),
+            },
+            version: 2,
+            restores: None,
+            rollback_to: None,
+            state: RolloutState::Paused,
+            sites: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_rollback_is_suggested_only_if_there_is_an_earlier_version() {
+        let mut rollout = paused();
+        assert!(next_step(&rollout).ends_with("`shoal stop /menu` removes it from all sites"));
+        rollout.rollback_to = Some(1);
+        assert!(next_step(&rollout).ends_with("`shoal rollback /menu` undoes it"));
+    }
+
+    #[test]
+    fn the_status_names_the_deployment_that_a_site_waits_for() {
+        let mut rollout = paused();
+        assert_eq!(locks(&rollout), "");
+        rollout.sites.push(SiteProgress {
+            site: "shop".to_owned(),
+            member: None,
+            version: None,
+            state: SiteState::Waiting,
+            error: None,
+            locked_by: Some("7".to_owned()),
+        });
+        assert!(locks(&rollout).starts_with("\nsite shop waits for deployment 7, "));
+    }
+}
