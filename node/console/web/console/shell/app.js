@@ -1,0 +1,105 @@
+// The root component: signs in, and shows the view of the current URL inside the navigation.
+import { ApiError, connection, get, rejections, token } from "../lib/api.js";
+import { html } from "../lib/html.js";
+import { lastCurrent, watch } from "../lib/live.js";
+import { address, href, match } from "../lib/router.js";
+import { session } from "../lib/session.js";
+import { useStore } from "../lib/store.js";
+import { Toast } from "../ui/actions.js";
+import { Empty, Notice, Page } from "../ui/layout.js";
+import { Time } from "../ui/values.js";
+import { useEffect, useErrorBoundary, useRef, useState } from "../vendor/preact.js";
+import { routes as cluster } from "../views/cluster/routes.js";
+import { routes as fleet } from "../views/fleet/routes.js";
+import { routes as jobs } from "../views/jobs/routes.js";
+import { Overview } from "../views/overview.js";
+import { routes as services } from "../views/services/routes.js";
+import { routes as tasks } from "../views/tasks/routes.js";
+import { Gate } from "./gate.js";
+import { Sidebar, TopBar } from "./navigation.js";
+
+const RETRY_MS = 3000;
+/** @type {Route[]} */
+const ROUTES = [{ path: "", view: Overview }, ...services, ...jobs, ...tasks, ...fleet, ...cluster];
+
+export function App() {
+  const [error, setError] = useState(/** @type {ApiError | null} */ (null));
+  const [attempt, setAttempt] = useState(0);
+  const current = useStore(session);
+  const rejected = useStore(rejections);
+  useEffect(() => {
+    let [timer, isCurrent] = [0, true];
+    get("session").then(
+      (found) => isCurrent && session.set(/** @type {Api<"Session">} */ (found)),
+      (thrown) => {
+        if (!isCurrent) return;
+        const failure = ApiError.of(thrown);
+        const isRefused = failure.status >= 400 && failure.status < 500;
+        setError(failure);
+        if (isRefused) session.set(null);
+        else timer = window.setTimeout(() => setAttempt(attempt + 1), RETRY_MS);
+      },
+    );
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+    };
+  }, [useStore(token), attempt]);
+  // A token can expire or be revoked while the page is open.
+  useEffect(() => void (current && setAttempt(attempt + 1)), [rejected]);
+  if (current) return html`<${Console} key=${current.caller} />`;
+  return error && html`<${Gate} error=${error} />`;
+}
+
+function Console() {
+  const { route } = useStore(address);
+  const [isMenuOpen, setMenuOpen] = useState(false);
+  const main = useRef(/** @type {HTMLElement | null} */ (null));
+  const focusMain = () => main.current?.focus({ preventScroll: true });
+  useEffect(watch, []);
+  useEffect(() => {
+    setMenuOpen(false);
+    scrollTo(0, 0);
+    focusMain();
+  }, [route]);
+  return html`
+    <div class="app ${isMenuOpen ? "menu-open" : ""}">
+      <button class="skip" onClick=${focusMain}>Skip to content</button>
+      <${Sidebar} />
+      <div class="content">
+        <${TopBar} isMenuOpen=${isMenuOpen} onMenu=${() => setMenuOpen(!isMenuOpen)} />
+        <main ref=${main} tabindex="-1">
+          <${StaleNotice} />
+          <${View} key=${route} route=${route} />
+        </main>
+      </div>
+      <${Toast} />
+    </div>
+  `;
+}
+
+/** @param {{route: string}} props */
+function View({ route }) {
+  const [error] = useErrorBoundary(console.error);
+  const found = match(ROUTES, route);
+  if (found && !error) return html`<${found.view} ...${found.props} />`;
+  return html`
+    <${Page} title=${error ? "This page failed" : "Page not found"}>
+      <${Empty} title=${error ? String(error) : "No page has this address."}><a href=${href("")}>Go to the overview</a><//>
+    <//>
+  `;
+}
+
+function StaleNotice() {
+  const [state, since] = [useStore(connection), useStore(lastCurrent)];
+  const title = state === "offline" ? "No master is reachable" : "The cluster has no leader";
+  return html`
+    <div class="stale" role="status">
+      ${state !== "live" && html`
+        <${Notice} tone="warning" title="${title}: this data may be stale">
+          <p>It was last current <span aria-live="off"><${Time} at=${since} /></span>. Tasks keep running. The console reconnects automatically.</p>
+        <//>
+      `}
+    </div>
+  `;
+}

@@ -1,0 +1,59 @@
+// A line chart over time.
+import { html } from "../lib/html.js";
+import { useStore } from "../lib/store.js";
+import { isDark } from "../lib/theme.js";
+import { useEffect, useRef } from "../vendor/preact.js";
+import uPlot from "../vendor/uplot.js";
+
+const HEIGHT = 170;
+const COLORS = { light: ["#0b7f93", "#8a4fd3", "#c2570c", "#2f7d32"], dark: ["#3ec5d9", "#b794f6", "#f6a25b", "#6fcf77"] };
+
+/** @typedef {{label: string, values: (number | null)[], isLimit?: boolean}} Series A limit is drawn as a dashed line. */
+
+/**
+ * @param {Series[]} series
+ * @param {(value: number) => string} format
+ * @param {boolean} dark
+ * @returns {Omit<uPlot.Options, "width">}
+ */
+function options(series, format, dark) {
+  const [text, grid] = dark ? ["#9aa8b6", "#26313d"] : ["#566472", "#e8ecf0"];
+  const axis = { stroke: text, font: "11px system-ui", grid: { stroke: grid, width: 1 }, ticks: { show: false } };
+  const clock = (/** @type {number} */ time) => new Date(time * 1000).toLocaleTimeString("sv-SE");
+  /** @type {uPlot.Series[]} */
+  const lines = series.map(({ label, isLimit }, at) => {
+    const color = COLORS[dark ? "dark" : "light"][at % 4];
+    const style = isLimit ? { stroke: text, dash: [5, 5], width: 1 } : { stroke: color, fill: `${color}22`, width: 2 };
+    return { label, points: { show: false }, value: (_, value) => (value === null ? "–" : format(value)), ...style };
+  });
+  return {
+    height: HEIGHT,
+    cursor: { drag: { x: false }, y: false },
+    series: [{ label: "Time", value: (_, time) => (time === null ? "–" : clock(time)) }, ...lines],
+    scales: { y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.1 : 1] } },
+    axes: [
+      { ...axis, size: 26, space: 90, values: (_, times) => times.map(clock) },
+      { ...axis, size: 64, values: (_, values) => values.map(format) },
+    ],
+  };
+}
+
+/** @param {{label: string, times: number[], series: Series[], format: (value: number) => string}} props */
+export function Plot({ label, times, series, format }) {
+  const [element, plot] = [useRef(/** @type {HTMLElement | null} */ (null)), useRef(/** @type {uPlot | null} */ (null))];
+  const dark = useStore(isDark);
+  /** @type {uPlot.AlignedData} */
+  const data = [times, ...series.map(({ values }) => values)];
+  useEffect(() => {
+    const target = /** @type {HTMLElement} */ (element.current);
+    const made = (plot.current = new uPlot({ ...options(series, format, dark), width: target.clientWidth }, data, target));
+    const observer = new ResizeObserver(() => made.setSize({ width: target.clientWidth, height: HEIGHT }));
+    observer.observe(target);
+    return () => {
+      observer.disconnect();
+      made.destroy();
+    };
+  }, [dark, series.map((one) => one.label).join()]);
+  useEffect(() => plot.current?.setData(data));
+  return html`<div class="plot" role="img" aria-label=${label} ref=${element}></div>`;
+}

@@ -1,0 +1,4 @@
+// The routes of cluster.
+
+/** @type {Route[]} */
+export const routes = [];

@@ -1,0 +1,4 @@
+// The routes of fleet.
+
+/** @type {Route[]} */
+export const routes = [];

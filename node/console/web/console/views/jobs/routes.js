@@ -1,0 +1,4 @@
+// The routes of jobs.
+
+/** @type {Route[]} */
+export const routes = [];

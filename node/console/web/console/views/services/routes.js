@@ -1,0 +1,4 @@
+// The routes of services.
+
+/** @type {Route[]} */
+export const routes = [];

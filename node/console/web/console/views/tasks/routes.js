@@ -1,0 +1,4 @@
+// The routes of tasks.
+
+/** @type {Route[]} */
+export const routes = [];
