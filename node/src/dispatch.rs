@@ -12,9 +12,9 @@ use shoal_http::reply::{self, Reply};
 use shoal_http::{gzip, query};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::lease::Lease;
-use shoal_serve_core::route::{self, Door, Endpoint};
+use shoal_serve_core::route::{self, Door, Endpoint, Page};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{access, audit, authentication, basics, listing, origin, permissions};
+use shoal_serve_core::{access, audit, authentication, basics, cors, listing, origin, permissions};
 use shoal_serve_edge::{rollouts, sites};
 use shoal_serve_marathon::{apply, chronos, marathon};
 use shoal_serve_mesos::{
@@ -42,6 +42,13 @@ async fn respond(api: Arc<Api>, door: Door, from: SocketAddr, request: Request<I
     let gzip = gzip::is_accepted(request.headers());
     let discovery =
         shoal_serve_core::discovery::wanted(&api, door, endpoint.as_ref(), request.headers());
+    let console = cors::allowed_origin(&api, endpoint.as_ref(), request.headers());
+    if let Some(origin) = console
+        .clone()
+        .filter(|_| request.method() == Method::OPTIONS)
+    {
+        return cors::preflight(origin);
+    }
     let caller = match origin::check(&api, endpoint.as_ref(), &request) {
         Ok(()) => authentication::caller(&api, door, endpoint.as_ref(), from, &request).await,
         Err(refusal) => Err(refusal),
@@ -69,6 +76,9 @@ async fn respond(api: Arc<Api>, door: Door, from: SocketAddr, request: Request<I
     // No framework is a browser, and the headers would double the size of these responses.
     if label != "scheduler" {
         origin::protect(&mut reply);
+    }
+    if let Some(origin) = console {
+        cors::allow(&mut reply, origin);
     }
     audit::finish(&reply);
     api.counters.count(label, status, took);
@@ -113,7 +123,7 @@ async fn dispatch(
         Endpoint::Page(_) | Endpoint::Metrics | Endpoint::Leader if !read => {
             reply::method_not_allowed("GET")
         }
-        Endpoint::Page(page) => basics::page(page),
+        Endpoint::Page(page) => serve_page(api, &page, request.uri().path()),
         Endpoint::Metrics => basics::metrics(api, request.headers()).await,
         Endpoint::Members(which) => members::answer(api, caller, which, request).await,
         Endpoint::Sites(route) => sites::status(api, caller, route, request).await,
@@ -157,6 +167,23 @@ async fn dispatch(
                 (sites::tasks(api, door, caller, ours, request).await).unwrap_or_else(no_master)
             }
         },
+    }
+}
+
+fn serve_page(api: &Api, page: &Page, path: &str) -> Reply {
+    let masters = cors::master_urls(api);
+    match page {
+        Page::Console(file) => {
+            shoal_console::file(file, &masters).unwrap_or_else(|| not_found(path))
+        }
+        Page::OpenApi => {
+            let document = shoal_v1::openapi::DOCUMENT.as_str();
+            reply::whole(StatusCode::OK, "application/json", document)
+        }
+        Page::Runbooks => {
+            let html = shoal_dashboards::runbooks::html(&shoal_dashboards::alerts::all());
+            shoal_console::page(html, &masters)
+        }
     }
 }
 

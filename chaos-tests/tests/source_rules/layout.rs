@@ -44,6 +44,8 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("auth", "audit pki"),
     ("http", "auth"),
     ("client", "http"),
+    ("v1", "client"),
+    ("console", "http"),
     ("peer", "auth"),
     ("images", "http"),
     ("fetch", "images"),
@@ -60,14 +62,14 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("lane-shell", "agent-shell client gossip-shell"),
     ("serve-core", "lane-shell security site-shell"),
     ("serve-mesos", "serve-core"),
-    ("serve-marathon", "serve-core"),
-    ("serve-native", "serve-core"),
+    ("serve-marathon", "serve-core v1"),
+    ("serve-native", "serve-core v1"),
     ("serve-edge", "serve-marathon serve-native"),
     ("config", "serve-native"),
-    ("cli", "trash"),
+    ("cli", "trash v1"),
     ("bench", "cli serve-core"),
     ("setup", "cli config"),
-    ("node", "bench serve-edge serve-mesos setup"),
+    ("node", "bench console serve-edge serve-mesos setup"),
 ];
 
 /// Test crates. They may depend on anything, and no product crate may depend on them.

@@ -6,11 +6,11 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use shoal_client::backups::{self, ScheduledBackups};
 use shoal_client::client::Client;
 use shoal_disk::{Backup, create_private};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Progress;
+use shoal_v1::backups::{self, ScheduledBackups};
 
 use crate::flags::BackupFlags;
 use crate::list::confirm;

@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 use shoal_client::client::Client;
-use shoal_client::drain::{
+use shoal_host::failure::{Exit, Failure};
+use shoal_v1::drain::{
     DrainRequest, DrainStatus, InstanceState, InstanceStatus, MIGRATIONS_PATH, Migrations,
     NEEDS_UPGRADE, Phase, migrate_path,
 };
-use shoal_host::failure::{Exit, Failure};
 
 use crate::agents::{confirmed, cordon, order};
 use crate::agents_flags::DrainFlags;

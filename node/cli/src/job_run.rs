@@ -8,9 +8,9 @@ use clap::Args;
 use serde_json::{Value, json};
 use shoal_builtin::jobs::arguments::is_plain;
 use shoal_client::client::Client;
-use shoal_client::jobs::{Ordered, RunJob};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::jobs::{Ordered, RunJob};
 
 use crate::limits;
 use crate::list::confirm;

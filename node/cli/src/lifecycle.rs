@@ -7,11 +7,11 @@ use clap::Subcommand;
 use serde::Serialize;
 use serde_json::Value;
 use shoal_client::client::Client;
-use shoal_client::lifecycle::{
+use shoal_host::failure::Failure;
+use shoal_v1::lifecycle::{
     CaStatus, ClusterStatus, ENFORCE_PATH, Enforce, NODES_PATH, NodeEntry, NodeTrust,
     ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH, evict_path,
 };
-use shoal_host::failure::Failure;
 
 use crate::ask;
 use crate::limits::{ROTATION_POLL, ROTATION_WAIT};

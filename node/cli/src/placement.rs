@@ -1,6 +1,6 @@
 //! The reasons why a task is not placed, as text. Shared by `shoal why`, `shoal plan` and `shoal status`.
 
-use shoal_client::placement::{Placement, Reason};
+use shoal_v1::placement::{Placement, Reason};
 
 use crate::output::printable;
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::Value;
 use shoal_client::client::Client;
-use shoal_client::drain::{REBALANCE_PATH, RebalancePlan, RebalanceRequest};
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::drain::{REBALANCE_PATH, RebalancePlan, RebalanceRequest};
 
 use crate::drain::{is_unsupported, migrations, to_json, unsupported};
 use crate::flags::seconds;

@@ -4,9 +4,9 @@ use clap::Subcommand;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_client::client::{Client, UNREACHABLE};
-use shoal_client::sites::{OWN_PATH, PATH, SiteService, SiteStatus, Sites};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::sites::{OWN_PATH, PATH, SiteService, SiteStatus, Sites};
 
 use crate::output::{OutputForm, print_json, print_text, printable};
 use crate::status::{Page, span};
@@ -236,7 +236,7 @@ fn write_coverage(page: &mut Page, site: &SiteStatus) {
 
 #[cfg(test)]
 mod tests {
-    use shoal_client::sites::{SiteTask, Uncovered};
+    use shoal_v1::sites::{SiteTask, Uncovered};
 
     use super::*;
 

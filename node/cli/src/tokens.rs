@@ -10,12 +10,12 @@ use serde_json::Value;
 use shoal_auth::grant::TokenRole;
 use shoal_auth::tokens::public_part;
 use shoal_client::client::Client;
-use shoal_client::tokens::{
+use shoal_host::clock;
+use shoal_host::failure::{Exit, Failure};
+use shoal_v1::tokens::{
     CREATE_PATH, CreatedToken, LIST_PATH, NewToken, RevokedToken, SELF_PATH, TokenInfo, TokenList,
     revoke_path,
 };
-use shoal_host::clock;
-use shoal_host::failure::{Exit, Failure};
 
 use crate::flags::ago;
 use crate::limits::ADMIN_EXPIRY_WARNING;

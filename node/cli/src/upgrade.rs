@@ -6,9 +6,9 @@ use clap::Subcommand;
 use serde::Serialize;
 use serde_json::Value;
 use shoal_client::client::Client;
-use shoal_client::upgrade::{FINALIZE_PATH, STATUS_PATH, UpgradeStatus};
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::upgrade::{FINALIZE_PATH, STATUS_PATH, UpgradeStatus};
 
 use crate::backup;
 use crate::list::confirm;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_http::query::encode;
 
@@ -25,7 +26,7 @@ pub fn stream_path(lane: &str) -> String {
 }
 
 /// A batch of tasks.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Run {
     /// The program and its arguments, or more arguments if the lane has a command.
@@ -43,7 +44,7 @@ pub struct Run {
 }
 
 /// One line of the response to a [`Run`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Line {
     /// The process of a task is running. The result of a short task can come without this line.
@@ -62,7 +63,7 @@ pub enum Line {
 }
 
 /// What became of a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Fate {
     /// Its process started and has ended.
@@ -74,7 +75,7 @@ pub enum Fate {
 }
 
 /// The result of one task.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TaskResult {
     /// Its position in the batch, from 0.
     pub index: u32,
@@ -99,7 +100,7 @@ pub struct TaskResult {
 }
 
 /// What a task wrote.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Output {
     /// Valid UTF-8.
@@ -132,7 +133,7 @@ impl Output {
 }
 
 /// The totals of a batch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Summary {
     /// The tasks that ended, successfully or not.
     pub ended: u32,
@@ -145,7 +146,7 @@ pub struct Summary {
 }
 
 /// A node that answers the routes of lanes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
     /// Its id, for [`NODE_PARAMETER`].
     pub id: String,
@@ -154,7 +155,7 @@ pub struct Node {
 }
 
 /// The lanes that a node knows.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Lanes {
     /// By name.
     pub lanes: Vec<LaneRow>,
@@ -165,7 +166,7 @@ pub struct Lanes {
 }
 
 /// One lane, summed over the agents that the node knows.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LaneRow {
     /// Its name.
     pub name: String,
@@ -182,7 +183,7 @@ pub struct LaneRow {
 }
 
 /// One lane on one agent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     /// The lane's name.
     pub name: String,

@@ -1,5 +1,6 @@
 //! The request that turns a connection to a master into a TCP connection to a port of a task.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::resolve::TaskPort;
@@ -8,7 +9,7 @@ use crate::resolve::TaskPort;
 pub const PROTOCOL: &str = "shoal-port-forward";
 
 /// The body of the request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PortForward {
     /// A port's name, its number in the container, or its number on the host.

@@ -1,5 +1,6 @@
 //! The documents of name resolution: the service, job or task that a name refers to.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_api::TaskState;
 
@@ -11,7 +12,7 @@ pub const NAMES_PATH: &str = "/shoal/v1/names";
 pub const UNKNOWN: &str = "no service, job or task";
 
 /// What a name refers to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Resolved {
     /// The kind of object.
     pub kind: Kind,
@@ -26,7 +27,7 @@ pub struct Resolved {
 }
 
 /// The kinds of object that have a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     /// One task, given by its id or by a unique prefix of it.
@@ -38,7 +39,7 @@ pub enum Kind {
 }
 
 /// One task of a resolved name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ResolvedTask {
     /// The task's id.
     pub id: String,
@@ -57,7 +58,7 @@ pub struct ResolvedTask {
 }
 
 /// The states of a task that matter for choosing one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// It is placed, and its command has not started.
@@ -75,7 +76,7 @@ pub enum Phase {
 }
 
 /// A TCP port of a task.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TaskPort {
     /// Its name in the service's definition.
     pub name: Option<String>,
@@ -86,7 +87,7 @@ pub struct TaskPort {
 }
 
 /// The names of the services and jobs that the caller may see.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Names {
     /// With the leading slash.
     pub services: Vec<String>,

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use shoal_http::query::encode;
 use zeroize::Zeroizing;
@@ -15,7 +16,7 @@ use crate::limits::SECRET_NAME_BYTES;
 pub const PATH: &str = "/shoal/v1/secrets";
 
 /// The name of a cluster secret in its only stored spelling: `/shop/db`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 pub struct SecretName(String);
 
@@ -112,26 +113,28 @@ impl<'de> Deserialize<'de> for SecretValue {
 }
 
 /// The body of `POST /shoal/v1/secrets/{name}/set`, which returns a [`Summary`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewValue {
     /// The value of the new version.
+    #[schemars(with = "String")]
     pub value: SecretValue,
 }
 
 /// One version of a secret. No other document contains a value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Revealed {
     /// The name of the secret.
     pub name: SecretName,
     /// The version that the parameter `version` selected, or the latest one.
     pub version: u64,
     /// The value of that version.
+    #[schemars(with = "String")]
     pub value: SecretValue,
 }
 
 /// A secret without its values. `POST /shoal/v1/secrets/{name}/delete` returns one too.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Summary {
     /// The name of the secret.
     pub name: SecretName,
@@ -144,14 +147,14 @@ pub struct Summary {
 }
 
 /// The secrets that the caller may see.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Listing {
     /// Sorted by name.
     pub secrets: Vec<Summary>,
 }
 
 /// An element of `secrets` in the body of `POST /shoal/v1/runs`. It sets either `variable` or `file`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RunSecret {
     /// The name of a cluster secret, or of a file in `secrets_dir`.

@@ -1,5 +1,6 @@
 //! The routes and documents of `/shoal/v1/trash`, shared by agents, masters and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `GET` returns a [`Listing`]. The parameters `service` and `agent` filter it.
@@ -8,7 +9,7 @@ pub const PATH: &str = "/shoal/v1/trash";
 pub const PREVIEW_PATH: &str = "/shoal/v1/trash/preview";
 
 /// The contents of one volume in an agent's trash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Entry {
     /// Random, and unique in the cluster.
     pub id: String,
@@ -37,7 +38,7 @@ pub struct Entry {
 }
 
 /// Why data is in the trash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
     /// Its service was removed.
@@ -48,7 +49,7 @@ pub enum Reason {
 }
 
 /// The trash of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Listing {
     /// Oldest first.
     pub entries: Vec<Entry>,
@@ -57,7 +58,7 @@ pub struct Listing {
 }
 
 /// The body of `POST /shoal/v1/trash/{entry}/restore`. Each field defaults to that of the entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Target {
     /// The service or pod.
@@ -69,7 +70,7 @@ pub struct Target {
 }
 
 /// The result of a restore.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
     /// The id of the entry.
     pub entry: String,
@@ -88,21 +89,21 @@ pub struct Restored {
 }
 
 /// An agent's answer to a restore.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Installed {
     /// See [`Restored::replaced`].
     pub replaced: Option<String>,
 }
 
 /// What removing a service would do to its volumes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Preview {
     /// One element per volume of each instance.
     pub volumes: Vec<PreviewVolume>,
 }
 
 /// One volume in a [`Preview`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PreviewVolume {
     /// The index of its instance.
     pub index: Option<u32>,
@@ -115,7 +116,9 @@ pub struct PreviewVolume {
 }
 
 /// What happens to a volume's data when its service is removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Fate {
     /// It moves to the agent's trash.

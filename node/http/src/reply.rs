@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use hyper::body::{Body, Frame, SizeHint};
-use serde_json::Value;
+use serde::Serialize;
 use shoal_auth::authorize::Denied;
 use tokio::sync::mpsc;
 
@@ -150,8 +150,8 @@ pub fn empty(status: StatusCode) -> Reply {
 }
 
 /// Our own JSON.
-pub fn json(status: StatusCode, document: &Value) -> Reply {
-    let mut text = document.to_string();
+pub fn json(status: StatusCode, document: &impl Serialize) -> Reply {
+    let mut text = serde_json::to_string(document).expect("a response is plain data");
     text.push('\n');
     whole(status, "application/json", text)
 }

@@ -10,7 +10,6 @@ use shoal_cli::output::OutputForm;
 use shoal_cli::tokens::{request_token, summary};
 use shoal_client::context::Context;
 use shoal_client::target::master_client;
-use shoal_client::tokens::NewToken;
 use shoal_config::node::NodeConfig;
 use shoal_config::settings::Settings;
 use shoal_host::clock;
@@ -19,6 +18,7 @@ use shoal_pki::TrustStore;
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::limits::ADMIN_TOKEN_LIFETIME;
 use shoal_pki::token::{hex, random};
+use shoal_v1::tokens::NewToken;
 
 use crate::config_file::ConfigFile;
 use crate::flags::SetupFlags;

@@ -6,7 +6,6 @@ use prost::Message;
 use shoal_api::FormatLevel;
 use shoal_cli::output::OutputForm;
 use shoal_client::client::Client;
-use shoal_client::join_tokens::{CreatedJoinToken, JoinTokenInfo, LIST_PATH};
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
@@ -15,6 +14,7 @@ use shoal_pki::records::{JoinTokenRecord, NodeRecord};
 use shoal_pki::token::Token;
 use shoal_pki::{ClusterKey, PkiError, TrustStore};
 use shoal_security::join_token::{JoinToken, Terms, is_expired};
+use shoal_v1::join_tokens::{CreatedJoinToken, JoinTokenInfo, LIST_PATH};
 
 use crate::files::{self, cannot, pki_failure};
 use crate::flags::SetupFlags;

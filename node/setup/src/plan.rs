@@ -231,7 +231,7 @@ fn complete(
         (false, false) => NodeRoles::of(&flags.roles),
         (false, true) => defaults.roles,
     };
-    file.add("roles", shoal_client::join_tokens::role_names(roles), "");
+    file.add("roles", shoal_v1::join_tokens::role_names(roles), "");
     file.add("data", &*data.to_string_lossy(), "");
     let address = file.has("gossip").then(|| given.gossip.ip());
     let address = address.or(defaults.address).map(Bind::Address);

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use shoal_cli::list::confirm;
 use shoal_cli::output::OutputForm;
-use shoal_client::join_tokens::{CreatedJoinToken, role_names};
 use shoal_host::failure::Failure;
 use shoal_pki::TrustStore;
+use shoal_v1::join_tokens::{CreatedJoinToken, role_names};
 
 use crate::launch::Launch;
 use crate::plan::{Plan, Stage};

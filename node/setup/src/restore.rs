@@ -8,7 +8,6 @@ use shoal_api::{HostPort, Timestamp};
 use shoal_cli::list::confirm;
 use shoal_cli::offline::{ago, contents, failed};
 use shoal_cli::output::{OutputForm, calendar, printable};
-use shoal_client::join_tokens::role_names;
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
@@ -19,6 +18,7 @@ use shoal_pki::certificate::to_seconds;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
 use shoal_pki::{Authority, Bundle, ClusterKey, TrustStore};
+use shoal_v1::join_tokens::role_names;
 
 use crate::files::{self, cannot, pki_failure};
 use crate::flags::SetupFlags;

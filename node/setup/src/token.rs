@@ -8,13 +8,13 @@ use serde_json::Value;
 use shoal_cli::list::confirm;
 use shoal_cli::output::{Column, OutputForm, calendar, print_list, say, text_at};
 use shoal_client::client::Client;
-use shoal_client::join_tokens::{
-    CREATE_PATH, CreateJoinToken, CreatedJoinToken, JoinTokenInfo, LIST_PATH, revoke_path,
-    role_names,
-};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
 use shoal_security::join_token::JoinToken;
+use shoal_v1::join_tokens::{
+    CREATE_PATH, CreateJoinToken, CreatedJoinToken, JoinTokenInfo, LIST_PATH, revoke_path,
+    role_names,
+};
 
 /// `shoal cluster token`.
 #[derive(Clone, Debug, Subcommand)]

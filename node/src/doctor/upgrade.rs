@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::HostPort;
 use shoal_cli::upgrade;
 use shoal_client::client::Client;
-use shoal_client::upgrade::UpgradeStatus;
+use shoal_v1::upgrade::UpgradeStatus;
 
 use super::{Finding, note, ok, some};
 use crate::limits::DOCTOR_ANSWER;

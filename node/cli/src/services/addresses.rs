@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use shoal_client::client::Client;
-use shoal_client::published::{PATH, Published};
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::published::{PATH, Published};
 
 use crate::output::{Column, text_at};
 
@@ -51,7 +51,7 @@ fn fill(published: &Published, apps: &mut Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use shoal_client::published::{InstancePort, PublishedPort};
+    use shoal_v1::published::{InstancePort, PublishedPort};
 
     use super::*;
 

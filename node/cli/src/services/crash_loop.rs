@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shoal_builtin::limits::CRASH_LOOP_FAILURES;
-use shoal_client::rollouts::Rollout;
 use shoal_marathon::STANDARD_WATCH;
+use shoal_v1::rollouts::Rollout;
 
 use crate::limits::CRASH_ROUND;
 

@@ -8,11 +8,11 @@ use serde_json::{Map, Value, json};
 use shoal_api::extension::Extension;
 use shoal_chronos::Dialect;
 use shoal_client::client::Client;
-use shoal_client::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{stored, with_defaults};
 use shoal_spec::export::{self, Specs};
+use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 
 use super::history::timestamp;
 use super::plan::{apps_of, removed_by};

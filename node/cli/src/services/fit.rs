@@ -2,11 +2,9 @@
 
 use serde_json::json;
 use shoal_client::client::Client;
-use shoal_client::placement::{
-    Forecast, PLAN_PATH, PlanRequest, PlannedService, Shortfall, Unplaced,
-};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, stored};
+use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, PlannedService, Shortfall, Unplaced};
 
 use super::stored::found;
 use crate::output::printable;

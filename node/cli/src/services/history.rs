@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use shoal_client::client::Client;
-use shoal_client::rollouts::{HISTORY_PATH, History, Version};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{AUTO_ROLLBACK, absolute};
+use shoal_v1::rollouts::{HISTORY_PATH, History, Version};
 
 use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
 use crate::output::{Column, OutputForm, print_list, say, text_at};

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 use shoal_api::extension::Extension;
 use shoal_client::client::Client;
-use shoal_client::published::{self, Published, PublishedPort};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::absolute;
 use shoal_spec::apply::{Applied, Apply, Outcome, PATH};
 use shoal_spec::model::{Percent, Share};
 use shoal_spec::read::Spec;
+use shoal_v1::published::{self, Published, PublishedPort};
 
 use super::{ApplyFlags, Lines, await_deployment, report};
 use crate::definitions::Definition;

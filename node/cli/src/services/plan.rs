@@ -7,13 +7,13 @@ use serde_json::{Map, Value, json};
 use shoal_api::ServiceId;
 use shoal_api::service::ServiceKind;
 use shoal_client::client::{Client, of_marathon};
-use shoal_client::placement::PlanRequest;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{
     AUTO_ROLLBACK, App, GroupApp, GroupUpdate, Problem, Unparsed, default_to_auto_rollback,
     read_group, replaces_instances, stored, with_defaults,
 };
+use shoal_v1::placement::PlanRequest;
 
 use super::dependencies::Outlook;
 use super::pods::{self, is_pod};

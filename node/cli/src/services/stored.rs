@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use shoal_api::extension::Extension;
 use shoal_client::client::Client;
-use shoal_client::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{App, keep_equivalent, with_defaults};
+use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 
 use super::{diff, pods};
 use crate::definitions::{Definition, Kind};

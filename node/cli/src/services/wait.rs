@@ -5,8 +5,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use shoal_client::client::Client;
-use shoal_client::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;

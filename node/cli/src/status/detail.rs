@@ -1,8 +1,8 @@
 //! The page of `shoal status NAME`.
 
-use shoal_client::placement::Placement;
-use shoal_client::published::Published;
-use shoal_client::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStatus};
+use shoal_v1::placement::Placement;
+use shoal_v1::published::Published;
+use shoal_v1::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStatus};
 
 use super::text::{Page, rollout, span};
 use crate::output::printable;

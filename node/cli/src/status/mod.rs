@@ -9,10 +9,10 @@ use serde::Serialize;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::lanes::{self, LaneRow, Lanes};
-use shoal_client::published::{self, Published, PublishedPort};
-use shoal_client::status::{Detail, Overview, PATH, Problem, Severity};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::published::{self, Published, PublishedPort};
+use shoal_v1::status::{Detail, Overview, PATH, Problem, Severity};
 
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
@@ -164,6 +164,7 @@ fn taken(port: &PublishedPort) -> Option<Problem> {
     };
     let (service, number) = (&port.service, port.port);
     Some(Problem {
+        object: None,
         severity: Severity::Error,
         kind: "port".to_owned(),
         message: format!(

@@ -1,8 +1,8 @@
 //! The page of `shoal status` without a name.
 
 use shoal_client::lanes::{LaneRow, Lanes};
-use shoal_client::published::Published;
-use shoal_client::status::{JobSummary, Overview, ServiceSummary};
+use shoal_v1::published::Published;
+use shoal_v1::status::{JobSummary, Overview, ServiceSummary};
 
 use super::text::{Page, rollout};
 use crate::limits::STATUS_ROWS;

@@ -1,6 +1,6 @@
 //! The building blocks of the status page: fields, tables, problems and relative times.
 
-use shoal_client::status::{Problem, RolloutStatus, Severity};
+use shoal_v1::status::{Problem, RolloutStatus, Severity};
 
 use crate::output::{calendar, printable};
 use crate::style::{Style, Tone};

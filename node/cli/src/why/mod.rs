@@ -6,10 +6,10 @@ mod service;
 use serde::Deserialize;
 use serde_json::Value;
 use shoal_client::client::Client;
-use shoal_client::placement::Placement;
-use shoal_client::status::JobStatus;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::placement::Placement;
+use shoal_v1::status::JobStatus;
 
 use crate::flags::WhyFlags;
 use crate::names::{self, Kind};

@@ -103,6 +103,7 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Task(_)
         | Ours::Resolve
         | Ours::Names
+        | Ours::Session
         | Ours::Timeline(_)
         | Ours::Run(_)
         | Ours::Jobs

@@ -1,12 +1,9 @@
-//! The endpoints of every node: pages, health, metrics, version.
+//! The endpoints of every node: health, metrics, version.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http::header::{
-    ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, REFERRER_POLICY,
-    X_CONTENT_TYPE_OPTIONS,
-};
+use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use shoal_agent_shell::metrics::tasks::of_tasks;
 use shoal_agent_shell::runtime::{self, Seen};
@@ -16,44 +13,9 @@ use shoal_master_shell::metrics::Cluster;
 use shoal_mesos::listing::Build;
 use shoal_telemetry::metrics::{Form, registry, render};
 
-use crate::route::{Door, Page};
+use crate::route::Door;
 use crate::state::Api;
 use crate::{limits, listing};
-
-/// What a browser may do for our pages: load what this node serves, ask this node, nothing else.
-const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
-                              connect-src 'self'; img-src data:; base-uri 'none'; \
-                              form-action 'none'; frame-ancestors 'none'";
-
-/// A page for people, or a part of one.
-pub fn page(page: Page) -> Reply {
-    let (kind, body) = match page {
-        Page::Start => ("text/html; charset=utf-8", embedded("index.html")),
-        Page::Script => ("text/javascript; charset=utf-8", embedded("page.js")),
-        Page::Style => ("text/css; charset=utf-8", embedded("page.css")),
-        Page::Runbooks => {
-            let groups = shoal_dashboards::alerts::all();
-            let page = shoal_dashboards::runbooks::html(&groups);
-            ("text/html; charset=utf-8", page.into())
-        }
-    };
-    let mut reply = reply::whole(StatusCode::OK, kind, body);
-    let headers = reply.headers_mut();
-    for (name, value) in [
-        (CONTENT_SECURITY_POLICY, CONTENT_POLICY),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (REFERRER_POLICY, "no-referrer"),
-        (CACHE_CONTROL, "no-cache"),
-    ] {
-        headers.insert(name, HeaderValue::from_static(value));
-    }
-    reply
-}
-
-fn embedded(path: &str) -> bytes::Bytes {
-    let page = shoal_dashboards::page(path);
-    bytes::Bytes::from_static(page.expect("the parts of the page are built in"))
-}
 
 /// Whether the node works. A master with a full disk does not; the agent's port ignores that.
 pub fn health(api: &Api, door: Door) -> Reply {

@@ -16,6 +16,7 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_http::server::Encrypted;
 
+use crate::cors;
 use crate::route::{Endpoint, Ours};
 use crate::state::Api;
 
@@ -50,6 +51,9 @@ pub fn check<Body>(
         Reach::Loopback => Hosts::Loopback(&api.facts.hosts),
         Reach::Insecure => Hosts::Network(&api.facts.hosts),
     };
+    if cors::allowed_origin(api, endpoint, request.headers()).is_some() {
+        return Ok(());
+    }
     let Some((error, hint)) = endpoint.and_then(|endpoint| refusal(hosts, endpoint, request))
     else {
         return Ok(());

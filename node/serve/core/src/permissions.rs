@@ -144,7 +144,7 @@ fn of_chronos(which: &Chronos) -> (Need, Need) {
 
 fn of_native(ours: &Ours) -> Need {
     match ours {
-        Ours::Targets => ANY,
+        Ours::Targets | Ours::Session => ANY,
         Ours::AgentMetrics(_) => METRICS,
         Ours::Events
         | Ours::Tasks

@@ -114,3 +114,9 @@ pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(3_650 * 86_400);
 pub const FIRST_RECORDS: Duration = Duration::from_secs(8);
 /// How often such a request checks again. Ours.
 pub const FIRST_RECORDS_POLL: Duration = Duration::from_millis(20);
+/// Bytes in the search parameter `q` of a list. More: 400. Ours.
+pub const SEARCH_BYTES: usize = 256;
+/// Problems in the summary of a cluster. More: only counted. Ours.
+pub const SUMMARY_PROBLEMS: usize = 50;
+/// Recent deployments in the summary of a cluster. More: the oldest are left out. Ours.
+pub const SUMMARY_CHANGES: usize = 12;

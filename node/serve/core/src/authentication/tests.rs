@@ -22,12 +22,13 @@ use crate::facts::Facts;
 use crate::lease::Lease;
 use crate::route::{paths, route};
 
-const PUBLIC: [&str; 6] = [
+const PUBLIC: [&str; 7] = [
     "/",
     "/health",
     "/page.css",
     "/page.js",
     "/runbooks",
+    "/shoal/v1/openapi.json",
     "/version",
 ];
 /// `ops:hush`

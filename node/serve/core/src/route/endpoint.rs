@@ -133,14 +133,12 @@ pub enum Maintenance {
 }
 
 /// What people look at in a browser.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Page {
-    /// The state of the cluster.
-    Start,
-    /// The script of [`Page::Start`].
-    Script,
-    /// The style of all pages.
-    Style,
+    /// A file of the web console, by its path without the leading slash.
+    Console(String),
+    /// The OpenAPI document.
+    OpenApi,
     /// What to do about each alert.
     Runbooks,
 }
@@ -182,6 +180,8 @@ pub enum Files {
 /// What answers a request to our own API, on a master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ours {
+    /// The caller's identity and permissions.
+    Session,
     /// What the ledger did.
     Events,
     /// Agents.
@@ -486,7 +486,7 @@ impl Ours {
             Ours::Roles | Ours::RoleWeight(_) | Ours::RoleQuota(_) => "roles",
             Ours::Deployments(_) => "deployments",
             Ours::Why(_) => "why",
-            Ours::Status(_) => "status",
+            Ours::Status(_) | Ours::Session => "status",
             Ours::Trash(_) => "trash",
             Ours::Security(route) => route.label(),
             Ours::Specs(_) => "specs",
@@ -535,6 +535,7 @@ impl Ours {
             | Ours::Task(_)
             | Ours::Resolve
             | Ours::Names
+            | Ours::Session
             | Ours::Timeline(_)
             | Ours::TaskLogs(_)
             | Ours::TaskFiles(_)

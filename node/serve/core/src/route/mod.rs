@@ -166,15 +166,17 @@ pub fn paths() -> impl Iterator<Item = (Door, String)> {
         .chain(of_marathon)
         .chain(of_agent)
         .chain(ours)
+        .chain(CONSOLE.map(|path| (Door::Node, path.to_owned())))
         .chain(exact)
         .chain(others)
 }
 
+/// The files of the console outside `/console/`.
+const CONSOLE: [&str; 3] = ["/", "/page.js", "/page.css"];
+
 /// Routes of every node, on both doors.
 const EXACT: &[(&str, Endpoint)] = &[
-    ("/", Endpoint::Page(Page::Start)),
-    ("/page.js", Endpoint::Page(Page::Script)),
-    ("/page.css", Endpoint::Page(Page::Style)),
+    ("/shoal/v1/openapi.json", Endpoint::Page(Page::OpenApi)),
     ("/runbooks", Endpoint::Page(Page::Runbooks)),
     ("/health", Endpoint::Health),
     ("/metrics", Endpoint::Metrics),
@@ -182,6 +184,9 @@ const EXACT: &[(&str, Endpoint)] = &[
 ];
 
 fn exact(path: &str) -> Option<Endpoint> {
+    if CONSOLE.contains(&path) || path.starts_with("/console/") {
+        return Some(Endpoint::Page(Page::Console(path[1..].to_owned())));
+    }
     let found = EXACT.iter().find(|(route, _)| *route == path);
     found.map(|(_, endpoint)| endpoint.clone())
 }
@@ -345,6 +350,10 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("status/{name}", |name| {
         Endpoint::Ours(Ours::Status(StatusRoute::One(name)))
     }),
+    ("overview", |_| {
+        Endpoint::Ours(Ours::Status(StatusRoute::Summary))
+    }),
+    ("session", |_| Endpoint::Ours(Ours::Session)),
     ("plan", |_| Endpoint::Ours(Ours::Status(StatusRoute::Plan))),
     ("trash", |_| trash(TrashRoute::List)),
     ("trash/preview", |_| trash(TrashRoute::Preview)),
@@ -573,7 +582,7 @@ mod tests {
     fn every_label_is_listed() {
         let ours = OURS.iter().map(|(_, endpoint)| endpoint("x".to_owned()));
         let mesos = MASTER_ROUTES.iter().map(|(_, endpoint)| endpoint.clone());
-        for endpoint in ours.chain(mesos).chain([Endpoint::Page(Page::Start)]) {
+        for endpoint in ours.chain(mesos).chain([Endpoint::Page(Page::Runbooks)]) {
             let label = endpoint.label();
             assert!(Endpoint::LABELS.contains(&label), "{label}");
         }

@@ -95,6 +95,8 @@ impl Members {
 pub enum StatusRoute {
     /// The cluster's problems, services and jobs.
     Cluster,
+    /// The same as counts, with capacity and recent changes.
+    Summary,
     /// The service or job with this name.
     One(String),
     /// Try the placement of the definitions in the body.

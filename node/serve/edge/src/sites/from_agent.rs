@@ -2,8 +2,8 @@
 
 use shoal_api::{HostPort, Instant, NodeId, Timestamp};
 use shoal_auth::authorize::{List, Sight};
-use shoal_client::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
 use shoal_site::{ProcessView, State, View};
+use shoal_v1::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
 
 /// Describes what the caller may see of a site. `is_connected` says whether the agent has a session.
 pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Instant) -> SiteStatus {

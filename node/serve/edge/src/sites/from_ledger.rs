@@ -5,12 +5,12 @@ use shoal_api::{AgentId, HostPort, NodeId, ServiceId, TaskState};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::services::{Fate, ServiceRow};
-use shoal_client::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
 use shoal_master::{Site, State};
 use shoal_offers::AgentRow;
 use shoal_proxy::exposure::exposures;
 use shoal_serve_core::visibility::sees;
 use shoal_site::{Placement, coverage};
+use shoal_v1::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
 
 /// Describes what the caller may see of a site. A token with a prefix sees only the sites that have its work.
 pub(super) fn describe(

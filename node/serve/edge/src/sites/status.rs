@@ -6,13 +6,13 @@ use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
 use shoal_auth::authorize::{Caller, Sight};
-use shoal_client::sites::Sites;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, View};
 use shoal_serve_core::listing;
 use shoal_serve_core::route::sites::SiteRoute;
 use shoal_serve_core::state::Api;
+use shoal_v1::sites::Sites;
 
 use super::{from_agent, from_ledger};
 

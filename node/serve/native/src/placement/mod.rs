@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::{AgentId, AgentInfo, Amount, Amounts, FormatLevel, Resources, Role};
 use shoal_builtin::{Fleet, Spread};
-use shoal_client::placement::{Placement, Reason};
 use shoal_master::{State, jobs_framework, runs_framework, services_framework};
 use shoal_offers::DrainState;
+use shoal_v1::placement::{Placement, Reason};
 
 use crate::limits::NAMED_AGENTS;
 pub use obstacle::Unavailable;

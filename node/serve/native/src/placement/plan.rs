@@ -10,8 +10,8 @@ use shoal_api::service::{ServiceKind, TaskTemplate};
 use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec};
 use shoal_builtin::Fleet;
 use shoal_builtin::services::{Fate, ServiceRow};
-use shoal_client::placement::{Forecast, Placement, Shortfall, Unplaced};
 use shoal_master::State;
+use shoal_v1::placement::{Forecast, Placement, Shortfall, Unplaced};
 
 use super::{Cluster, Siblings, Workload};
 use crate::limits::PLAN_ATTEMPTS;

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use shoal_api::{HostPort, Name, NodeId, Origin, ServiceSpec};
-use shoal_client::placement::Shortfall;
 use shoal_marathon::App;
+use shoal_v1::placement::Shortfall;
 
 use super::plan::Trial;
 use super::*;

@@ -6,15 +6,15 @@ use http::StatusCode;
 use serde::Serialize;
 use shoal_api::limits::KILL_GRACE;
 use shoal_api::{AgentId, ServiceId};
-use shoal_client::drain::{
-    DrainRequest, DrainStatus, InstanceState, InstanceStatus, Migrations, NEEDS_UPGRADE, Phase,
-};
 use shoal_http::reply::{self, Reply};
 use shoal_master::drains::{DrainCommand, DrainOptions, InstanceProgress, Step, progress};
 use shoal_master::{Answer, LedgerCommand, Refused, Request, State, View};
 use shoal_offers::{AgentOrder, DrainState, Refusal};
 use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::drain::{
+    DrainRequest, DrainStatus, InstanceState, InstanceStatus, Migrations, NEEDS_UPGRADE, Phase,
+};
 
 use super::{Call, Outcome, allowed, done, names, rebalance};
 use crate::limits::{DRAIN_DEADLINE, DRAIN_MARGIN, NAMED_BLOCKERS};

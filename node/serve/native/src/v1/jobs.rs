@@ -18,12 +18,12 @@ use shoal_builtin::jobs::{
 };
 use shoal_builtin::{Jobs, JobsCommand};
 use shoal_chronos::show;
-use shoal_client::jobs::{Ordered, RunJob};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, View, jobs_framework};
 use shoal_serve_core::authorization;
 use shoal_serve_core::route::orders::JobVerb;
 use shoal_serve_core::visibility::sees;
+use shoal_v1::jobs::{Ordered, RunJob};
 
 use super::{Call, Outcome, allowed, done, listing};
 use crate::limits::TIMES;

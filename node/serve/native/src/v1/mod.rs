@@ -12,6 +12,7 @@ mod lists;
 pub mod logs;
 mod maintenance;
 mod names;
+pub mod paging;
 mod published;
 mod quorum;
 mod rebalance;
@@ -21,6 +22,7 @@ mod rollouts;
 mod runs;
 mod scaling;
 mod security;
+mod session;
 mod specs;
 mod status;
 mod targets;
@@ -39,8 +41,8 @@ use std::time::Duration;
 use http::header::HeaderValue;
 use http::{HeaderMap, Method, Request, StatusCode};
 use hyper::body::Incoming;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 use shoal_api::job::{JobRefusal, Switch};
 use shoal_api::{Index, RunRefusal, ServiceRefusal};
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
@@ -53,6 +55,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
+use shoal_v1::common::Empty;
 
 use inside::Session;
 pub use inside::used_on;
@@ -121,6 +124,7 @@ struct Call<'a> {
 impl Call<'_> {
     async fn serve(&self, ours: Ours) -> Outcome {
         match ours {
+            Ours::Session => Ok(self.session()),
             Ours::Events => self.events().await,
             Ours::Agents => self.agents().await,
             Ours::AgentOrder(verb, agent) => self.order_agent(verb, &agent).await,
@@ -223,13 +227,14 @@ impl Call<'_> {
     }
 
     /// A listing, written aside: neither the machine nor other connections wait for it.
-    async fn written(
+    async fn written<T: Serialize>(
         &self,
         view: View,
-        write: impl FnOnce(&View) -> Value + Send + 'static,
+        write: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Outcome {
         let of = (view.index, view.age);
-        let write = move || format!("{}\n", write(&view));
+        let write =
+            move || serde_json::to_string(&write(&view)).expect("a listing is plain data") + "\n";
         let written = shoal_serve_core::listing::written(self.api, "application/json", write).await;
         let mut reply = written.map_err(|_| busy())?;
         put_age(&mut reply, of);
@@ -259,7 +264,7 @@ fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
 }
 
 /// A listing with the age of what it lists.
-fn listing(view: &View, document: &Value) -> Reply {
+fn listing(view: &View, document: &impl Serialize) -> Reply {
     let mut reply = reply::json(StatusCode::OK, document);
     put_age(&mut reply, (view.index, view.age));
     reply
@@ -351,7 +356,7 @@ pub fn refusal(refused: &Refused) -> Reply {
 /// How an answer without content looks.
 fn done(answer: &Answer) -> Outcome {
     match answer {
-        Answer::Done => Ok(reply::json(StatusCode::OK, &json!({}))),
+        Answer::Done => Ok(reply::json(StatusCode::OK, &Empty {})),
         Answer::Refused(refused) => Err(Box::new(refusal(refused))),
         Answer::State(_)
         | Answer::RunCreated(_)

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use shoal_api::{FormatLevel, HostPort};
 use shoal_auth::authorize::Sight;
-use shoal_client::published::{InstancePort, Published, PublishedPort, Taken};
 use shoal_master::State;
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::hub::Hub;
 use shoal_proxy::table::{Deriver, Endpoint};
+use shoal_v1::published::{InstancePort, Published, PublishedPort, Taken};
 
 use super::{Call, Outcome};
 use crate::limits::PUBLISHED_ADDRESSES;

@@ -6,12 +6,12 @@ use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_api::service::ServiceKind;
 use shoal_builtin::services::{Move, ServiceRow};
-use shoal_client::drain::{MoveStatus, RebalancePlan, RebalanceRequest, Skipped};
 use shoal_http::reply::{self, Reply};
 use shoal_master::drains::{DrainCommand, rebalance};
 use shoal_master::{Request, State};
 use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::drain::{MoveStatus, RebalancePlan, RebalanceRequest, Skipped};
 
 use super::drains::{agent_name, check_level, to_json};
 use super::{Call, Outcome, allowed, done, listing, unexpected};

@@ -10,11 +10,11 @@ use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
-use shoal_client::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{STANDARD_WATCH, format_indexes};
 use shoal_master::View;
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
 
 use super::deployments::unknown;
 use super::{Call, Outcome, listing};

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{FormatLevel, NodeId};
-use shoal_client::upgrade::{FINALIZE_PATH, NodeVersion, UpgradeStatus};
 use shoal_gossip_shell::tags;
 use shoal_http::reply::{self, Reply};
 use shoal_master::upgrade::{Blocker, Process, VERSION_TAG};
 use shoal_master::{Request, View};
+use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, UpgradeStatus};
 
 use super::{Call, Outcome, listing};
 

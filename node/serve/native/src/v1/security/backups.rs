@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use shoal_client::backups::{ScheduledBackup, ScheduledBackups};
 use shoal_http::reply;
+use shoal_v1::backups::{ScheduledBackup, ScheduledBackups};
 
 use super::{Call, Outcome};
 use crate::v1::drains::to_json;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use shoal_api::member::{Member, MemberStatus};
-use shoal_client::lifecycle::{CaStatus, ClusterStatus, Enforce, NodeEntry, NodeList, NodeTrust};
 use shoal_gossip_shell::keyring::Slot;
 use shoal_gossip_shell::tags;
 use shoal_host::clock;
@@ -23,6 +22,7 @@ use shoal_security::limits::EVICTION_WAIT;
 use shoal_security::rotation;
 use shoal_security::trust::keyring;
 use shoal_serve_core::route::security::ClusterRoute;
+use shoal_v1::lifecycle::{CaStatus, ClusterStatus, Enforce, NodeEntry, NodeList, NodeTrust};
 
 use super::{Call, Outcome, pki_problem, problem};
 use crate::v1::listing;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde::Serialize;
-use shoal_client::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::{self, Reply};
@@ -14,6 +13,7 @@ use shoal_pki::records::JoinTokenRecord;
 use shoal_security::join_token::{JoinToken, Terms, is_expired, prune};
 use shoal_security::{enroll, limits};
 use shoal_serve_core::route::security::JoinTokenRoute;
+use shoal_v1::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 
 use super::{Call, Outcome, pki_problem, problem};
 

@@ -4,7 +4,6 @@ use http::StatusCode;
 use serde::Serialize;
 use shoal_auth::grant::{Grant, TokenRole};
 use shoal_auth::prefix::Prefix;
-use shoal_client::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
@@ -12,6 +11,7 @@ use shoal_pki::certificate::to_seconds;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
 use shoal_serve_core::route::security::TokenRoute;
+use shoal_v1::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
 
 use super::{Call, Outcome, problem};
 use crate::limits::{API_TOKENS, TOKEN_LIFETIME, TOKEN_LIFETIME_MAX, TOKEN_NAME_BYTES};

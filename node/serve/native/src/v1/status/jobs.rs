@@ -5,9 +5,9 @@ use shoal_api::job::{JobName, Switch, Trigger};
 use shoal_builtin::jobs::site::HistoryEntry;
 use shoal_builtin::jobs::{JobRow, RunRow, Stage};
 use shoal_chronos::show;
-use shoal_client::placement::Placement;
-use shoal_client::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
 use shoal_serve_core::visibility::sees;
+use shoal_v1::placement::Placement;
+use shoal_v1::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
 
 use super::{Inspector, blocker, problem};
 use crate::limits::STATUS_HISTORY;
@@ -112,12 +112,15 @@ impl Inspector<'_> {
         let argument = shell_word(name.as_str());
         if let Some(reason) = placement.as_ref().and_then(blocker) {
             let message = format!("job {name} cannot be placed: {reason}");
-            problems.push(problem(
-                Severity::Error,
-                "job",
-                message,
-                format!("shoal why {argument}"),
-            ));
+            problems.push(
+                problem(
+                    Severity::Error,
+                    "job",
+                    message,
+                    format!("shoal why {argument}"),
+                )
+                .about(name),
+            );
         }
         if row.errors_since > 0 {
             let mut message = match row.errors_since {
@@ -132,12 +135,9 @@ impl Inspector<'_> {
             } else {
                 Severity::Warning
             };
-            problems.push(problem(
-                severity,
-                "job",
-                message,
-                format!("shoal logs {argument}"),
-            ));
+            problems.push(
+                problem(severity, "job", message, format!("shoal logs {argument}")).about(name),
+            );
         }
         let next = row.next.filter(|_| is_enabled && !jobs.is_paused());
         let state = match () {

@@ -5,6 +5,7 @@ mod nodes;
 mod plan;
 mod services;
 mod sites;
+mod summary;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -13,12 +14,12 @@ use std::sync::{Arc, OnceLock};
 use http::StatusCode;
 use shoal_api::Resources;
 use shoal_auth::authorize::Sight;
-use shoal_client::placement::Placement;
-use shoal_client::status::{Detail, Overview, Problem, Severity};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Site, View};
 use shoal_serve_core::route::StatusRoute;
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::placement::Placement;
+use shoal_v1::status::{Detail, Overview, Problem, Severity};
 
 use super::drains::to_json;
 use super::{Call, Outcome, listing};
@@ -29,6 +30,7 @@ impl Call<'_> {
     pub(super) async fn status(&self, route: StatusRoute) -> Outcome {
         match route {
             StatusRoute::Cluster => self.overview().await,
+            StatusRoute::Summary => self.summary().await,
             StatusRoute::One(name) => self.detail(&name).await,
             StatusRoute::Plan => self.plan().await,
         }
@@ -50,20 +52,8 @@ impl Call<'_> {
     async fn overview(&self) -> Outcome {
         let (view, sight) = (self.best_view().await?, self.sight());
         let masters = nodes::masters(self.api, &view);
-        self.written(view, move |view| {
-            let inspector = Inspector::new(view, &sight);
-            let mut overview = Overview::default();
-            overview.problems.extend(nodes::no_leader(view));
-            if inspector.sees_nodes() {
-                overview.nodes = Some(nodes::describe(view, &masters, &mut overview.problems));
-            }
-            overview.problems.extend(inspector.dark_sites());
-            overview.services = inspector.services(&mut overview.problems);
-            overview.jobs = inspector.jobs(&mut overview.problems);
-            overview.problems.sort_by_key(|problem| problem.severity);
-            to_json(&overview)
-        })
-        .await
+        let write = move |view: &View| Inspector::new(view, &sight).overview(&masters);
+        self.written(view, write).await
     }
 
     async fn detail(&self, name: &str) -> Outcome {
@@ -118,6 +108,19 @@ impl<'a> Inspector<'a> {
         }
     }
 
+    fn overview(&self, masters: &[nodes::Voter]) -> Overview {
+        let mut overview = Overview::default();
+        overview.problems.extend(nodes::no_leader(self.view));
+        if self.sees_nodes() {
+            overview.nodes = Some(nodes::describe(self.view, masters, &mut overview.problems));
+        }
+        overview.problems.extend(self.dark_sites());
+        overview.services = self.services(&mut overview.problems);
+        overview.jobs = self.jobs(&mut overview.problems);
+        overview.problems.sort_by_key(|problem| problem.severity);
+        overview
+    }
+
     /// A token with a prefix may not list masters or agents.
     fn sees_nodes(&self) -> bool {
         self.sight.prefix().is_none()
@@ -152,6 +155,7 @@ fn problem(severity: Severity, kind: &str, message: String, next: String) -> Pro
     Problem {
         severity,
         kind: kind.to_owned(),
+        object: None,
         message,
         next,
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use shoal_api::member::MemberStatus;
-use shoal_client::status::{Nodes, Problem, Severity};
 use shoal_master::View;
 use shoal_serve_core::state::Api;
+use shoal_v1::status::{Nodes, Problem, Severity};
 
 use super::problem;
 use crate::limits::NAMED_AGENTS;
@@ -107,8 +107,12 @@ fn of_agents(why: Unavailable, mut names: Vec<&str>) -> Problem {
         Unavailable::Drained => (Severity::Warning, format!("shoal undrain {}", names[0])),
         Unavailable::Cordoned => (Severity::Warning, format!("shoal uncordon {}", names[0])),
     };
+    let object = (names.len() == 1).then(|| names[0].to_owned());
     let message = format!("{} {}", subject("agent", names), why.as_str());
-    problem(severity, "agents", message, next)
+    Problem {
+        object,
+        ..problem(severity, "agents", message, next)
+    }
 }
 
 /// `agent a1 is`, or `agents a1, a2 are`.

@@ -3,9 +3,9 @@
 use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_chronos::Dialect;
-use shoal_client::placement::{PlanRequest, PlannedService};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{App, keep_equivalent};
+use shoal_v1::placement::{PlanRequest, PlannedService};
 
 use super::super::drains::to_json;
 use super::super::{Call, Outcome, allowed};

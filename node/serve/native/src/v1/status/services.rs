@@ -8,11 +8,11 @@ use shoal_builtin::limits::STABLE_UPTIME;
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
 };
-use shoal_client::placement::Placement;
-use shoal_client::status::{
+use shoal_master::services_framework;
+use shoal_v1::placement::Placement;
+use shoal_v1::status::{
     InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,
 };
-use shoal_master::services_framework;
 
 use super::{Inspector, blocker, problem, sites};
 use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_SLOW_ROLLOUT};
@@ -166,7 +166,10 @@ impl<'a> Inspector<'a> {
                 .map(|one| one.number),
             rollout,
         };
-        problems.extend(self.health_problem(id, row, &summary, blocked));
+        problems.extend(
+            self.health_problem(id, row, &summary, blocked)
+                .map(|it| it.about(id)),
+        );
         if let Some((name, _)) =
             site.filter(|_| state != "dark" && (!is_deploying || standbys.serving > 0))
         {
@@ -354,10 +357,13 @@ fn rollout_problem(id: &ServiceId, rollout: &RolloutStatus, is_recent: bool) -> 
         "the deployment of {id} {what}{}",
         reason.unwrap_or_default()
     );
-    Some(problem(
-        Severity::Warning,
-        "rollout",
-        message,
-        format!("shoal {verb} {id}"),
-    ))
+    Some(
+        problem(
+            Severity::Warning,
+            "rollout",
+            message,
+            format!("shoal {verb} {id}"),
+        )
+        .about(id),
+    )
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use shoal_api::ServiceId;
 use shoal_builtin::services::ServiceRow;
-use shoal_client::status::{Problem, Severity};
 use shoal_master::Site;
 use shoal_serve_core::visibility::sees;
 use shoal_site_shell::ledger::Standbys;
+use shoal_v1::status::{Problem, Severity};
 
 use super::{Inspector, problem};
 
@@ -50,7 +50,7 @@ pub(super) fn dark_problem(name: &str, site: &Site<'_>) -> Problem {
         site.members.len()
     );
     let next = format!("shoal site status {name}");
-    problem(Severity::Warning, "site", message, next)
+    problem(Severity::Warning, "site", message, next).about(name)
 }
 
 /// The problem of a service whose standbys serve or are missing.
@@ -68,7 +68,7 @@ pub(super) fn standby_problem(id: &ServiceId, site: &str, standbys: Standbys) ->
         ),
     };
     let next = format!("shoal site status {site}");
-    Some(problem(Severity::Warning, "site", message, next))
+    Some(problem(Severity::Warning, "site", message, next).about(site))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! Times are seconds since 1970. States are strings, so that a newer node can add some.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `GET` on a master returns [`Sites`]. With a slash and a name it returns one [`SiteStatus`].
@@ -10,14 +11,14 @@ pub const PATH: &str = "/shoal/v1/sites";
 pub const OWN_PATH: &str = "/shoal/v1/site";
 
 /// The sites that the caller can see.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Sites {
     /// Ordered by name.
     pub sites: Vec<SiteStatus>,
 }
 
 /// One site, as the masters or one of its agents know it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteStatus {
     /// Its name.
     pub name: String,
@@ -37,7 +38,7 @@ pub struct SiteStatus {
 }
 
 /// One agent of a site.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteMember {
     /// The node's name.
     pub name: String,
@@ -50,7 +51,7 @@ pub struct SiteMember {
 }
 
 /// One service of a site.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteService {
     /// The service id.
     pub service: String,
@@ -67,7 +68,7 @@ pub struct SiteService {
 }
 
 /// An instance or a standby.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteTask {
     /// The task id.
     pub id: String,
@@ -83,7 +84,7 @@ pub struct SiteTask {
 }
 
 /// One job of a site.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteJob {
     /// The job name.
     pub job: String,
@@ -94,7 +95,7 @@ pub struct SiteJob {
 }
 
 /// What the loss of one agent would do to one service while no master is reachable.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Uncovered {
     /// The agent's name.
     pub agent: String,

@@ -1,5 +1,6 @@
 //! The routes and documents of `/shoal/v1/upgrade`, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_api::FormatLevel;
 
@@ -9,11 +10,13 @@ pub const STATUS_PATH: &str = "/shoal/v1/upgrade";
 pub const FINALIZE_PATH: &str = "/shoal/v1/upgrade/finalize";
 
 /// The progress of an upgrade, as one master sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpgradeStatus {
     /// The format level of the cluster.
+    #[schemars(with = "u32")]
     pub level: FormatLevel,
     /// The newest level that the answering master supports. Finalizing raises the cluster to it.
+    #[schemars(with = "u32")]
     pub target_level: FormatLevel,
     /// Voters, learners and live masters outside the quorum, by name.
     pub masters: Vec<NodeVersion>,
@@ -24,7 +27,7 @@ pub struct UpgradeStatus {
 }
 
 /// The software on one node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct NodeVersion {
     /// The node's name, or its Raft id if the name is unknown.
     pub name: String,
@@ -35,6 +38,7 @@ pub struct NodeVersion {
     /// Its package version, if known.
     pub version: Option<String>,
     /// The newest level that it supports, up to the target level.
+    #[schemars(with = "Option<u32>")]
     pub supported_level: Option<FormatLevel>,
 }
 

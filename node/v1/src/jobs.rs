@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /shoal/v1/jobs/{job}/run`. At most one of `arguments` and `argv` is set.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RunJob {
     /// Text that is appended to the command. A shell interprets it, if the job has one.
@@ -20,7 +21,7 @@ pub struct RunJob {
 }
 
 /// The response of the routes that start runs, or that enable or disable a job.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Ordered {
     /// The due times of the runs that were queued, in seconds since 1970.
     pub times: Vec<f64>,

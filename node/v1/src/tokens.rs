@@ -1,5 +1,6 @@
 //! The routes and documents of `/shoal/v1/tokens`, shared by the server and the CLI. Times are seconds since 1970.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_http::query::encode;
 
@@ -16,7 +17,7 @@ pub fn revoke_path(token: &str) -> String {
 }
 
 /// A request for a token.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewToken {
     /// Unique among the tokens that have not expired.
@@ -41,7 +42,7 @@ pub struct NewToken {
 }
 
 /// A token without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenInfo {
     /// The public part of the token.
     pub id: String,
@@ -72,14 +73,14 @@ impl TokenInfo {
 }
 
 /// All tokens, by name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenList {
     /// The tokens. An expired one is listed until the next token is created.
     pub tokens: Vec<TokenInfo>,
 }
 
 /// A new token. This is the only document that contains its secret.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedToken {
     /// What it permits.
     #[serde(flatten)]
@@ -95,7 +96,7 @@ impl std::fmt::Debug for CreatedToken {
 }
 
 /// A revoked token.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevokedToken {
     /// What it permitted.
     #[serde(flatten)]

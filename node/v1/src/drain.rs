@@ -1,5 +1,6 @@
 //! The routes and documents of migrating drains and rebalancing, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_http::query::encode;
 
@@ -16,7 +17,7 @@ pub fn migrate_path(agent: &str) -> String {
 }
 
 /// Starts a migrating drain.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DrainRequest {
     /// Seconds after which the remaining tasks stop.
@@ -30,7 +31,7 @@ pub struct DrainRequest {
 }
 
 /// The progress of one drain.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DrainStatus {
     /// The agent's id.
     pub agent: String,
@@ -49,7 +50,7 @@ pub struct DrainStatus {
 }
 
 /// The stage of a drain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// Service instances move to other agents. Other tasks keep running.
@@ -61,7 +62,7 @@ pub enum Phase {
 }
 
 /// An instance on a draining agent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceStatus {
     /// The path of its service.
     pub service: String,
@@ -74,7 +75,7 @@ pub struct InstanceStatus {
 }
 
 /// What happens to an instance on a draining agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum InstanceState {
     /// It will be replaced on another agent.
@@ -88,7 +89,7 @@ pub enum InstanceState {
 }
 
 /// Spreads instances evenly.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RebalanceRequest {
     /// The path of a service. Without it, all services are rebalanced.
@@ -98,7 +99,7 @@ pub struct RebalanceRequest {
 }
 
 /// What a rebalance does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RebalancePlan {
     /// The new moves.
     pub moves: Vec<MoveStatus>,
@@ -107,7 +108,7 @@ pub struct RebalancePlan {
 }
 
 /// One move of a rebalance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MoveStatus {
     /// The path of the service.
     pub service: String,
@@ -120,7 +121,7 @@ pub struct MoveStatus {
 }
 
 /// A service that a rebalance leaves alone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Skipped {
     /// Its path.
     pub service: String,
@@ -129,7 +130,7 @@ pub struct Skipped {
 }
 
 /// All drains, and the moves in progress.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Migrations {
     /// One for each draining or drained agent.
     pub drains: Vec<DrainStatus>,

@@ -1,5 +1,6 @@
 //! The route and documents that explain and predict placement, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -7,7 +8,7 @@ use serde_json::{Map, Value};
 pub const PLAN_PATH: &str = "/shoal/v1/plan";
 
 /// Where the next task of a service, a job or a run can start, and why it cannot start elsewhere.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Placement {
     /// How many agents the cluster has, in any state.
     pub agents: u32,
@@ -20,7 +21,7 @@ pub struct Placement {
 }
 
 /// One reason why some agents cannot start a task.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reason {
     /// What it is about: `constraint`, `region`, `version`, `ports`, `volumes`, `occupied`, `agent_state`, `offered`,
     /// `quota`, or the name of a resource, such as `mem`.
@@ -36,7 +37,7 @@ pub struct Reason {
 }
 
 /// The definitions whose placement is tried together.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PlanRequest {
     /// The apps and pods that would be created or updated.
@@ -48,7 +49,7 @@ pub struct PlanRequest {
 }
 
 /// An app or a pod in a [`PlanRequest`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedService {
     /// The absolute service id.
@@ -60,7 +61,7 @@ pub struct PlannedService {
 }
 
 /// The result of a [`PlanRequest`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Forecast {
     /// What would not fit.
     pub unplaced: Vec<Unplaced>,
@@ -69,7 +70,7 @@ pub struct Forecast {
 }
 
 /// A service or job that would not fit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unplaced {
     /// The service id or the job name.
     pub name: String,
@@ -83,7 +84,7 @@ pub struct Unplaced {
 }
 
 /// The tasks that find no agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Shortfall {
     /// Some instances of a service.

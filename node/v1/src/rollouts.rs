@@ -1,5 +1,6 @@
 //! The routes and documents for rollouts and version histories, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -12,7 +13,7 @@ pub const HISTORY_PATH: &str = "/shoal/v1/history";
 pub const DEFINITIONS_PATH: &str = "/shoal/v1/definitions";
 
 /// The definition of an app or a pod as it is stored, without the assigned ports and defaults that Marathon's API adds.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredDefinition {
     /// In Marathon's format, without the id and the number of instances.
     pub definition: Map<String, Value>,
@@ -23,14 +24,14 @@ pub struct StoredDefinition {
 }
 
 /// How the newest definitions of services are doing.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Rollouts {
     /// Ordered by service id.
     pub rollouts: Vec<Rollout>,
 }
 
 /// How the newest definition of one service is doing.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Rollout {
     /// The service id.
     pub service: String,
@@ -53,7 +54,7 @@ pub struct Rollout {
 }
 
 /// The retained versions of a service, newest first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct History {
     /// The timestamps alone, as in Marathon's API.
     pub versions: Vec<String>,
@@ -62,7 +63,7 @@ pub struct History {
 }
 
 /// One version of a service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Version {
     /// Counts from 1, and does not change when older versions are pruned.
     pub number: u64,

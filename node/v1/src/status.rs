@@ -2,6 +2,7 @@
 //!
 //! Times are seconds since 1970. States are strings, so that a newer master can add some.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::placement::Placement;
@@ -11,7 +12,7 @@ use crate::placement::Placement;
 pub const PATH: &str = "/shoal/v1/status";
 
 /// The state of everything that the caller can see.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Overview {
     /// Errors first, then warnings.
     pub problems: Vec<Problem>,
@@ -24,7 +25,7 @@ pub struct Overview {
 }
 
 /// The service and the job with one name. At least one of them is present.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Detail {
     /// Their problems, and a missing leader.
     pub problems: Vec<Problem>,
@@ -35,7 +36,9 @@ pub struct Detail {
 }
 
 /// How urgent a problem is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Something does not work.
@@ -45,20 +48,32 @@ pub enum Severity {
 }
 
 /// Something that needs attention.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// How urgent it is.
     pub severity: Severity,
     /// `leader`, `masters`, `agents`, `site`, `service`, `rollout`, `job` or `port`.
     pub kind: String,
+    /// The name of the service, job, site or agent that it concerns, if there is exactly one.
+    #[serde(default)]
+    pub object: Option<String>,
     /// What is wrong, beginning with the object.
     pub message: String,
     /// The command to run next.
     pub next: String,
 }
 
+impl Problem {
+    /// Sets the object that it concerns.
+    #[must_use]
+    pub fn about(mut self, object: impl std::fmt::Display) -> Problem {
+        self.object = Some(object.to_string());
+        self
+    }
+}
+
 /// The masters and agents.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Nodes {
     /// The leader's name.
     pub leader: Option<String>,
@@ -73,7 +88,7 @@ pub struct Nodes {
 }
 
 /// One line about a service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceSummary {
     /// The service id.
     pub service: String,
@@ -92,7 +107,7 @@ pub struct ServiceSummary {
 }
 
 /// The latest deployment of a service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutStatus {
     /// The deployment id.
     pub deployment: String,
@@ -107,7 +122,7 @@ pub struct RolloutStatus {
 }
 
 /// Everything about one service.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceStatus {
     /// Its health and rollout.
     #[serde(flatten)]
@@ -127,7 +142,7 @@ pub struct ServiceStatus {
 }
 
 /// A placed instance.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceStatus {
     /// The instance id.
     pub id: String,
@@ -148,7 +163,7 @@ pub struct InstanceStatus {
 }
 
 /// A task that ended unexpectedly.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TaskFailure {
     /// The task id.
     pub task: String,
@@ -161,7 +176,7 @@ pub struct TaskFailure {
 }
 
 /// One line about a job.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct JobSummary {
     /// The job name.
     pub job: String,
@@ -174,7 +189,7 @@ pub struct JobSummary {
 }
 
 /// Everything about one job.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct JobStatus {
     /// Its state.
     #[serde(flatten)]
@@ -195,7 +210,7 @@ pub struct JobStatus {
 }
 
 /// A run of a job.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunStatus {
     /// When it was due.
     pub due: f64,

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The route.
 pub const PATH: &str = "/shoal/v1/backups";
 
 /// The scheduled backups of the master that answers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduledBackups {
     /// The API address of that master.
     pub master: String,
@@ -23,7 +24,7 @@ pub struct ScheduledBackups {
 }
 
 /// One verified backup.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduledBackup {
     /// Its path on the master.
     pub file: PathBuf,

@@ -1,5 +1,6 @@
 //! The routes and documents of `/shoal/v1/cluster/join-tokens`, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_host::roles::NodeRoles;
 use shoal_pki::records::JoinTokenRecord;
@@ -15,7 +16,7 @@ pub fn revoke_path(id: &str) -> String {
 }
 
 /// The request for a join token. An absent field takes the default for the roles.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CreateJoinToken {
     /// `master`, `agent` or both. Empty means `agent`.
@@ -29,7 +30,7 @@ pub struct CreateJoinToken {
 }
 
 /// A join token without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenInfo {
     /// Its id.
     pub id: String,
@@ -60,7 +61,7 @@ impl JoinTokenInfo {
 }
 
 /// A new join token.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedJoinToken {
     /// Its id and limits.
     #[serde(flatten)]
@@ -76,7 +77,7 @@ impl std::fmt::Debug for CreatedJoinToken {
 }
 
 /// The join tokens that have not expired, oldest first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenList {
     /// The tokens.
     pub tokens: Vec<JoinTokenInfo>,

@@ -1,5 +1,6 @@
 //! The routes and documents for certificates, evictions and key rotations, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `GET` returns a [`ClusterStatus`].
@@ -19,7 +20,7 @@ pub fn evict_path(node: &str) -> String {
 }
 
 /// The security state of a cluster. Times are seconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
     /// The trust domain in the certificates of all nodes.
     pub domain: String,
@@ -42,7 +43,7 @@ pub struct ClusterStatus {
 }
 
 /// A certificate authority.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CaStatus {
     /// 1 for the first CA of the cluster, and one more for each rotation.
     pub generation: u64,
@@ -53,14 +54,14 @@ pub struct CaStatus {
 }
 
 /// All nodes, by name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeList {
     /// Nodes that were issued a certificate, and live members without one.
     pub nodes: Vec<NodeEntry>,
 }
 
 /// One node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeEntry {
     /// Its name.
     pub name: String,
@@ -77,7 +78,7 @@ pub struct NodeEntry {
 }
 
 /// Whether the cluster trusts a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeTrust {
     /// It holds a certificate, which it may renew.
@@ -93,7 +94,7 @@ pub enum NodeTrust {
 }
 
 /// The body of a request to [`ENFORCE_PATH`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Enforce {
     /// Locks out live members that do not use a certificate.

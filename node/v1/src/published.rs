@@ -1,12 +1,13 @@
 //! The route and document of published ports, shared by the server and the CLI.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `GET` returns [`Published`]. A master of release 0.1.0 answers 404.
 pub const PATH: &str = "/shoal/v1/published";
 
 /// The published ports of the services that the caller can see.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Published {
     /// Ordered by service id and port name.
     pub ports: Vec<PublishedPort>,
@@ -24,7 +25,7 @@ impl Published {
 }
 
 /// One TCP port on which agents accept connections for a service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PublishedPort {
     /// The service id.
     pub service: String,
@@ -44,7 +45,7 @@ pub struct PublishedPort {
 }
 
 /// An agent that cannot listen on a published port.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Taken {
     /// The agent's name.
     pub agent: String,
@@ -53,7 +54,7 @@ pub struct Taken {
 }
 
 /// A port of one instance.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InstancePort {
     /// The service id.
     pub service: String,

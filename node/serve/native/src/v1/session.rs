@@ -1,0 +1,64 @@
+//! `/shoal/v1/session`: the caller, and the operations that it may use.
+
+use http::{Method, StatusCode};
+use shoal_auth::authorize::Action;
+use shoal_http::reply::{self, Reply};
+use shoal_serve_core::route::{self, Door, Endpoint};
+use shoal_serve_core::{access, permissions};
+use shoal_v1::session::{MasterUrl, Session};
+
+use super::Call;
+
+impl Call<'_> {
+    pub(super) fn session(&self) -> Reply {
+        let grant = self.caller.grant.as_deref();
+        let principal = || self.caller.principal.as_ref().map(ToString::to_string);
+        let masters = self.api.board.masters();
+        let masters = masters.iter().map(|master| MasterUrl {
+            name: master.name.to_string(),
+            url: format!("{}://{}", self.api.scheme(), master.http),
+        });
+        let session = Session {
+            cluster: self.api.facts.cluster.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            caller: grant.map(|grant| grant.name.clone()).or_else(principal),
+            role: grant.map(|grant| grant.role.as_str().to_owned()),
+            prefix: grant.and_then(|grant| Some(grant.prefix.as_ref()?.to_string())),
+            allowed: self.allowed_operations(),
+            masters: masters.collect(),
+        };
+        reply::json(StatusCode::OK, &session)
+    }
+
+    /// Applies the checks that precede every handler to each route.
+    fn allowed_operations(&self) -> Vec<String> {
+        let mut allowed = Vec::new();
+        for (door, path) in route::paths() {
+            let pattern = path
+                .strip_prefix("/shoal/v1/")
+                .filter(|_| door == Door::Node);
+            if let Some((pattern, endpoint)) = pattern.zip(route::route(door, &path)) {
+                let methods = endpoint.methods().iter();
+                let methods = methods.filter(|method| self.may_call(&endpoint, method));
+                allowed.extend(methods.map(|method| format!("{method} {pattern}")));
+            }
+        }
+        allowed.sort_unstable();
+        allowed.dedup();
+        allowed
+    }
+
+    fn may_call(&self, endpoint: &Endpoint, method: &str) -> bool {
+        let method = Method::from_bytes(method.as_bytes()).expect("the table has valid methods");
+        let (action, object) = access::wanted(endpoint);
+        let policy = self.api.policy.for_caller(self.caller);
+        let by_rules = match (action, &policy.acls) {
+            // `Policy::authorize` would log each denial by the ACLs.
+            (Action::Ruled(list), Some(acls)) => {
+                acls.allow(list, self.caller.principal.as_ref(), object)
+            }
+            _ => policy.authorize(self.caller, action, object).is_ok(),
+        };
+        by_rules && permissions::check(self.caller, endpoint, &method, "").is_ok()
+    }
+}

@@ -1,0 +1,111 @@
+//! `/shoal/v1/overview`: the status as counts, with capacity and recent changes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use shoal_api::Resources;
+use shoal_builtin::services::{ActionKind, Done};
+use shoal_master::State;
+use shoal_v1::overview::{Allocation, Capacity, ClusterSummary, RecentChange};
+
+use super::super::deployments::is_seen;
+use super::{Call, Inspector, Outcome, nodes};
+use crate::limits::{SUMMARY_CHANGES, SUMMARY_PROBLEMS};
+
+impl Call<'_> {
+    pub(super) async fn summary(&self) -> Outcome {
+        let (view, sight) = (self.best_view().await?, self.sight());
+        let masters = nodes::masters(self.api, &view);
+        self.written(view, move |view| {
+            let inspector = Inspector::new(view, &sight);
+            let mut all = inspector.overview(&masters);
+            let problem_count = all.problems.len();
+            all.problems.truncate(SUMMARY_PROBLEMS);
+            ClusterSummary {
+                problems: all.problems,
+                problem_count,
+                nodes: all.nodes,
+                services: count(all.services.into_iter().map(|service| service.state)),
+                jobs: count(all.jobs.into_iter().map(|job| job.state)),
+                capacity: inspector.sees_nodes().then(|| capacity(&view.state)),
+                changes: inspector.recent_changes(),
+            }
+        })
+        .await
+    }
+}
+
+fn count(states: impl Iterator<Item = String>) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    states.for_each(|state| *counts.entry(state).or_default() += 1);
+    counts
+}
+
+fn capacity(state: &State) -> Capacity {
+    let mut sum = Capacity::default();
+    let mut add = |resources: &Resources, field: fn(&mut Allocation) -> &mut f64| {
+        *field(&mut sum.cpus) += resources.scalar("cpus").as_f64();
+        *field(&mut sum.memory) += resources.scalar("mem").as_f64();
+        *field(&mut sum.disk) += resources.scalar("disk").as_f64();
+    };
+    for (_, agent) in state.offers.agents().filter(|(_, row)| row.is_connected()) {
+        add(&agent.info.resources, |it| &mut it.total);
+    }
+    let mut tasks = 0;
+    for task in state
+        .offers
+        .tasks()
+        .filter(|task| !task.row.reported.is_terminal())
+    {
+        tasks += 1;
+        let assignment = &task.row.assignment;
+        if state
+            .offers
+            .agent(assignment.agent)
+            .is_some_and(|row| row.is_connected())
+        {
+            add(&assignment.spec.resources, |it| &mut it.allocated);
+        }
+    }
+    Capacity { tasks, ..sum }
+}
+
+impl Inspector<'_> {
+    fn recent_changes(&self) -> Vec<RecentChange> {
+        let services = &self.view.state.services;
+        let all = services.all_deployments();
+        let mut all: Vec<_> = all.filter(|(_, row)| is_seen(&self.seen, row)).collect();
+        all.sort_by_key(|(id, _)| Reverse(*id));
+        let changes = all.into_iter().filter_map(|(id, row)| {
+            let actions = || row.steps.iter().flatten();
+            let first = actions().next()?;
+            let mut others: Vec<u64> = actions().map(|action| action.number).collect();
+            others.sort_unstable();
+            others.dedup();
+            let state = match &row.done {
+                Done::Not if row.paused.is_some() => "paused",
+                Done::Not if services.waits_for_word(id) => "canary",
+                Done::Not if row.undoes.is_some() => "rolling_back",
+                Done::Not => "running",
+                Done::Now | Done::All if row.undoes.is_some() => "rolled_back",
+                Done::Now | Done::All => "succeeded",
+                Done::Failed(_) => "failed",
+            };
+            let action = match first.kind {
+                ActionKind::Start => "start",
+                ActionKind::Stop => "stop",
+                ActionKind::Scale => "scale",
+                ActionKind::Restart => "restart",
+            };
+            Some(RecentChange {
+                deployment: id.to_string(),
+                time: row.version.as_seconds(),
+                state: state.to_owned(),
+                action: action.to_owned(),
+                service: first.service.to_string(),
+                others: others.len() - 1,
+            })
+        });
+        changes.take(SUMMARY_CHANGES).collect()
+    }
+}

@@ -1,0 +1,22 @@
+//! The documents that all routes share.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The response of a change that has no result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Empty {}
+
+/// The body of an error. Some routes add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ErrorBody {
+    /// The problem.
+    pub error: String,
+    /// More about it. May be empty.
+    pub detail: String,
+    /// A suggested fix. May be empty.
+    pub hint: String,
+    /// With status 503: nothing has changed, so the request can be sent to another master.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchanged: Option<bool>,
+}

@@ -1,0 +1,20 @@
+//! The request and response types of `/shoal/v1`, which the server and the CLI share, and its OpenAPI document.
+//!
+//! The documentation of a type or a field becomes its description in that document. Times are seconds since 1970.
+
+pub mod backups;
+pub mod common;
+pub mod drain;
+pub mod jobs;
+pub mod join_tokens;
+pub mod lifecycle;
+pub mod openapi;
+pub mod overview;
+pub mod placement;
+pub mod published;
+pub mod rollouts;
+pub mod session;
+pub mod sites;
+pub mod status;
+pub mod tokens;
+pub mod upgrade;

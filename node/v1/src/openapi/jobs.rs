@@ -1,0 +1,7 @@
+//! The operations on jobs.
+
+use super::Operation;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![]
+}

@@ -1,0 +1,7 @@
+//! The operations on tasks.
+
+use super::Operation;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![]
+}
