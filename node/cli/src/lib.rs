@@ -46,7 +46,7 @@ pub mod recover;
 pub mod reset;
 pub mod resource_flags;
 pub mod resources;
-mod response;
+pub mod response;
 pub mod restore;
 pub mod roles;
 pub mod run;

@@ -8,13 +8,37 @@ use serde_json::Value;
 use shoal_api::Resources;
 use shoal_host::failure::{Exit, Failure};
 
-/// One column: its heading, and how to get its text out of a row's JSON.
+/// One column of a table: its heading, and how to get its text out of a row.
 #[derive(Debug)]
-pub struct Column {
+pub struct ColumnOf<Row> {
     /// In capitals.
     pub heading: &'static str,
     /// The cell of one row; empty shows as `-`.
-    pub cell: fn(&Value) -> String,
+    pub cell: fn(&Row) -> String,
+}
+
+/// A column of rows that are untyped JSON.
+pub type Column = ColumnOf<Value>;
+
+/// The cell of an optional value.
+pub fn optional(value: Option<impl fmt::Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// Prints a response unchanged as JSON, or the `rows` that were read from it as a table.
+///
+/// # Errors
+/// [`Exit::Failed`] if standard output cannot be written.
+pub fn print_rows<Row>(
+    form: OutputForm,
+    document: &Value,
+    rows: &[Row],
+    columns: &[ColumnOf<Row>],
+) -> Result<(), Failure> {
+    match form {
+        OutputForm::Json => print_json(document),
+        OutputForm::Table => print_text(&table(rows, columns)),
+    }
 }
 
 /// Prints a document: all of it as JSON, or the rows under `list` as a table.
@@ -168,7 +192,7 @@ pub fn sums(text: &str) -> String {
 }
 
 /// Rows below headings, in columns as wide as what is in them.
-pub fn table(rows: &[Value], columns: &[Column]) -> String {
+pub fn table<Row>(rows: &[Row], columns: &[ColumnOf<Row>]) -> String {
     let mut lines: Vec<Vec<String>> = vec![columns.iter().map(|c| c.heading.to_owned()).collect()];
     for row in rows {
         let cells = columns.iter().map(|column| printable(&(column.cell)(row)));
