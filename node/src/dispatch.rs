@@ -124,7 +124,7 @@ async fn dispatch(
             reply::method_not_allowed("GET")
         }
         Endpoint::Page(page) => serve_page(api, &page, request.uri().path()),
-        Endpoint::Metrics => basics::metrics(api, request.headers()).await,
+        Endpoint::Metrics => basics::node_metrics(api, request.headers()).await,
         Endpoint::Members(which) => members::answer(api, caller, which, request).await,
         Endpoint::Sites(route) => sites::status(api, caller, route, request).await,
         Endpoint::Scheduler

@@ -144,6 +144,8 @@ catalogue! {
         "Scheduled backups of this master, by result: ok or failed.";
     BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
         "Unix time of this master's latest successful scheduled backup.";
+    BACKUP_INTERVAL = Kind::Gauge, "shoal_backup_interval_seconds", [],
+        "Time between this master's scheduled backups; 0 if they are disabled.";
     SESSIONS = Kind::Gauge, "shoal_agent_sessions", [],
         "Open agent sessions on this master.";
     STREAMS = Kind::Gauge, "shoal_framework_streams", [],
@@ -220,6 +222,46 @@ catalogue! {
         "Deployments that failed and were rolled back automatically. Every master reports the count of the whole cluster.";
     LEDGER_JOBS = Kind::Gauge, "shoal_ledger_jobs", ["state"],
         "Jobs in this master's ledger, by state: on (enabled) or off (disabled).";
+    SERVICE_STATE = Kind::Scraped, "shoal_service_state", ["service", "state"],
+        "Always 1; the label gives the state that `shoal status` shows: healthy, deploying, degraded, down, suspended or dark.";
+    SERVICE_DESIRED = Kind::Scraped, "shoal_service_desired_instances", ["service"],
+        "Instances that a service should have.";
+    SERVICE_RUNNING = Kind::Scraped, "shoal_service_running_instances", ["service"],
+        "Instances of a service whose task is running, healthy or not.";
+    SERVICE_HEALTHY = Kind::Scraped, "shoal_service_healthy_instances", ["service"],
+        "Instances of a service that are running and ready, and pass their health checks if they have any.";
+    SERVICE_PENDING = Kind::Scraped, "shoal_service_pending_instances", ["service"],
+        "Instances of a service that wait for an agent or for the end of a backoff.";
+    SERVICE_RESTARTS = Kind::Scraped, "shoal_service_restarts_total", ["service"],
+        "Instances of a service that exited or were killed by a health check. Each deployment resets the counter.";
+    SERVICE_CRASH_LOOPING = Kind::Scraped, "shoal_service_crash_looping", ["service"],
+        "Whether a service has failed at least 3 times, and its backoff ended less than 30 seconds ago or has not ended: 1 or 0.";
+    SERVICE_ROLLOUT_STATE = Kind::Scraped, "shoal_service_rollout_state", ["service", "state"],
+        "Always 1; the label gives the state of the latest deployment: running, canary, paused, rolling_back, succeeded, rolled_back or failed.";
+    SERVICE_ROLLOUT_AGE = Kind::Scraped, "shoal_service_rollout_age_seconds", ["service"],
+        "Time since the unfinished deployment of a service began; 0 if there is none.";
+    JOB_STATE = Kind::Scraped, "shoal_job_state", ["job_name", "state"],
+        "Always 1; the label gives the state that `shoal status` shows: running, pending, disabled, failing, paused, scheduled or idle.";
+    JOB_SUCCESSES = Kind::Scraped, "shoal_job_successes_total", ["job_name"],
+        "Runs of a job that succeeded.";
+    JOB_FAILURES = Kind::Scraped, "shoal_job_failures_total", ["job_name"],
+        "Runs of a job that failed after all their retries.";
+    JOB_CONSECUTIVE_FAILURES = Kind::Scraped, "shoal_job_consecutive_failures", ["job_name"],
+        "Runs of a job that failed since its last success.";
+    JOB_LAST_SUCCESS = Kind::Scraped, "shoal_job_last_success_timestamp_seconds", ["job_name"],
+        "Unix time of a job's last success; absent before the first.";
+    JOB_LAST_DURATION = Kind::Scraped, "shoal_job_last_duration_seconds", ["job_name"],
+        "Duration of a job's last finished run; absent before the first.";
+    JOB_LAST_START = Kind::Scraped, "shoal_job_last_start_timestamp_seconds", ["job_name"],
+        "Unix time at which a job's last scheduled run started; absent before the first.";
+    JOB_LATENESS = Kind::Scraped, "shoal_job_lateness_seconds", ["job_name"],
+        "How long after its due time a job's last scheduled run started; absent before the first.";
+    JOB_OVERDUE = Kind::Scraped, "shoal_job_overdue_seconds", ["job_name"],
+        "Time since a job became due without starting a run; 0 if it is on schedule, disabled or paused.";
+    JOB_NEXT_DUE = Kind::Scraped, "shoal_job_next_due_timestamp_seconds", ["job_name"],
+        "Unix time at which a job is due next; absent if it has no schedule, or is disabled or paused.";
+    METRICS_OMITTED = Kind::Scraped, "shoal_metrics_omitted_objects", ["kind"],
+        "Objects that have no series of their own because there are too many, by kind: service or job.";
     LEDGER_OFFERS = Kind::Gauge, "shoal_ledger_offers", [],
         "Outstanding offers in this master's ledger.";
     LEDGER_CPUS = Kind::Gauge, "shoal_ledger_cpus", ["share"],

@@ -69,6 +69,7 @@ impl Backups {
         let Some(interval) = self.schedule.interval else {
             return;
         };
+        gauge(&catalogue::BACKUP_INTERVAL, &[]).set(interval.as_secs_f64());
         let store = self.store.clone();
         let newest = spawn_blocking(move || store.list().pop()).await;
         let newest = newest.ok().flatten().map(|stored| stored.header.taken);

@@ -11,7 +11,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, View};
 use shoal_master_shell::metrics::Cluster;
 use shoal_mesos::listing::Build;
-use shoal_telemetry::metrics::{Form, registry, render};
+use shoal_telemetry::metrics::{Form, Samples, registry, render_with};
 
 use crate::route::Door;
 use crate::state::Api;
@@ -48,8 +48,17 @@ pub fn driver(door: Door, from: SocketAddr) -> Reply {
     reply::text(StatusCode::NOT_IMPLEMENTED, why)
 }
 
-/// The metrics, in the form that the client takes.
-pub async fn metrics(api: &Arc<Api>, headers: &HeaderMap) -> Reply {
+/// The metrics without the series of services and jobs.
+pub async fn node_metrics(api: &Arc<Api>, headers: &HeaderMap) -> Reply {
+    metrics(api, headers, |_| Samples::default()).await
+}
+
+/// The metrics, in the form that the client takes. On a master, `workloads` adds the series of services and jobs.
+pub async fn metrics(
+    api: &Arc<Api>,
+    headers: &HeaderMap,
+    workloads: impl FnOnce(&View) -> Samples + Send + 'static,
+) -> Reply {
     let form = metrics_form(headers);
     let view = ledger(api).await;
     let seen = tasks_seen(api).await;
@@ -58,13 +67,14 @@ pub async fn metrics(api: &Arc<Api>, headers: &HeaderMap) -> Reply {
     let for_writer = Arc::clone(api);
     let written = tokio::task::spawn_blocking(move || {
         let _room = room;
-        if let Some(view) = view {
+        let samples = view.map(|view| {
             show_cluster(&for_writer, &view);
-        }
+            workloads(&view)
+        });
         if let Some(seen) = seen {
             of_tasks().show(&seen.view.tasks, &runtime::measure(&seen.pids));
         }
-        render(registry(), form)
+        render_with(registry(), samples.unwrap_or_default(), form)
     });
     let Ok(text) = written.await else {
         let why = "Cannot render the metrics; try again";

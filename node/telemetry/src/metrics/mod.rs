@@ -2,6 +2,7 @@
 
 mod process;
 mod render;
+mod samples;
 mod spread;
 
 use std::sync::OnceLock;
@@ -13,7 +14,8 @@ use prometheus::Registry;
 pub use shoal_catalogue as catalogue;
 
 pub use process::{About, introduce};
-pub use render::{Form, render};
+pub use render::{Form, render, render_with};
+pub use samples::Samples;
 pub use spread::Spread;
 
 /// The registry of this process, with every metric of the catalogue registered.

@@ -108,7 +108,7 @@ impl Collector for Process {
     }
 }
 
-fn label(name: &str, value: &str) -> LabelPair {
+pub(super) fn label(name: &str, value: &str) -> LabelPair {
     let mut pair = LabelPair::default();
     pair.set_name(name.to_owned());
     pair.set_value(value.to_owned());
@@ -125,7 +125,7 @@ fn written() -> Option<f64> {
         .ok()
 }
 
-fn family(metric: &Metric, value: f64, labels: Vec<LabelPair>) -> MetricFamily {
+pub(super) fn family(metric: &Metric, value: f64, labels: Vec<LabelPair>) -> MetricFamily {
     let mut sample = Sample::from_label(labels);
     let mut family = MetricFamily::default();
     family.set_name(metric.name.to_owned());

@@ -4,6 +4,8 @@ use prometheus::proto::{Metric as Sample, MetricType};
 use prometheus::{Encoder, Registry, TextEncoder};
 use serde_json::{Map, Value, json};
 
+use super::samples::Samples;
+
 /// How to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
@@ -15,7 +17,13 @@ pub enum Form {
 
 /// Prints everything.
 pub fn render(registry: &Registry, form: Form) -> String {
-    let families = registry.gather();
+    render_with(registry, Samples::default(), form)
+}
+
+/// Prints the registry, followed by the samples of this scrape.
+pub fn render_with(registry: &Registry, samples: Samples, form: Form) -> String {
+    let mut families = registry.gather();
+    families.extend(samples.into_families());
     match form {
         Form::Text => {
             let mut text = Vec::new();

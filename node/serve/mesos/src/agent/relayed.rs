@@ -92,7 +92,7 @@ impl Relayed {
             "/files" => self.list(file).await,
             "/file" => self.file(file).await,
             "/usage" => self.usage().await,
-            "/metrics" => basics::metrics(&self.api, request.headers()).await,
+            "/metrics" => basics::node_metrics(&self.api, request.headers()).await,
             "/pull" => self.pull(query(asked, "secret"), request).await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
