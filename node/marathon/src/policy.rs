@@ -13,6 +13,7 @@ use shoal_api::service::{ServiceKind, Share, Trial, Verdict};
 use crate::app::Reader;
 use crate::auto_rollback::{AUTO_ROLLBACK, guard};
 use crate::limits::STOPS;
+use crate::notify;
 use crate::scale::{SCALE, is_of_scaling};
 use crate::standing::{PRIORITY, RESTART, is_of_standing};
 
@@ -154,6 +155,10 @@ impl Reader<'_> {
                 }
                 AUTO_ROLLBACK if matches!(value, "true" | "false") => Ok(()),
                 AUTO_ROLLBACK => Err("must be true or false"),
+                notify::EVENTS if notify::parse_events(value).is_none() => {
+                    Err(notify::INVALID_EVENTS)
+                }
+                notify::EVENTS | notify::OWNER => Ok(()),
                 _ => Err("is not a known label; the prefix SHOAL_ is reserved"),
             };
             if let Err(why) = read {

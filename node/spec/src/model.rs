@@ -46,7 +46,8 @@ pub use job::{
 };
 pub use network::{HostPort, Network, Port, PortMapping, Protocol};
 pub use policy::{
-    Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, Unreachable, Update,
+    Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, ServiceEvent,
+    Unreachable, Update,
 };
 pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
 pub use sites::Sites;

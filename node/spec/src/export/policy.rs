@@ -57,6 +57,9 @@ pub(super) fn export(spec: &ServiceSpec, service: &mut Service) {
         ..update(&mut labels)
     };
     service.autoscale = autoscale(&mut labels);
+    let events = labels.text("NOTIFY").unwrap_or_default();
+    service.notify = events.split(',').filter_map(native).collect();
+    service.owner = labels.text("NOTIFY_OWNER");
     // The autoscaler owns the count, unless the service is suspended.
     service.instances = match labels.text("KIND").as_deref() {
         Some("everywhere") => Some(Instances::All),

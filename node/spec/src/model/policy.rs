@@ -151,3 +151,21 @@ table! {
         pub shm_size: Option<Size>,
     }
 }
+
+words! {
+    /// An event of a service that sends a notification.
+    pub enum ServiceEvent {
+        /// No instance has been healthy for 10 seconds.
+        Down,
+        /// Instances fail repeatedly.
+        CrashLoop,
+        /// The service has been healthy for 10 seconds after `down` or `crash-loop`.
+        Recovered,
+        /// A deployment failed, and was paused, ended or is being rolled back.
+        DeploymentFailed,
+        /// An automatic rollback finished.
+        DeploymentRolledBack,
+        /// A deployment that starts the service or replaces its instances succeeded.
+        DeploymentSucceeded,
+    }
+}

@@ -9,7 +9,9 @@ use super::job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
 };
 use super::network::{Network, Port, PortMapping};
-use super::policy::{Autoscale, Backoff, KillFirst, Pod, Priority, Restart, Unreachable, Update};
+use super::policy::{
+    Autoscale, Backoff, KillFirst, Pod, Priority, Restart, ServiceEvent, Unreachable, Update,
+};
 use super::scalar::{Cpus, Duration, Instances, Percent, Size};
 use super::sites::Sites;
 use super::task::{Command, EnvValue, Fetch, Image, Ipc, Limits, Template, Volume};
@@ -153,6 +155,10 @@ container! {
         pub role: Option<String>,
         /// The resources to use: `"*"` for unreserved ones, the service's role for its reservations. Default: both.
         pub resource_roles: Vec<String>,
+        /// The events that send a notification, such as `["down", "crash-loop", "recovered"]`. Default: none.
+        pub notify: Vec<ServiceEvent>,
+        /// The email addresses that receive the notifications, separated by commas.
+        pub owner: Option<String>,
         /// More containers in each instance, by name. They make the service a pod.
         pub sidecars: BTreeMap<String, Container>,
         /// The settings of the pod as a whole. This key makes a pod even without sidecars.

@@ -52,7 +52,7 @@ pub(super) fn labels(out: &mut Output, service: &Service) {
         .keys()
         .filter(|name| name.starts_with("SHOAL_"))
     {
-        let why = "labels that start with SHOAL_ are reserved; use `update`, `autoscale`, `restart` or `priority`";
+        let why = "labels that start with SHOAL_ are reserved; use `update`, `autoscale`, `restart`, `notify` or `priority`";
         out.refuse(&root.join("", "labels").item(name), "", why);
     }
     let is_everywhere = service.instances == Some(Instances::All);
@@ -63,6 +63,7 @@ pub(super) fn labels(out: &mut Output, service: &Service) {
         is_everywhere.then_some("everywhere"),
     );
     update(out, &service.update);
+    notify(out, service);
     if let Some(scale) = &service.autoscale {
         let why = "cannot be combined with `instances = \"all\"`";
         out.refuse_any(&root, &[("autoscale", is_everywhere)], why);
@@ -96,6 +97,13 @@ pub(super) fn labels(out: &mut Output, service: &Service) {
     if restart.within.is_some() && restart.max_failures.is_none() {
         out.refuse(&root, "restart.within", "needs `max_failures`");
     }
+}
+
+fn notify(out: &mut Output, service: &Service) {
+    let events: Vec<String> = service.notify.iter().filter_map(text).collect();
+    let events = (!events.is_empty()).then(|| events.join(","));
+    label(out, "NOTIFY", "notify", events);
+    label(out, "NOTIFY_OWNER", "owner", &service.owner);
 }
 
 fn update(out: &mut Output, update: &Update) {
