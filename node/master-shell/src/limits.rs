@@ -13,7 +13,7 @@ pub const TUNNEL_WAIT: Duration = Duration::from_secs(6);
 /// How often the request for a tunnel is resent to the agent.
 pub const TUNNEL_AGAIN: Duration = Duration::from_secs(1);
 
-/// Channels for job notifications on one master. More: refused. Ours.
+/// Channels for notifications on one master. More: refused. Ours.
 pub const NOTIFY_CHANNELS: usize = 32;
 /// How often the leader checks for pending notifications. Ours.
 pub const NOTIFY_LOOK: Duration = Duration::from_secs(1);
@@ -39,6 +39,8 @@ pub const OUTPUT_TRY: Duration = Duration::from_secs(6);
 pub const OUTPUT_KEEP: Duration = Duration::from_secs(60);
 /// The longest backoff for a failing notification channel. Ours.
 pub const NOTIFY_WAIT_MOST: Duration = Duration::from_secs(60);
+/// Queued notifications about services. More: the oldest is dropped. Ours.
+pub const NOTIFY_SERVICE_QUEUE: usize = 1_000;
 /// How long a notification is retried. Longer: it is dropped and the failure is logged. Ours.
 pub const NOTIFY_KEEP: Duration = Duration::from_secs(24 * 3600);
 

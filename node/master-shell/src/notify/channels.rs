@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use shoal_api::job::News;
 use shoal_auth::credentials;
+use shoal_marathon::ServiceEvent;
 
 use super::chat::Chat;
 use super::form::Words;
@@ -25,8 +26,8 @@ pub struct Channels {
 pub struct Channel {
     /// By which the ledger remembers what was delivered.
     pub name: String,
-    /// What it wants to hear; whatever the job tells where absent.
-    pub events: Option<Vec<News>>,
+    /// The names of the events that it receives; all if absent.
+    pub events: Option<Vec<&'static str>>,
     /// Messages a minute at most.
     pub per_minute: u32,
     /// How it is reached.
@@ -201,7 +202,7 @@ fn channel(entry: Entry) -> Result<Channel, String> {
     };
     let events = entry
         .events
-        .map(|words| words.iter().map(|word| news(word)).collect());
+        .map(|words| words.iter().map(|word| event(word)).collect());
     if entry.name.is_empty() || entry.name.len() > 64 {
         return Err("the name must have 1 to 64 bytes".to_owned());
     }
@@ -217,12 +218,11 @@ fn channel(entry: Entry) -> Result<Channel, String> {
     })
 }
 
-fn news(word: &str) -> Result<News, String> {
-    let found = News::ALL.into_iter().find(|news| news.as_str() == word);
-    found.ok_or_else(|| {
-        let all = News::ALL.map(News::as_str).join(", ");
-        format!("event '{word}' must be one of {all}")
-    })
+fn event(name: &str) -> Result<&'static str, String> {
+    let mut all = News::ALL.map(News::as_str).to_vec();
+    all.extend(ServiceEvent::ALL.map(ServiceEvent::as_str));
+    let found = all.iter().copied().find(|known| *known == name);
+    found.ok_or_else(|| format!("event '{name}' must be one of {}", all.join(", ")))
 }
 
 /// A URL may hold a secret, which no message repeats.
@@ -235,11 +235,11 @@ fn address(url: &str) -> Result<Uri, String> {
 }
 
 impl Channel {
-    /// Whether it wants to hear that.
-    pub fn wants(&self, news: News) -> bool {
+    /// Whether it receives the event with this name.
+    pub fn wants(&self, event: &str) -> bool {
         self.events
             .as_ref()
-            .is_none_or(|events| events.contains(&news))
+            .is_none_or(|events| events.contains(&event))
     }
 }
 
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn channels_have_one_way_each() {
         let good = r#"{"channels": [
-            {"name": "a", "webhook": "https://example.org/x", "secret": "s", "events": ["failure"]},
+            {"name": "a", "webhook": "https://example.org/x", "secret": "s", "events": ["failure", "down"]},
             {"name": "b", "slack": "https://example.org/y"},
             {"name": "c", "mail": {"server": "smtp://localhost:25", "from": "a@example.org"}},
             {"name": "d", "command": "cat", "per_minute": 1, "body": {"title": "{subject}"}},
@@ -258,8 +258,8 @@ mod tests {
         ]}"#;
         let channels = Channels::parse(good).unwrap().list;
         assert_eq!(channels.len(), 5);
-        assert!(channels[0].wants(News::Failure) && !channels[0].wants(News::Recovery));
-        assert!(channels[1].wants(News::Recovery));
+        assert!(channels[0].wants("failure") && !channels[0].wants("recovery"));
+        assert!(channels[1].wants("recovery"));
         for bad in [
             r#"{"channels": [{"name": "a"}]}"#,
             r#"{"channels": [{"name": "a", "slack": "ftp://x"}]}"#,

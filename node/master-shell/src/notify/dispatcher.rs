@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ring::hmac;
+use serde_json::Value;
 use shoal_api::Timestamp;
-use shoal_api::job::JobName;
-use shoal_builtin::jobs::{LetterDelivery, LetterRow, OutputRow};
-use shoal_builtin::{Jobs, JobsCommand};
 use shoal_host::clock;
 use shoal_host::scripts::{self, Group};
 use shoal_host::stop::Stop;
@@ -22,11 +20,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::channels::{Channel, Channels, PostForm, Way};
-use super::{form, mail, post};
+use super::queue::{self, Delivery, Key, Queued};
+use super::{mail, post};
 use crate::drive::mailbox::Mailbox;
-use crate::limits::{
-    NOTIFY_AT_ONCE, NOTIFY_KEEP, NOTIFY_LOOK, NOTIFY_OUTPUT, NOTIFY_TRY, NOTIFY_WAIT_MOST,
-};
+use crate::limits::{NOTIFY_AT_ONCE, NOTIFY_KEEP, NOTIFY_LOOK, NOTIFY_TRY, NOTIFY_WAIT_MOST};
 use crate::status_cache::Board;
 
 /// How a channel does at the moment.
@@ -41,7 +38,7 @@ struct Health {
     /// When that was so.
     since: Instant,
     /// The letter that failed last. Those of other jobs behind it go first, as it may fail for ever.
-    failed_at: u64,
+    failed_at: Key,
 }
 
 impl Health {
@@ -52,7 +49,7 @@ impl Health {
             next: now,
             room: f64::from(channel.per_minute),
             since: now,
-            failed_at: 0,
+            failed_at: Key::Service(0),
         }
     }
 
@@ -67,81 +64,56 @@ impl Health {
     }
 
     /// The next letters that a channel has not heard of, as it gets them. Of one job none comes before an older one.
-    fn turn<'a>(
-        &self,
-        channel: &Channel,
-        letters: &[(u64, &'a LetterRow)],
-    ) -> Vec<(u64, &'a LetterRow)> {
-        let open = letters.iter().filter(|(_, row)| is_open(channel, row));
-        let (before, behind): (Vec<_>, Vec<_>) = open
-            .copied()
-            .partition(|(number, _)| *number <= self.failed_at);
-        let held: BTreeSet<&JobName> = before.iter().map(|(_, row)| &row.job).collect();
+    fn turn<'a>(&self, channel: &Channel, letters: &'a [Queued]) -> Vec<&'a Queued> {
+        let open = letters.iter().filter(|row| is_open(channel, row));
+        let (before, behind): (Vec<_>, Vec<_>) = open.partition(|row| row.key <= self.failed_at);
+        let held: BTreeSet<&str> = before.iter().map(|row| row.object.as_str()).collect();
         let (last, first): (Vec<_>, Vec<_>) = behind
             .into_iter()
-            .partition(|(_, row)| held.contains(&row.job));
+            .partition(|row| held.contains(row.object.as_str()));
         let all = first.into_iter().chain(before).chain(last);
         all.take(NOTIFY_AT_ONCE).collect()
     }
 
-    fn failed(&mut self, letter: u64) {
+    fn failed(&mut self, letter: Key) {
         self.failed_at = letter;
         self.next = Instant::now() + self.wait;
         self.wait = (self.wait * 2).min(NOTIFY_WAIT_MOST);
     }
 }
 
-/// A letter with its number in the ledger.
-type Letter = (u64, Page);
-
-/// A letter, with the end of what its run wrote as far as that is known.
-#[derive(Clone, Debug)]
-struct Page {
-    row: LetterRow,
-    output: Option<OutputRow>,
-}
-
-/// Whether it will be known in a moment what the run wrote of which a letter tells.
-fn is_unfinished(jobs: &Jobs, letter: &LetterRow, now: Timestamp) -> bool {
-    let run = letter.run.as_ref();
-    let is_unread = run.is_some_and(|(id, _)| jobs.is_unread(*id));
-    is_unread && now.as_seconds() - letter.at.as_seconds() < NOTIFY_OUTPUT.as_secs_f64()
-}
-
 /// Whether a channel should hear of a letter, and has not.
-fn is_open(channel: &Channel, letter: &LetterRow) -> bool {
-    let is_told = letter.delivered.iter().any(|own| **own == *channel.name);
-    channel.wants(letter.news) && !is_told
+fn is_open(channel: &Channel, letter: &Queued) -> bool {
+    channel.wants(&letter.event) && !letter.delivered.contains(&channel.name)
 }
 
 /// Whether it was tried for long enough.
-fn is_old(letter: &LetterRow, now: Timestamp) -> bool {
+fn is_old(letter: &Queued, now: Timestamp) -> bool {
     now.as_seconds() - letter.at.as_seconds() > NOTIFY_KEEP.as_secs_f64()
 }
 
 /// What one round is about: of each channel that is not let be the next letters that it has not heard of, so that none
 /// waits for another; and what is over. With it the numbers of those that each channel gets, in its order.
-fn due(
+fn due<'a>(
     channels: &[Arc<Channel>],
     health: &[Health],
-    letters: &[(u64, &LetterRow)],
+    letters: &'a [Queued],
     now: Timestamp,
-) -> (BTreeMap<u64, LetterRow>, Vec<Vec<u64>>) {
+) -> (BTreeMap<Key, &'a Queued>, Vec<Vec<Key>>) {
     let (mut due, mut turns) = (BTreeMap::new(), Vec::new());
     for (channel, health) in channels.iter().zip(health) {
         let next = match health.next > Instant::now() {
             true => Vec::new(),
             false => health.turn(channel, letters),
         };
-        turns.push(next.iter().map(|(number, _)| *number).collect());
-        due.extend(next.into_iter().map(|(number, row)| (number, row.clone())));
+        turns.push(next.iter().map(|row| row.key).collect());
+        due.extend(next.into_iter().map(|row| (row.key, row)));
     }
-    let over = letters.iter().filter(|(_, row)| {
+    let over = letters.iter().filter(|row| {
         let has_reader = channels.iter().any(|channel| is_open(channel, row));
         !has_reader || is_old(row, now)
     });
-    let over = over.take(NOTIFY_AT_ONCE);
-    due.extend(over.map(|(number, row)| (*number, (*row).clone())));
+    due.extend(over.take(NOTIFY_AT_ONCE).map(|row| (row.key, row)));
     (due, turns)
 }
 
@@ -182,64 +154,43 @@ impl Courier {
         let Answer::State(view) = self.master.ask(Request::ReadStale).await else {
             return;
         };
-        let (letters, turns): (Arc<[Letter]>, Vec<Vec<u64>>) = {
-            let (jobs, now) = (&view.state.jobs, clock::calendar());
-            // What a job has to tell later waits with it.
-            let mut unfinished = BTreeSet::new();
-            let all = jobs.letters().filter(|(_, row)| {
-                if is_unfinished(jobs, row, now) {
-                    unfinished.insert(&row.job);
-                }
-                !unfinished.contains(&row.job)
-            });
-            let all: Vec<(u64, &LetterRow)> = all.collect();
-            let (due, turns) = due(&self.channels, &self.health, &all, now);
-            let pages = due.into_iter().map(|(number, row)| {
-                let run = row.run.as_ref();
-                let output = run.and_then(|(id, _)| jobs.output(*id)).cloned();
-                (number, Page { row, output })
-            });
-            (pages.collect(), turns)
-        };
-        let cluster = view.state.charter.identity();
-        let cluster = cluster.map(|identity| identity.cluster.to_string());
-        drop(view);
-        if letters.is_empty() {
+        let letters = queue::ready(&view.state, clock::calendar());
+        let (due, turns) = due(&self.channels, &self.health, &letters, clock::calendar());
+        if due.is_empty() {
             return;
         }
-        let arrived = self
-            .take_round(&letters, turns, &cluster.unwrap_or_default())
-            .await;
+        let documents = queue::documents(&view.state, |key| due.contains_key(&key));
+        drop(view);
+        let documents = Arc::new(BTreeMap::from_iter(documents));
+        let mut arrived = self.take_round(&documents, turns).await;
         let now = clock::calendar();
-        let deliveries = letters.iter().filter_map(|(number, page)| {
-            let channels = arrived.get(number).cloned().unwrap_or_default();
-            let is_over = self.is_over(&page.row, &channels, now);
-            let has_news = is_over || !channels.is_empty();
-            has_news.then(|| LetterDelivery {
-                letter: *number,
-                channels: channels.into_iter().map(Arc::from).collect(),
+        let deliveries = due.into_iter().filter_map(|(key, row)| {
+            let channels = arrived.remove(&key).unwrap_or_default();
+            let is_over = self.is_over(row, &channels, now);
+            (is_over || !channels.is_empty()).then_some(Delivery {
+                key,
+                channels,
                 is_over,
             })
         });
-        let deliveries: Vec<LetterDelivery> = deliveries.collect();
-        if !deliveries.is_empty() {
-            let command = JobsCommand::Delivered(deliveries);
-            // What is not written down is told again.
-            let _ = self.master.ask(Request::ChangeJobs(command)).await;
-        }
+        let deliveries = deliveries.collect();
+        queue::record(&self.master, deliveries).await;
     }
 
     /// Whether nobody is left who should hear of it, or has not heard of it for too long.
-    fn is_over(&self, row: &LetterRow, arrived: &BTreeSet<String>, now: Timestamp) -> bool {
-        let has =
-            |name: &str| arrived.contains(name) || row.delivered.iter().any(|own| &**own == name);
+    fn is_over(&self, row: &Queued, arrived: &BTreeSet<String>, now: Timestamp) -> bool {
         let mut open = self.channels.iter();
-        let open = open.find(|channel| channel.wants(row.news) && !has(&channel.name));
+        let open = open.find(|channel| is_open(channel, row) && !arrived.contains(&channel.name));
         let Some(channel) = open else { return true };
         let is_old = is_old(row, now);
         if is_old {
-            let (job, channel) = (&row.job, &channel.name);
-            tracing::warn!(%job, channel, event = row.news.as_str(), "a notification expired before it was delivered");
+            let (name, channel, event) = (&row.object, &channel.name, &row.event);
+            tracing::warn!(
+                name,
+                channel,
+                event,
+                "a notification expired before it was delivered"
+            );
         }
         is_old
     }
@@ -248,37 +199,39 @@ impl Courier {
     /// slow; returns which arrived where.
     async fn take_round(
         &mut self,
-        letters: &Arc<[Letter]>,
-        turns: Vec<Vec<u64>>,
-        cluster: &str,
-    ) -> BTreeMap<u64, BTreeSet<String>> {
+        documents: &Arc<BTreeMap<Key, Value>>,
+        turns: Vec<Vec<Key>>,
+    ) -> BTreeMap<Key, BTreeSet<String>> {
         let mut rounds = JoinSet::new();
         for (at, (channel, turn)) in self.channels.iter().zip(turns).enumerate() {
             let mut health = self.health[at];
             if turn.is_empty() {
                 continue;
             }
-            let (channel, letters, cluster) =
-                (Arc::clone(channel), Arc::clone(letters), cluster.to_owned());
+            let (channel, documents) = (Arc::clone(channel), Arc::clone(documents));
             rounds.spawn(async move {
                 let (mut arrived, until) = (Vec::new(), Instant::now() + NOTIFY_TRY);
                 for number in turn {
-                    let Some((_, page)) = letters.iter().find(|(own, _)| *own == number) else {
+                    let Some(document) = documents.get(&number) else {
                         continue;
                     };
                     if Instant::now() >= until || !health.admits(&channel) {
                         break;
                     }
-                    let id = format!("{cluster}-{number}");
-                    let sent = timeout(NOTIFY_TRY, send(&channel, &id, page)).await;
+                    let sent = timeout(NOTIFY_TRY, send(&channel, document)).await;
                     match sent.unwrap_or_else(|_| Err("timed out".to_owned())) {
                         Ok(()) => {
                             health.wait = NOTIFY_LOOK;
                             arrived.push(number);
                         }
                         Err(why) => {
-                            let (channel, job) = (&channel.name, &page.row.job);
-                            tracing::warn!(channel, %job, why, "cannot send a job notification; retrying");
+                            let (channel, name) = (&channel.name, document["name"].as_str());
+                            tracing::warn!(
+                                channel,
+                                name,
+                                why,
+                                "cannot send a notification; retrying"
+                            );
                             health.failed(number);
                             break;
                         }
@@ -287,7 +240,7 @@ impl Courier {
                 (at, health, arrived)
             });
         }
-        let mut all: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
+        let mut all: BTreeMap<Key, BTreeSet<String>> = BTreeMap::new();
         while let Some(round) = rounds.join_next().await {
             let Ok((at, health, arrived)) = round else {
                 continue;
@@ -302,24 +255,23 @@ impl Courier {
     }
 }
 
-async fn send(channel: &Channel, id: &str, page: &Page) -> Result<(), String> {
-    let known = form::document(id, &page.row, page.output.as_ref());
+async fn send(channel: &Channel, known: &Value) -> Result<(), String> {
     let words = &channel.words;
     match &channel.way {
         Way::Mail(way) => {
-            let (subject, text) = (words.subject(&known), words.text(&known));
-            mail::send(way, id, &page.row, &subject, &text).await
+            let (subject, text) = (words.subject(known), words.text(known));
+            mail::send(way, known, &subject, &text).await
         }
-        Way::Command(line) => command(line, &words.body(&known)).await,
+        Way::Command(line) => command(line, &words.body(known)).await,
         Way::Post {
             url,
             form: PostForm::Chat(chat),
-        } => post::post(url, &[], chat.body(words, &known)).await,
+        } => post::post(url, &[], chat.body(words, known)).await,
         Way::Post {
             url,
             form: PostForm::Webhook(secret),
         } => {
-            let body = words.body(&known);
+            let body = words.body(known);
             let signed = secret
                 .as_ref()
                 .map(|secret| ("shoal-signature", sign(secret, &body)));
@@ -368,6 +320,7 @@ mod tests {
     use std::fs::File;
     use std::io::{BufRead as _, BufReader, Read as _};
 
+    use super::super::form::Words;
     use super::*;
 
     fn channel(name: &str, line: &str) -> Channel {
@@ -376,7 +329,17 @@ mod tests {
             events: None,
             per_minute: 3,
             way: Way::Command(line.to_owned()),
-            words: form::Words::default(),
+            words: Words::default(),
+        }
+    }
+
+    fn letter(number: u64, job: &str, delivered: &[&str]) -> Queued {
+        Queued {
+            key: Key::Job(number),
+            object: job.to_owned(),
+            event: "failure".to_owned(),
+            at: Timestamp::from_nanos(0),
+            delivered: delivered.iter().map(ToString::to_string).collect(),
         }
     }
 
@@ -396,8 +359,8 @@ mod tests {
         assert_eq!(admitted(&mut health), 3);
         tokio::time::advance(Duration::from_secs(20)).await;
         assert_eq!(admitted(&mut health), 1);
-        health.failed(1);
-        health.failed(1);
+        health.failed(Key::Job(1));
+        health.failed(Key::Job(1));
         assert_eq!(health.next - Instant::now(), NOTIFY_LOOK * 2);
     }
 
@@ -405,26 +368,22 @@ mod tests {
     async fn a_letter_that_nobody_takes_holds_up_no_other() {
         let channels = ["good", "dead"].map(|name| Arc::new(channel(name, "true")));
         let mut health = channels.each_ref().map(|channel| Health::new(channel));
-        let told = |number: u64| LetterRow {
-            job: JobName::new(&format!("job{number}")).unwrap(),
-            ..form::sample("", &["good"])
-        };
-        let (told, new): (Vec<LetterRow>, _) =
-            ((1..=150).map(told).collect(), form::sample("", &[]));
-        let mut letters: Vec<(u64, &LetterRow)> = (1..).zip(&told).collect();
-        letters.push((151, &new));
+        let sent = |number: u64| letter(number, &format!("job{number}"), &["good"]);
+        let mut letters: Vec<Queued> = (1..=150).map(sent).collect();
+        letters.push(letter(151, "backup", &[]));
         let numbers = |health: &[Health]| {
-            let (due, _) = due(&channels, health, &letters, new.at);
-            due.into_keys().collect::<Vec<u64>>()
+            let (due, _) = due(&channels, health, &letters, letters[0].at);
+            let number = |(Key::Job(number) | Key::Service(number))| number;
+            due.into_keys().map(number).collect::<Vec<u64>>()
         };
         let most = NOTIFY_AT_ONCE as u64;
-        health[1].failed(7);
+        health[1].failed(Key::Job(7));
         assert_eq!(numbers(&health), [151]);
         tokio::time::advance(NOTIFY_LOOK).await;
         let mut expected: Vec<u64> = (8..8 + most).collect();
         expected.push(151);
         assert_eq!(numbers(&health), expected);
-        health[1].failed_at = 150;
+        health[1].failed_at = Key::Job(150);
         let mut expected: Vec<u64> = (1..most).collect();
         expected.push(151);
         tokio::time::advance(NOTIFY_LOOK).await;
@@ -435,15 +394,12 @@ mod tests {
     async fn letters_of_one_job_keep_their_order() {
         let channels = [Arc::new(channel("ops", "true"))];
         let mut health = [Health::new(&channels[0])];
-        let rows = ["a", "b", "a", "b", "c"].map(|job| LetterRow {
-            job: JobName::new(job).unwrap(),
-            ..form::sample("", &[])
-        });
-        let letters: Vec<(u64, &LetterRow)> = (1..).zip(&rows).collect();
-        health[0].failed(1);
+        let jobs = (1..).zip(["a", "b", "a", "b", "c"]);
+        let letters: Vec<Queued> = jobs.map(|(number, job)| letter(number, job, &[])).collect();
+        health[0].failed(Key::Job(1));
         tokio::time::advance(NOTIFY_LOOK).await;
-        let (_, turns) = due(&channels, &health, &letters, rows[0].at);
-        assert_eq!(turns[0], [2, 4, 5, 1, 3]);
+        let (_, turns) = due(&channels, &health, &letters, letters[0].at);
+        assert_eq!(turns[0], [2, 4, 5, 1, 3].map(Key::Job));
     }
 
     #[tokio::test]

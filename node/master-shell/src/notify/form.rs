@@ -96,6 +96,7 @@ pub fn document(id: &str, letter: &LetterRow, output: Option<&OutputRow>) -> Val
         "id": id,
         "event": letter.news.as_str(),
         "job": letter.job.as_str(),
+        "name": letter.job.as_str(),
         "owner": &*letter.owner,
         "time": letter.at.to_string(),
         "subject": subject(letter),
@@ -114,12 +115,16 @@ pub fn document(id: &str, letter: &LetterRow, output: Option<&OutputRow>) -> Val
         "task": task.map(|task| task.to_string()),
         "stdout": &*output.stdout.text,
         "stderr": &*output.stderr.text,
+        "service": null,
+        "healthy": null,
+        "desired": null,
+        "deployment": null,
     })
 }
 
-/// A letter, for tests: whose job it is of, and who has it.
+/// A letter about a job of this owner.
 #[cfg(test)]
-pub fn sample(owner: &str, delivered: &[&str]) -> LetterRow {
+pub fn sample(owner: &str) -> LetterRow {
     use std::sync::Arc;
 
     use shoal_api::Timestamp;
@@ -132,7 +137,7 @@ pub fn sample(owner: &str, delivered: &[&str]) -> LetterRow {
         at: Timestamp::from_nanos(0),
         run: None,
         message: Arc::from("no disk"),
-        delivered: delivered.iter().map(|name| Arc::from(*name)).collect(),
+        delivered: Vec::new(),
     }
 }
 
@@ -154,7 +159,7 @@ mod tests {
                 text: Arc::from("no route\n"),
             },
         };
-        let known = document("1", &sample("", &[]), Some(&output));
+        let known = document("1", &sample(""), Some(&output));
         let mut places = PLACES.to_vec();
         places.sort_unstable();
         let mut keys: Vec<&String> = known.as_object().unwrap().keys().collect();

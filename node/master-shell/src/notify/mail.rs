@@ -5,7 +5,7 @@ use std::slice;
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
-use shoal_builtin::jobs::LetterRow;
+use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -41,20 +41,20 @@ pub fn check(way: &MailWay) -> Result<(), String> {
     way.to.iter().try_for_each(|to| mailbox(to).map(drop))
 }
 
-/// Sends a letter to the owners of its job, or to whom the configuration names.
+/// Sends a notification to the owners in its document, or else to the channel's addresses.
 ///
 /// # Errors
 /// What went wrong, for people.
 pub async fn send(
     way: &MailWay,
-    id: &str,
-    letter: &LetterRow,
+    document: &Value,
     subject: &str,
     text: &str,
 ) -> Result<(), String> {
+    let field = |key: &str| document[key].as_str().unwrap_or_default();
+    let (id, name) = (field("id"), field("name"));
     // Source: Chronos, facts 7: owners stand in one text, by comma.
-    let owners = letter
-        .owner
+    let owners = field("owner")
         .split(',')
         .filter_map(|owner| mailbox(owner).ok());
     let mut to: Vec<Mailbox> = owners.collect();
@@ -92,8 +92,7 @@ pub async fn send(
             match sent {
                 Ok(_) => is_told = true,
                 Err(error) => {
-                    let job = &letter.job;
-                    tracing::warn!(%to, %job, error, "cannot send mail to a job's owner");
+                    tracing::warn!(%to, name, error, "cannot send mail to an owner");
                 }
             }
         }
@@ -211,18 +210,18 @@ mod tests {
         let known = Arc::new(Mutex::new(Vec::new()));
         tokio::spawn(serve(listener, Arc::clone(&known)));
         let owners = "bad@example.org, one@example.org,two@example.org";
-        let to_owners = form::sample(owners, &[]);
-        send(&way, "c-1", &to_owners, "it failed", "no disk")
+        let to_owners = form::document("c-1", &form::sample(owners), None);
+        send(&way, &to_owners, "it failed", "no disk")
             .await
             .unwrap();
         let mut told = known.lock().unwrap().clone();
         told.sort_unstable();
         assert_eq!(told, ["<one@example.org>", "<two@example.org>"]);
-        let nobody = form::sample("bad@example.org,bad2@example.org", &[]);
-        assert!(
-            send(&way, "c-2", &nobody, "it failed", "no disk")
-                .await
-                .is_err()
+        let nobody = form::document(
+            "c-2",
+            &form::sample("bad@example.org,bad2@example.org"),
+            None,
         );
+        assert!(send(&way, &nobody, "it failed", "no disk").await.is_err());
     }
 }

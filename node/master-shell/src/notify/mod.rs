@@ -1,8 +1,8 @@
-//! Telling people of jobs: the leading master takes what waits in the ledger to where its configuration says.
+//! Delivers the notifications about jobs and services that are queued in the ledger, while this master leads.
 //!
-//! What lives here is where it goes ([`channels`]), in which form and words (`form`, `template`), how it gets there
-//! (`post`, `mail`), and who takes it ([`dispatcher`]). What deliberately does not: what is told, and that nothing of it is
-//! lost: the ledger.
+//! [`channels`] are the destinations, `form` and `template` build the message, `post` and `mail` send it, and
+//! [`dispatcher`] retries. What causes a notification is decided elsewhere: in apply for jobs, and by the caller of
+//! [`services::enqueue`] for services.
 
 pub mod channels;
 mod chat;
@@ -10,6 +10,8 @@ pub mod dispatcher;
 mod form;
 mod mail;
 mod post;
+mod queue;
+pub mod services;
 mod template;
 
 pub use channels::Channels;

@@ -3,10 +3,12 @@
 use serde_json::{Map, Value};
 
 /// What has a place, by its name in the document that webhooks get.
-pub const PLACES: [&str; 18] = [
+pub const PLACES: [&str; 23] = [
     "id",
     "event",
     "job",
+    "service",
+    "name",
     "owner",
     "time",
     "subject",
@@ -22,6 +24,9 @@ pub const PLACES: [&str; 18] = [
     "task",
     "stdout",
     "stderr",
+    "healthy",
+    "desired",
+    "deployment",
 ];
 
 /// A text with places.
