@@ -34,9 +34,9 @@ function SignIn() {
 
 /** Links to the consoles of the masters that this node knows by gossip. */
 function Masters() {
-  /** @type {Resource<{members: {name: string, status: string, roles: string[], http?: string}[]}>} */
-  const { data } = useResource("members");
-  const masters = data?.members.filter(({ roles, status, http }) => roles.includes("master") && status === "alive" && http) ?? [];
+  /** @type {Resource<Api<"MemberList">>} */
+  const { data } = useResource("members", { role: "master", status: "alive" });
+  const masters = (data?.members ?? []).map(({ name, tags }) => ({ name, http: tags.http })).filter(({ http }) => http);
   const url = (/** @type {string | undefined} */ http) => `${location.protocol}//${http}/${location.hash}`;
   return masters.length > 0 && html`
     <p>Open the console on a master:</p>

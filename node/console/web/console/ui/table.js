@@ -35,11 +35,12 @@ const offsetOf = (page) => (Math.max(1, Math.floor(Number(page)) || 1) - 1) * PA
  * @template T
  * @param {string | null} route
  * @param {Query} [filters]
+ * @param {{every?: number}} [options] As for `useResource`.
  * @returns {Resource<T>}
  */
-export function usePage(route, filters) {
+export function usePage(route, filters, options) {
   const { q, page } = useQuery();
-  return useResource(route, { q, offset: offsetOf(page), limit: PAGE_ROWS, ...filters });
+  return useResource(route, { q, offset: offsetOf(page), limit: PAGE_ROWS, ...filters }, options);
 }
 
 /** @param {{total: number}} props */
