@@ -11,6 +11,9 @@ import { Badge, Facts, None, Time } from "../../ui/values.js";
 
 const SLOW = { every: 30_000 };
 
+/** @type {(one: Api<"QuorumMaster">, other: Api<"QuorumMaster">) => number} */
+const byName = (one, other) => (one.name ?? "").localeCompare(other.name ?? "");
+
 /** @param {Api<"QuorumMaster">} master */
 function actionsOf({ name, raft_id: master, role, voter, status }) {
   if (status !== "alive") {
@@ -51,7 +54,7 @@ export function Masters() {
     <${Page} title="Masters" summary="The masters replicate the ledger. A majority of the voters must be alive.">
       <${Loaded} resource=${quorum}>${(/** @type {Api<"Quorum">} */ data) => html`
         <${Tolerance} ...${data} />
-        <${Card} flush><${Table} label="Masters" columns=${[...COLUMNS, ...actions]} rows=${data.masters} rowKey=${(/** @type {Api<"QuorumMaster">} */ row) => row.raft_id} /><//>
+        <${Card} flush><${Table} label="Masters" columns=${[...COLUMNS, ...actions]} rows=${data.masters.toSorted(byName)} rowKey=${(/** @type {Api<"QuorumMaster">} */ row) => row.raft_id} /><//>
         <div class="halves">
           <${Ledger} ...${data} />
           ${can("GET backups") && html`<${Backups} />`}
@@ -85,7 +88,7 @@ function Ledger({ cluster, term, index, replace_dead_seconds: replace }) {
     ["Format level", data && (data.level < data.target_level ? `${data.level}, upgrade not finalized` : data.level)],
     ["Version of masters", data && versions(data.masters)],
     ["Version of agents", data && versions(data.agents)],
-    ["Cluster id", cluster && html`<span class="mono">${cluster}</span>`],
+    ["Cluster id", cluster && html`<div class="mono truncate" title=${cluster}>${cluster}</div>`],
   ];
   return html`<${Card} title="Ledger"><${Facts} items=${items} /><//>`;
 }
