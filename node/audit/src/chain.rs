@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::Entry;
 use crate::limits;
-use crate::query::{Query, Verified};
+use crate::query::{Query, Report, Verified};
 
 const HASH_FIELD: &str = ",\"hash\":\"";
 
@@ -241,18 +241,22 @@ fn lines((length, file): &(u64, File)) -> io::Result<impl Iterator<Item = io::Re
 }
 
 impl Snapshot {
-    /// The newest entries that match, oldest first. Unreadable lines are left to [`Snapshot::verify`].
-    pub fn search(&self, query: &Query) -> io::Result<Vec<Entry>> {
-        let mut found = VecDeque::new();
+    /// The newest entries that match, up to the query's depth, and their total. It reads no further file once that
+    /// has reached its limit. Unreadable lines are left to [`Snapshot::verify`].
+    pub fn search(&self, query: &Query) -> io::Result<Report> {
+        let (mut found, mut total) = (VecDeque::new(), 0);
         for file in self.files.iter().rev() {
-            let room = query.limit - found.len();
-            if room == 0 {
+            if total >= limits::ENTRIES_MOST {
                 break;
             }
+            let room = query.depth() - found.len();
             let mut newest = VecDeque::new();
             for line in lines(file)? {
                 let entry = serde_json::from_slice(&line?).ok();
-                newest.extend(entry.filter(|entry| query.matches(entry)));
+                if let Some(entry) = entry.filter(|entry| query.matches(entry)) {
+                    total += 1;
+                    newest.push_back(entry);
+                }
                 if newest.len() > room {
                     newest.pop_front();
                 }
@@ -260,7 +264,11 @@ impl Snapshot {
             newest.append(&mut found);
             found = newest;
         }
-        Ok(found.into())
+        Ok(Report {
+            entries: found.into(),
+            total,
+            ..Report::default()
+        })
     }
 
     /// Checks every line's hash, and that no line is missing.
@@ -365,6 +373,8 @@ mod tests {
             ..Query::default()
         };
         let found = chain.snapshot().unwrap().search(&query).unwrap();
+        assert_eq!(found.total as u64, 501 - segments[0]);
+        let found = found.entries;
         assert!(found.iter().map(|entry| entry.seq).eq(441..=500));
         assert_eq!(found[0].object, "/web\n{\"seq\":1}");
         fs::remove_file(chain.path(segments[0])).unwrap();

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
@@ -12,8 +13,11 @@ const SECRET_PREFIXES: [&str; 3] = ["shoal_api_", "shoal_join_", "shoal_recovery
 const SECRET_BYTES_LEAST: usize = 48;
 
 /// How an action ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "AuditResult")]
 pub enum Outcome {
     /// It was carried out.
     Ok,
@@ -38,7 +42,8 @@ impl Outcome {
 }
 
 /// One line of the log, without its hashes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "AuditEntry")]
 pub struct Entry {
     /// Its position in its node's log of changes or of refusals, from 1.
     pub seq: u64,

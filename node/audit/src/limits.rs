@@ -10,7 +10,7 @@ pub const SEGMENTS: u64 = 8;
 pub const SEGMENT_BYTES_LEAST: u64 = 8 * 1024;
 /// The longest time between a write and its `fsync`. Ours.
 pub const SYNC: Duration = Duration::from_secs(1);
-/// Bytes of an entry's principal, action or detail. More: cut. Ours.
+/// Bytes of an entry's principal, action or detail, and of a search. More: cut; 400 for a search. Ours.
 pub const TEXT_BYTES: usize = 256;
 /// Bytes of an entry's object, which can list several ids. More: cut. Ours.
 pub const OBJECT_BYTES: usize = 1024;
@@ -28,7 +28,7 @@ pub const CALLERS: usize = 64;
 
 /// Entries that a query returns unless it has a limit. Ours.
 pub const ENTRIES_DEFAULT: usize = 100;
-/// The largest limit of a query. More: 400. Ours.
+/// The largest limit or offset of a query, and the newest matching entries that it counts and pages through. More: 400. Ours.
 pub const ENTRIES_MOST: usize = 10_000;
 /// How long a master waits for another node's entries. Longer: the node is reported as unreachable. Ours.
 pub const NODE_WAIT: Duration = Duration::from_secs(8);

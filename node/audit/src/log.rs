@@ -104,13 +104,14 @@ pub fn read(query: &Query) -> io::Result<Report> {
     for (snapshot, may_match) in [(changes?, !query.refused), (refusals?, true)] {
         let mut part = Report::default();
         if may_match {
-            part.entries = snapshot.search(query)?;
+            part = snapshot.search(query)?;
         }
         if query.verify {
             part.verified.push(snapshot.verify(&log.node)?);
         }
-        report.merge(part, query.limit);
+        report.merge(part, query.depth());
     }
+    report.skip(query.offset);
     report.nodes.push(log.node.clone());
     Ok(report)
 }

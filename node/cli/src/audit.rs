@@ -1,17 +1,18 @@
 //! `shoal audit`: shows and verifies the audit logs of the masters, or of one node.
 
 use clap::Args;
-use serde_json::Value;
 use shoal_api::Timestamp;
 use shoal_audit::limits::{ENTRIES_DEFAULT, ENTRIES_MOST};
-use shoal_audit::query::{PATH, Query, Report};
+use shoal_audit::query::{PATH, Query, Report, Verified};
+use shoal_audit::{Entry, Outcome};
 use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
 use crate::flags::ago;
-use crate::output::{Column, OutputForm, calendar, print_list, printable, say, text_at};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, say};
+use crate::response::read;
 
 /// `shoal audit`.
 #[derive(Args, Clone, Debug)]
@@ -55,73 +56,34 @@ fn limit(text: &str) -> Result<usize, String> {
     limit.ok_or(format!("expected a number from 1 to {ENTRIES_MOST}"))
 }
 
-const ENTRIES: [Column; 7] = [
-    Column {
-        heading: "TIME",
-        cell: |row| calendar(row["time"].as_f64()),
-    },
-    Column {
-        heading: "NODE",
-        cell: |row| text_at(row, "/node"),
-    },
-    Column {
-        heading: "PRINCIPAL",
-        cell: |row| text_at(row, "/principal"),
-    },
-    Column {
-        heading: "SOURCE",
-        cell: |row| text_at(row, "/source"),
-    },
-    Column {
-        heading: "ACTION",
-        cell: |row| text_at(row, "/action"),
-    },
-    Column {
-        heading: "OBJECT",
-        cell: |row| text_at(row, "/object"),
-    },
-    Column {
-        heading: "RESULT",
-        cell: result,
-    },
+const ENTRIES: [ColumnOf<Entry>; 7] = [
+    ColumnOf::new("TIME", |row| calendar(Some(row.time))),
+    ColumnOf::new("NODE", |row| row.node.clone()),
+    ColumnOf::new("PRINCIPAL", |row| optional(row.principal.as_ref())),
+    ColumnOf::new("SOURCE", |row| optional(row.source)),
+    ColumnOf::new("ACTION", |row| row.action.clone()),
+    ColumnOf::new("OBJECT", |row| row.object.clone()),
+    ColumnOf::new("RESULT", result),
 ];
 
-const CHAINS: [Column; 6] = [
-    Column {
-        heading: "NODE",
-        cell: |row| text_at(row, "/node"),
-    },
-    Column {
-        heading: "LOG",
-        cell: |row| text_at(row, "/log"),
-    },
-    Column {
-        heading: "FIRST",
-        cell: |row| text_at(row, "/first"),
-    },
-    Column {
-        heading: "LAST",
-        cell: |row| text_at(row, "/last"),
-    },
-    Column {
-        heading: "HASH",
-        cell: |row| text_at(row, "/hash"),
-    },
-    Column {
-        heading: "RESULT",
-        cell: |row| row["problem"].as_str().unwrap_or("intact").to_owned(),
-    },
+const CHAINS: [ColumnOf<Verified>; 6] = [
+    ColumnOf::new("NODE", |row| row.node.clone()),
+    ColumnOf::new("LOG", |row| row.log.clone()),
+    ColumnOf::new("FIRST", |row| row.first.to_string()),
+    ColumnOf::new("LAST", |row| row.last.to_string()),
+    ColumnOf::new("HASH", |row| row.hash.clone()),
+    ColumnOf::new("RESULT", |row| {
+        row.problem.as_deref().unwrap_or("intact").to_owned()
+    }),
 ];
 
 /// For example `refused (401) x250`.
-fn result(row: &Value) -> String {
-    let status = row["status"].as_u64().filter(|_| row["result"] != "ok");
-    let count = row["count"].as_u64().filter(|count| *count > 1);
-    let detail = row["detail"].as_str().filter(|detail| !detail.is_empty());
-    let mut text = text_at(row, "/result");
+fn result(row: &Entry) -> String {
+    let status = row.status.filter(|_| row.result != Outcome::Ok);
+    let mut text = row.result.as_str().to_owned();
     text.extend(status.map(|status| format!(" ({status})")));
-    text.extend(count.map(|count| format!(" x{count}")));
-    text.extend(detail.map(|detail| format!(": {detail}")));
+    text.extend((row.count > 1).then(|| format!(" x{}", row.count)));
+    text.extend((!row.detail.is_empty()).then(|| format!(": {}", row.detail)));
     text
 }
 
@@ -137,6 +99,7 @@ pub fn run(client: &Client, form: OutputForm, flags: &AuditFlags) -> Result<(), 
         refused: flags.refused,
         limit: if flags.verify { 0 } else { flags.limit },
         verify: flags.verify,
+        ..Query::default()
     };
     let node = flags.node.clone().map(|node| ("node", node));
     let parameters = query.parameters().into_iter().chain(node);
@@ -144,16 +107,10 @@ pub fn run(client: &Client, form: OutputForm, flags: &AuditFlags) -> Result<(), 
         .map(|(name, value)| format!("{name}={}", encode(&value)))
         .collect();
     let document = client.get(&format!("{PATH}?{}", parameters.join("&")))?;
-    let report: Report = serde_json::from_value(document.clone()).map_err(|error| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot parse the master's response: {error}"),
-            "",
-        )
-    })?;
+    let report: Report = read(&document)?;
     match flags.verify {
-        true => print_list(form, &document, "verified", &CHAINS)?,
-        false => print_list(form, &document, "entries", &ENTRIES)?,
+        true => print_rows(form, &document, &report.verified, &CHAINS)?,
+        false => print_rows(form, &document, &report.entries, &ENTRIES)?,
     }
     for missing in &report.unreachable {
         let (node, error) = (printable(&missing.node), printable(&missing.error));

@@ -17,6 +17,13 @@ pub struct ColumnOf<Row> {
     pub cell: fn(&Row) -> String,
 }
 
+impl<Row> ColumnOf<Row> {
+    /// A column with this heading.
+    pub const fn new(heading: &'static str, cell: fn(&Row) -> String) -> ColumnOf<Row> {
+        ColumnOf { heading, cell }
+    }
+}
+
 /// A column of rows that are untyped JSON.
 pub type Column = ColumnOf<Value>;
 

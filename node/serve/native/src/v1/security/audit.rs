@@ -36,17 +36,18 @@ impl Call<'_> {
         let query = audit::parse_query(self.query)?;
         let mut asked = JoinSet::new();
         for (node, source) in self.audit_sources().await? {
-            let reading = self.read_audit(source, query.clone());
+            let reading = self.read_audit(source, query.of_one_log());
             asked.spawn(async move { (node, timeout(NODE_WAIT, reading).await) });
         }
         let mut report = Report::default();
         for (node, read) in asked.join_all().await {
             let late = |_| Err(format!("no response within {} s", NODE_WAIT.as_secs()));
             match read.unwrap_or_else(late) {
-                Ok(part) => report.merge(part, query.limit),
+                Ok(part) => report.merge(part, query.depth()),
                 Err(error) => report.unreachable.push(Unreachable { node, error }),
             }
         }
+        report.skip(query.offset);
         report.nodes.sort();
         (report.unreachable).sort_by(|one, other| one.node.cmp(&other.node));
         (report.verified).sort_by(|one, other| one.node.cmp(&other.node));
