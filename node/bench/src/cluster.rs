@@ -418,11 +418,11 @@ async fn ask_leader(tls: Option<&Tls>, master: &HostPort) -> Option<Leader> {
     let ask = async {
         let response = get_with(tls, master, "/shoal/v1/leader").await.ok()?;
         let body = client::body(response.error_for_status().ok()?, 64 * 1024);
-        let document: serde_json::Value = serde_json::from_slice(&body.await.ok()?).ok()?;
+        let leader: shoal_v1::quorum::Leader = serde_json::from_slice(&body.await.ok()?).ok()?;
         Some(Leader {
-            peer: parse_host_port(document["peer"].as_str()?).ok()?,
-            pid: i32::try_from(document["pid"].as_i64()?).ok()?,
-            term: document["term"].as_u64()?,
+            peer: parse_host_port(&leader.peer).ok()?,
+            pid: i32::try_from(leader.pid).ok()?,
+            term: leader.term,
         })
     };
     tokio::time::timeout(Duration::from_secs(2), ask)

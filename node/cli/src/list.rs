@@ -33,16 +33,18 @@ pub fn leader(client: &Client, form: OutputForm) -> Result<(), Failure> {
     match form {
         OutputForm::Json => print_json(&document),
         OutputForm::Table => {
-            let row = |(label, pointer)| format!("{label:<6}{}\n", text_at(&document, pointer));
-            let lines = [
-                ("name", "/name"),
-                ("id", "/id"),
-                ("http", "/http"),
-                ("peer", "/peer"),
-                ("term", "/term"),
-                ("pid", "/pid"),
-            ];
-            print_text(&lines.into_iter().map(row).collect::<String>())
+            let shoal_v1::quorum::Leader {
+                name,
+                id,
+                http,
+                peer,
+                term,
+                pid,
+                ..
+            } = crate::response::read(&document)?;
+            print_text(&format!(
+                "name  {name}\nid    {id}\nhttp  {http}\npeer  {peer}\nterm  {term}\npid   {pid}\n"
+            ))
         }
     }
 }

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::Value;
 use shoal_api::{ClusterId, Incarnation, Timestamp};
 use shoal_client::client::Client;
 use shoal_client::target::Target;
@@ -14,8 +13,10 @@ use shoal_host::progress::Sign;
 use shoal_master::State;
 use shoal_master::life::{self, Replayed};
 use shoal_quorum::Recovered;
+use shoal_v1::quorum::Quorum;
 
 use crate::output::say;
+use crate::response::read;
 
 /// A stopped master's data directory, held so that the node cannot start meanwhile.
 #[derive(Debug)]
@@ -113,13 +114,13 @@ fn life_of(cluster: ClusterId, http: &str) -> Result<Life, Failure> {
         }
         Err(_) => return Ok(Life::Silent),
     };
-    let theirs = document.get("cluster").and_then(Value::as_str);
-    if theirs != Some(&cluster.to_string()) {
+    let quorum: Quorum = read(&document).unwrap_or_default();
+    if quorum.cluster != Some(cluster.to_string()) {
         return Ok(Life::Silent);
     }
-    Ok(match document.get("leader") {
-        Some(Value::String(_)) => Life::Led,
-        Some(_) | None => Life::Leaderless,
+    Ok(match quorum.leader {
+        Some(_) => Life::Led,
+        None => Life::Leaderless,
     })
 }
 

@@ -11,21 +11,26 @@ use shoal_host::address::parse_host_port;
 use shoal_host::entropy::mint;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
+use shoal_v1::quorum::{Quorum, QuorumChange, QuorumChanged, QuorumMaster};
 
 use crate::flags::QuorumCommand;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_list, printable, text_at};
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable};
+use crate::response::{read, to_json};
 use crate::{ask, recover};
 
-/// A column whose cell is the text at a pointer.
-macro_rules! column {
-    ($heading:literal, $pointer:literal) => {
-        Column {
-            heading: $heading,
-            cell: |row| text_at(row, $pointer),
-        }
-    };
-}
+const COLUMNS: [ColumnOf<QuorumMaster>; 8] = [
+    ColumnOf::new("RAFT ID", |row| row.raft_id.clone()),
+    ColumnOf::new("NAME", |row| optional(row.name.as_ref())),
+    ColumnOf::new("ROLE", |row| row.role.clone()),
+    ColumnOf::new("VOTER", |row| row.voter.to_string()),
+    ColumnOf::new("PEER", |row| optional(row.peer.as_ref())),
+    ColumnOf::new("STATUS", |row| row.status.clone()),
+    ColumnOf::new("MISSING", |row| {
+        optional(row.missing_seconds.map(|seconds| format!("{seconds} s")))
+    }),
+    ColumnOf::new("HAS LOG TO", |row| optional(row.matched)),
+];
 
 /// `shoal quorum`.
 ///
@@ -33,29 +38,16 @@ macro_rules! column {
 /// What the API says.
 pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result<(), Failure> {
     let client = || target.client();
+    let change = |verb: &str, master: Option<&String>| {
+        let body = to_json(&QuorumChange {
+            master: master.cloned(),
+        });
+        client()?.post(&format!("/shoal/v1/quorum/{verb}"), &body)
+    };
     match command {
-        QuorumCommand::List => {
-            let columns = [
-                column!("RAFT ID", "/raft_id"),
-                column!("NAME", "/name"),
-                column!("ROLE", "/role"),
-                column!("VOTER", "/voter"),
-                column!("PEER", "/peer"),
-                column!("STATUS", "/status"),
-                Column {
-                    heading: "MISSING",
-                    cell: |row| match text_at(row, "/missing_seconds") {
-                        none if none.is_empty() => none,
-                        seconds => format!("{seconds} s"),
-                    },
-                },
-                column!("HAS LOG TO", "/matched"),
-            ];
-            list(&client()?, form, &columns)
-        }
+        QuorumCommand::List => list(&client()?, form),
         QuorumCommand::Promote { master } => {
-            let body = serde_json::json!({ "master": master });
-            let document = client()?.post("/shoal/v1/quorum/promote", &body)?;
+            let document = change("promote", Some(master))?;
             confirm(form, &document, &format!("{master} is now a voter\n"))
         }
         QuorumCommand::Recover {
@@ -67,29 +59,29 @@ pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result
             if !yes {
                 confirmed(&client()?, master)?;
             }
-            let body = serde_json::json!({ "master": master });
-            let document = client()?.post("/shoal/v1/quorum/remove", &body)?;
+            let document = change("remove", Some(master))?;
             confirm(form, &document, &format!("removed {master}\n"))
         }
         QuorumCommand::Transfer { master } => {
-            let body = serde_json::json!({ "master": master });
-            let document = client()?.post("/shoal/v1/quorum/transfer", &body)?;
-            let leader = text_at(&document, "/leader");
+            let document = change("transfer", master.as_ref())?;
+            let leader = optional(read::<QuorumChanged>(&document)?.leader);
             confirm(form, &document, &format!("{leader} is now the leader\n"))
         }
     }
 }
 
 /// Without a leader it fails, but people are shown what a master knew last: they need it most then.
-fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Failure> {
+fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let print =
+        |document: &Value| print_rows(form, document, &read::<Quorum>(document)?.masters, &COLUMNS);
     let failure = match quorum(client) {
-        Ok(document) => return print_list(form, &document, "masters", columns),
+        Ok(document) => return print(&document),
         Err(failure) => failure,
     };
     if failure.exit == Exit::NoMaster
         && let Ok(stale) = client.get("/shoal/v1/quorum?stale=ok")
     {
-        print_list(form, &stale, "masters", columns)?;
+        print(&stale)?;
         let why = "no leader responded: this is one master's last known state";
         let hint = "start the missing masters; if a majority is permanently lost, see `shoal quorum recover --help`";
         return Err(Failure::new(Exit::NoMaster, why, hint));
@@ -102,7 +94,7 @@ fn list(client: &Client, form: OutputForm, columns: &[Column]) -> Result<(), Fai
 fn quorum(client: &Client) -> Result<Value, Failure> {
     let document = client.get("/shoal/v1/quorum")?;
     // Behind a proxy, the leader's own address has no TLS, and would get the credentials in the clear.
-    let leader = leader_to_ask(&document).filter(|_| !client.is_behind_proxy());
+    let leader = leader_to_ask(read(&document)?).filter(|_| !client.is_behind_proxy());
     let Some(Ok(leader)) = leader.as_deref().map(parse_host_port) else {
         return Ok(document);
     };
@@ -111,27 +103,28 @@ fn quorum(client: &Client) -> Result<Value, Failure> {
 }
 
 /// Where the leader is, if it is another than the master that gave this answer.
-fn leader_to_ask(document: &Value) -> Option<String> {
-    let rows = document["masters"].as_array()?;
-    if rows.iter().any(|row| row["matched"].is_u64()) {
+fn leader_to_ask(quorum: Quorum) -> Option<String> {
+    if quorum.masters.iter().any(|row| row.matched.is_some()) {
         return None;
     }
-    let leader = rows.iter().find(|row| row["role"] == "leader")?;
-    Some(leader["http"].as_str()?.to_owned())
+    let mut rows = quorum.masters.into_iter();
+    rows.find(|row| row.role == "leader")?.http
 }
 
 /// Asks whoever sits at the terminal.
 fn confirmed(client: &Client, master: &str) -> Result<(), Failure> {
     let follows = "it loses its vote permanently, and can return only as a new master";
     ask::need_terminal(&format!("removing master '{master}'"), follows)?;
-    let document = client.get("/shoal/v1/quorum")?;
-    let mut rows = document["masters"].as_array().into_iter().flatten();
-    let meant = rows.find(|row| row["raft_id"] == master || row["name"] == master);
+    let quorum: Quorum = read(&client.get("/shoal/v1/quorum")?)?;
+    let mut rows = quorum.masters.into_iter();
+    let meant = rows.find(|row| row.raft_id == master || row.name.as_deref() == Some(master));
     let what = match meant {
-        Some(row) => {
-            let (name, id) = (text_at(row, "/name"), text_at(row, "/raft_id"));
-            format!("{name} ({id}), which is {}", text_at(row, "/status"))
-        }
+        Some(row) => format!(
+            "{} ({}), which is {}",
+            optional(row.name),
+            row.raft_id,
+            row.status
+        ),
         None => master.to_owned(),
     };
     let what = printable(&what);
@@ -155,23 +148,28 @@ fn reset(form: OutputForm, data: &Path) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn the_leader_is_asked_where_a_follower_answered() {
-        let answer = |matched: Value| {
-            json!({ "masters": [
-                { "role": "follower", "http": "10.0.0.1:5050", "matched": null },
-                { "role": "leader", "http": "10.0.0.2:5050", "matched": matched },
-            ] })
+        let master = |role: &str, http: &str, matched| QuorumMaster {
+            role: role.to_owned(),
+            http: Some(http.to_owned()),
+            matched,
+            ..QuorumMaster::default()
+        };
+        let answer = |matched| Quorum {
+            masters: vec![
+                master("follower", "10.0.0.1:5050", None),
+                master("leader", "10.0.0.2:5050", matched),
+            ],
+            ..Quorum::default()
         };
         assert_eq!(
-            leader_to_ask(&answer(Value::Null)).as_deref(),
+            leader_to_ask(answer(None)).as_deref(),
             Some("10.0.0.2:5050")
         );
-        assert_eq!(leader_to_ask(&answer(json!(7))), None);
-        assert_eq!(leader_to_ask(&json!({ "masters": [] })), None);
+        assert_eq!(leader_to_ask(answer(Some(7))), None);
+        assert_eq!(leader_to_ask(Quorum::default()), None);
     }
 }

@@ -397,12 +397,12 @@ fn usable(client: &Client, agents: usize) -> Result<usize, String> {
     client
         .get("/shoal/v1/leader")
         .map_err(|failure| failure.error)?;
-    let document = client
+    let quorum: shoal_v1::quorum::Quorum = client
         .get("/shoal/v1/quorum")
+        .and_then(|document| shoal_cli::response::read(&document))
         .map_err(|failure| failure.error)?;
-    let rows = document["masters"].as_array().into_iter().flatten();
-    let voters: Vec<_> = rows.filter(|row| row["voter"] == true).collect();
-    let named = voters.iter().filter(|row| row["name"].is_string()).count();
+    let voters: Vec<_> = quorum.masters.iter().filter(|row| row.voter).collect();
+    let named = voters.iter().filter(|row| row.name.is_some()).count();
     if voters.is_empty() || named < voters.len() {
         return Err(format!(
             "{named} of {} masters have registered",

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use shoal_api::ClusterId;
 use shoal_api::agent::HostPort;
+use shoal_cli::response::read;
 use shoal_client::client::Client;
 use shoal_client::target::Target;
 use shoal_config::node::NodeConfig;
@@ -14,6 +15,7 @@ use shoal_disk::DataDirectory;
 use shoal_gossip_shell::tags;
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::quorum::{Leader, Quorum};
 
 use super::data::Running;
 use super::{Finding, note, ok, some, wrong};
@@ -270,8 +272,8 @@ fn quorum(
     let found = masters.iter().find_map(|master| {
         let client = client.sibling((*master).clone(), DOCTOR_ANSWER);
         let both = client.get("/shoal/v1/leader").and_then(|leader| {
-            let quorum = client.get("/shoal/v1/quorum")?;
-            Ok((leader, quorum))
+            let quorum: Quorum = read(&client.get("/shoal/v1/quorum")?)?;
+            Ok((read::<Leader>(&leader)?, quorum))
         });
         let failed = |failure: Failure| why.push(format!("{master}: {}", failure.error));
         both.map_err(failed).ok()
@@ -291,18 +293,17 @@ fn quorum(
         });
         return;
     };
-    findings.extend(stranger(own, &quorum));
+    findings.extend(stranger(own, quorum.cluster.as_deref()));
     findings.push(super::upgrade::look(client, &masters));
-    let rows = quorum["masters"].as_array().map_or(&[][..], Vec::as_slice);
-    let voters = rows.iter().filter(|row| row["voter"] == true);
+    let voters = quorum.masters.iter().filter(|row| row.voter);
     let (mut count, mut away) = (0, Vec::new());
     for voter in voters {
         count += 1;
-        if voter["status"] != "alive" {
-            away.push(voter["name"].as_str().unwrap_or("an unnamed master"));
+        if voter.status != "alive" {
+            away.push(voter.name.as_deref().unwrap_or("an unnamed master"));
         }
     }
-    let leads = leader["name"].as_str().unwrap_or_default();
+    let leads = leader.name;
     findings.push(match away.is_empty() {
         true => ok(
             "quorum",
@@ -320,8 +321,8 @@ fn quorum(
 }
 
 /// That the node's data are of another cluster than the masters that it sees: they never let it in.
-fn stranger(own: Option<ClusterId>, quorum: &Value) -> Option<Finding> {
-    let (own, theirs) = (own?.to_string(), quorum["cluster"].as_str()?);
+fn stranger(own: Option<ClusterId>, theirs: Option<&str>) -> Option<Finding> {
+    let (own, theirs) = (own?.to_string(), theirs?);
     (own != theirs).then(|| {
         wrong(
             "cluster",
@@ -417,13 +418,13 @@ mod tests {
 
     #[test]
     fn data_of_another_cluster_are_told() {
-        let told = |own: Option<u128>, theirs: Value| {
-            let finding = stranger(own.map(ClusterId), &json!({ "cluster": theirs }));
+        let told = |own: Option<u128>, theirs: Option<String>| {
+            let finding = stranger(own.map(ClusterId), theirs.as_deref());
             finding.map(|finding| finding.status)
         };
-        let name = |id| json!(ClusterId(id).to_string());
+        let name = |id| Some(ClusterId(id).to_string());
         assert_eq!(told(Some(7), name(8)), Some(Status::Wrong));
-        for (own, theirs) in [(Some(7), name(7)), (None, name(7)), (Some(7), Value::Null)] {
+        for (own, theirs) in [(Some(7), name(7)), (None, name(7)), (Some(7), None)] {
             assert_eq!(told(own, theirs), None);
         }
     }

@@ -12,6 +12,8 @@ pub mod openapi;
 pub mod overview;
 pub mod placement;
 pub mod published;
+pub mod quorum;
+pub mod roles;
 pub mod rollouts;
 pub mod session;
 pub mod sites;

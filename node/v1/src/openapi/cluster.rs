@@ -1,7 +1,40 @@
-//! The operations on cluster.
+//! The operations on masters, roles, upgrades and backups.
 
 use super::Operation;
+use crate::backups::ScheduledBackups;
+use crate::common::Empty;
+use crate::quorum::{Leader, Quorum, QuorumChange, QuorumChanged};
+use crate::roles::{NewQuota, NewWeight, RoleList};
+use crate::upgrade::UpgradeStatus;
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![]
+    let change = |route, summary| {
+        Operation::post(route, summary)
+            .takes::<QuorumChange>()
+            .returns::<QuorumChanged>()
+    };
+    vec![
+        Operation::get("leader", "Get the leading master").returns::<Leader>(),
+        Operation::get("quorum", "List the masters")
+            .query::<String>("stale", "`ok` reads this master's state without a leader.")
+            .returns::<Quorum>(),
+        change("quorum/remove", "Remove a master permanently"),
+        change("quorum/transfer", "Transfer the leadership"),
+        change("quorum/promote", "Promote a spare to a voter"),
+        Operation::get("roles", "List roles")
+            .paged()
+            .returns::<RoleList>(),
+        Operation::post("roles/{role}/weight", "Set a role's weight")
+            .takes::<NewWeight>()
+            .returns::<Empty>(),
+        Operation::post("roles/{role}/quota", "Set or remove a role's quota")
+            .takes::<NewQuota>()
+            .returns::<Empty>(),
+        Operation::get("upgrade", "Get the progress of an upgrade").returns::<UpgradeStatus>(),
+        Operation::post("upgrade/finalize", "Raise the format level").returns::<UpgradeStatus>(),
+        Operation::get("backup", "Download a backup of the ledger")
+            .responds_raw(200, "application/octet-stream"),
+        Operation::get("backups", "List a master's scheduled backups")
+            .returns::<ScheduledBackups>(),
+    ]
 }

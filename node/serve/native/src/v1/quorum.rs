@@ -1,14 +1,13 @@
 //! The quorum: who votes, who leads, and how an operator changes that.
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use shoal_api::RaftId;
 use shoal_api::member::MemberStatus;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, MasterInfo, Refused, Request};
 use shoal_serve_core::forward::{PASSED_ON, forward};
 use shoal_serve_core::state::Api;
+use shoal_v1::quorum::{Leader, Quorum, QuorumChange, QuorumChanged, QuorumMaster};
 
 use super::{Call, Outcome, listing, refusal, unexpected};
 use crate::limits;
@@ -20,18 +19,18 @@ pub fn leader(api: &Api) -> Reply {
     let leader = leadership.and_then(|leadership| leadership.leader);
     let masters = api.board.masters();
     let info = leader.and_then(|raft| masters.iter().find(|info| info.raft == raft));
-    match info {
-        Some(info) => reply::json(
+    match info.zip(term) {
+        Some((info, term)) => reply::json(
             StatusCode::OK,
-            &json!({
-                "id": info.node.to_string(),
-                "name": info.name.as_str(),
-                "http": info.http.to_string(),
-                "peer": info.peer.to_string(),
-                "term": term,
-                "pid": info.pid,
-                "raft_id": info.raft.to_string(),
-            }),
+            &Leader {
+                id: info.node.to_string(),
+                name: info.name.to_string(),
+                http: info.http.to_string(),
+                peer: info.peer.to_string(),
+                term,
+                pid: info.pid,
+                raft_id: info.raft.to_string(),
+            },
         ),
         None => reply::problem(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -40,13 +39,6 @@ pub fn leader(api: &Api) -> Reply {
             "an election takes about a second, and needs a majority of the masters",
         ),
     }
-}
-
-/// The body of a request about one master.
-#[derive(Debug, Deserialize)]
-struct Which {
-    #[serde(default)]
-    master: Option<String>,
 }
 
 impl Call<'_> {
@@ -64,7 +56,7 @@ impl Call<'_> {
         let mut ids: Vec<RaftId> = all.copied().collect();
         ids.sort_unstable();
         ids.dedup();
-        let rows: Vec<Value> = ids
+        let rows = ids
             .into_iter()
             .map(|raft| {
                 let info = masters.iter().find(|info| info.raft == raft);
@@ -80,51 +72,51 @@ impl Call<'_> {
                 let progress = view.progress.iter().find(|peer| peer.id == raft);
                 let missing = view.missing.iter().find(|(id, _)| *id == raft);
                 let missing = missing.map(|(_, missing)| missing.as_secs());
-                json!({
-                    "raft_id": raft.to_string(),
-                    "id": info.map(|info| info.node.to_string()),
-                    "name": info.map(|info| info.name.as_str()),
-                    "role": role,
+                QuorumMaster {
+                    raft_id: raft.to_string(),
+                    id: info.map(|info| info.node.to_string()),
+                    name: info.map(|info| info.name.to_string()),
+                    role: role.to_owned(),
                     // While one voter takes another's place, both majorities are needed.
-                    "voter": membership.votes(raft),
-                    "peer": info.map(|info| info.peer.to_string()),
-                    "http": info.map(|info| info.http.to_string()),
-                    "status": status.as_str(),
-                    "matched": progress.map(|peer| peer.matched.0),
-                    "answers": progress.map(|peer| peer.active),
-                    "missing_seconds": missing,
-                })
+                    voter: membership.votes(raft),
+                    peer: info.map(|info| info.peer.to_string()),
+                    http: info.map(|info| info.http.to_string()),
+                    status: status.as_str().to_owned(),
+                    matched: progress.map(|peer| peer.matched.0),
+                    answers: progress.map(|peer| peer.active),
+                    missing_seconds: missing,
+                }
             })
             .collect();
         let identity = view.state.charter.identity();
-        let document = json!({
-            "cluster": identity.map(|identity| identity.cluster.to_string()),
-            "incarnation": identity.map(|identity| identity.incarnation.0),
-            "masters": rows,
-            "term": view.term.0,
-            "index": view.index.0,
-            "leader": view.leader.map(|raft| raft.to_string()),
-            "replace_dead_seconds": view.replace_dead.as_secs(),
-        });
+        let document = Quorum {
+            cluster: identity.map(|identity| identity.cluster.to_string()),
+            incarnation: identity.map(|identity| identity.incarnation.0),
+            masters: rows,
+            term: view.term.0,
+            index: view.index.0,
+            leader: view.leader.map(|raft| raft.to_string()),
+            replace_dead_seconds: view.replace_dead.as_secs(),
+        };
         Ok(listing(&view, &document))
     }
 
     pub(super) async fn quorum_remove(&self) -> Outcome {
-        let which: Which = self.json()?;
+        let which: QuorumChange = self.json()?;
         let raft = self.named(which)?;
         self.as_leader("/shoal/v1/quorum/remove", Request::RemoveMaster(raft))
             .await
     }
 
     pub(super) async fn quorum_promote(&self) -> Outcome {
-        let which: Which = self.json()?;
+        let which: QuorumChange = self.json()?;
         let raft = self.named(which)?;
         self.as_leader("/shoal/v1/quorum/promote", Request::PromoteMaster(raft))
             .await
     }
 
     /// The master that the body must name.
-    fn named(&self, which: Which) -> Result<RaftId, Box<Reply>> {
+    fn named(&self, which: QuorumChange) -> Result<RaftId, Box<Reply>> {
         match which.master {
             Some(name) => self.find_master(&name),
             None => Err(Box::new(reply::problem(
@@ -137,7 +129,7 @@ impl Call<'_> {
     }
 
     pub(super) async fn quorum_transfer(&self) -> Outcome {
-        let which: Which = self.json()?;
+        let which: QuorumChange = self.json()?;
         let raft = match which.master {
             Some(name) => Some(self.find_master(&name)?),
             None => None,
@@ -210,8 +202,8 @@ impl Call<'_> {
                 };
                 let masters = self.api.board.masters();
                 let info = masters.iter().find(|info| Some(info.raft) == leader);
-                let document = json!({ "leader": info.map(|info| info.name.as_str()) });
-                Ok(reply::json(StatusCode::OK, &document))
+                let leader = info.map(|info| info.name.to_string());
+                Ok(reply::json(StatusCode::OK, &QuorumChanged { leader }))
             }
             Answer::Refused(Refused::Quorum(why)) => {
                 let named = self

@@ -3,67 +3,41 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use shoal_api::{Amount, Amounts, Quota, Role, Weight};
 use shoal_auth::authorize::{List, Object};
 use shoal_http::reply::{self, Reply};
-use shoal_master::Request;
-use shoal_mesos::listing::{Sum, role_entries};
+use shoal_master::{Request, View};
+use shoal_mesos::listing::{RoleEntry, Sum, role_entries};
 use shoal_offers::QuotaChange;
 use shoal_serve_core::moment::Moment;
+use shoal_v1::roles::{NewQuota, NewWeight, RoleInfo, RoleList, RoleResource};
 
-use super::{Call, Outcome, done, listing};
-
-/// The body of a change of a weight.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WeightBody {
-    weight: f64,
-}
-
-/// The body of a change of a quota.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct QuotaBody {
-    #[serde(default)]
-    guarantees: BTreeMap<String, f64>,
-    #[serde(default)]
-    limits: BTreeMap<String, f64>,
-    #[serde(default)]
-    force: bool,
-}
+use super::paging::Paging;
+use super::{Call, Outcome, done};
 
 impl Call<'_> {
     pub(super) async fn roles(&self) -> Outcome {
-        let view = self.view().await?;
-        let sight = self.sight();
-        let moment = Moment::of_roles(&view.state, &sight);
-        let entries = role_entries(&moment);
-        let rows: Vec<Value> = entries
-            .iter()
-            .map(|(role, entry)| {
-                let frameworks = entry.frameworks.iter().map(|id| id.as_str());
-                json!({
-                    "role": role.as_str(),
-                    "weight": entry.weight.as_f64(),
-                    "guarantees": entry.quota.map(|quota| quota.guarantees.to_string()),
-                    "limits": entry.quota.map(|quota| quota.limits.to_string()),
-                    "consumed": scalars(&entry.consumed),
-                    "reserved": scalars(&entry.reserved),
-                    "allocated": scalars(&entry.allocated),
-                    "offered": scalars(&entry.offered),
-                    "frameworks": frameworks.collect::<Vec<&str>>(),
-                })
-            })
-            .collect();
-        Ok(listing(&view, &json!({ "roles": rows })))
+        let (paging, sight) = (Paging::of(self.query)?, self.sight());
+        let write = move |view: &View| {
+            let moment = Moment::of_roles(&view.state, &sight);
+            let entries = role_entries(&moment);
+            let matching = entries
+                .iter()
+                .filter(|(role, _)| paging.matches(&[role.as_str()]));
+            let (page, total) = paging.page(matching);
+            let roles = page.into_iter().map(|(role, entry)| describe(role, entry));
+            RoleList {
+                roles: roles.collect(),
+                total,
+            }
+        };
+        self.written(self.view().await?, write).await
     }
 
     pub(super) async fn set_weight(&self, role: &str) -> Outcome {
         let role = role_named(role)?;
         self.may(List::UpdateWeights, Object::Named(role.as_str()))?;
-        let body: WeightBody = self.json()?;
+        let body: NewWeight = self.json()?;
         let weight = Weight::from_f64(body.weight).ok_or_else(|| {
             bad(format!(
                 "the weight must be from 0.000001 to {}, not {}",
@@ -84,7 +58,7 @@ impl Call<'_> {
                 "role {role} is nested under {top}, and only top-level roles can have a quota"
             )));
         }
-        let body: QuotaBody = self.json()?;
+        let body: NewQuota = self.json()?;
         let quota = Quota {
             guarantees: amounts(&body.guarantees)?,
             limits: amounts(&body.limits)?,
@@ -104,6 +78,33 @@ impl Call<'_> {
             force: body.force,
         });
         done(&self.master.ask(request).await)
+    }
+}
+
+fn describe(role: &Role, entry: &RoleEntry<'_>) -> RoleInfo {
+    let mut resources = BTreeMap::new();
+    // Adds the amounts to `resources`, and returns them as a string.
+    let mut add = |amounts: &Amounts, set: fn(&mut RoleResource, f64)| {
+        for (name, amount) in amounts.iter() {
+            set(
+                resources.entry(name.to_string()).or_default(),
+                amount.as_f64(),
+            );
+        }
+        amounts.to_string()
+    };
+    let quota = entry.quota;
+    RoleInfo {
+        role: role.as_str().to_owned(),
+        weight: entry.weight.as_f64(),
+        guarantees: quota.map(|quota| add(&quota.guarantees, |row, n| row.guarantee = Some(n))),
+        limits: quota.map(|quota| add(&quota.limits, |row, n| row.limit = Some(n))),
+        consumed: add(&scalars(&entry.consumed), |row, n| row.consumed = n),
+        reserved: add(&scalars(&entry.reserved), |row, n| row.reserved = n),
+        allocated: add(&scalars(&entry.allocated), |row, n| row.allocated = n),
+        offered: add(&scalars(&entry.offered), |row, n| row.offered = n),
+        frameworks: entry.frameworks.iter().map(ToString::to_string).collect(),
+        resources,
     }
 }
 
@@ -136,12 +137,46 @@ fn amounts(given: &BTreeMap<String, f64>) -> Result<Amounts, Box<Reply>> {
 /// A trillion, in thousandths. Source: Mesos.
 const MOST: i64 = 1_000_000_000_000_000;
 
-/// As resources are written, on whatever terms.
-fn scalars(sum: &Sum) -> String {
+/// The scalar resources by name, whatever their reservations.
+fn scalars(sum: &Sum) -> Amounts {
     let named = sum.named();
     let amounts = named.iter().filter_map(|(name, value)| match value {
         shoal_api::Value::Scalar(amount) => Some((name.clone(), *amount)),
         shoal_api::Value::Ranges(_) | shoal_api::Value::Set(_) => None,
     });
-    amounts.collect::<Amounts>().to_string()
+    amounts.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::Resources;
+
+    use super::*;
+
+    #[test]
+    fn a_role_has_its_amounts_as_strings_and_as_numbers() {
+        let quota = Quota {
+            guarantees: Amounts::new(),
+            limits: amounts(&[("cpus".to_owned(), 4.0), ("gpus".to_owned(), 0.0)].into()).unwrap(),
+        };
+        let mut entry = RoleEntry {
+            quota: Some(&quota),
+            ..RoleEntry::default()
+        };
+        entry
+            .allocated
+            .add(&Resources::parse("cpus:1.5; ports:[1-2]").unwrap());
+        let role = describe(&Role::any(), &entry);
+        assert_eq!(role.allocated, "cpus:1.5");
+        let resource = |limit, allocated| RoleResource {
+            limit: Some(limit),
+            allocated,
+            ..RoleResource::default()
+        };
+        let expected = [
+            ("cpus".to_owned(), resource(4.0, 1.5)),
+            ("gpus".to_owned(), resource(0.0, 0.0)),
+        ];
+        assert_eq!(role.resources, expected.into());
+    }
 }
