@@ -10,13 +10,13 @@ use shoal_client::client::Client;
 use shoal_disk::{Backup, create_private};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Progress;
-use shoal_v1::backups::{self, ScheduledBackups};
+use shoal_v1::backups::{self, ScheduledBackup, ScheduledBackups};
 
 use crate::flags::BackupFlags;
 use crate::list::confirm;
 use crate::offline::failed;
-use crate::output::{Column, OutputForm, calendar, print_list, say, text_at};
-use crate::response::parse;
+use crate::output::{ColumnOf, OutputForm, calendar, print_rows, say};
+use crate::response::read;
 
 /// Takes a backup.
 ///
@@ -44,23 +44,11 @@ pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(),
     confirm(form, &document, &line)
 }
 
-const SCHEDULED: [Column; 4] = [
-    Column {
-        heading: "TAKEN",
-        cell: |row| calendar(row["taken"].as_f64()),
-    },
-    Column {
-        heading: "INDEX",
-        cell: |row| text_at(row, "/index"),
-    },
-    Column {
-        heading: "BYTES",
-        cell: |row| text_at(row, "/bytes"),
-    },
-    Column {
-        heading: "FILE",
-        cell: |row| text_at(row, "/file"),
-    },
+const SCHEDULED: [ColumnOf<ScheduledBackup>; 4] = [
+    ColumnOf::new("TAKEN", |row| calendar(Some(row.taken))),
+    ColumnOf::new("INDEX", |row| row.index.to_string()),
+    ColumnOf::new("BYTES", |row| row.bytes.to_string()),
+    ColumnOf::new("FILE", |row| row.file.display().to_string()),
 ];
 
 /// `shoal cluster backups`: lists the scheduled backups of the master that answers.
@@ -69,8 +57,8 @@ const SCHEDULED: [Column; 4] = [
 /// The API refuses, or the master's last attempt failed.
 pub fn scheduled(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let document = client.get(backups::PATH)?;
-    print_list(form, &document, "backups", &SCHEDULED)?;
-    let status: ScheduledBackups = parse(document)?;
+    let status: ScheduledBackups = read(&document)?;
+    print_rows(form, &document, &status.backups, &SCHEDULED)?;
     let master = status.master;
     if status.interval_seconds.is_none() {
         say(format_args!(

@@ -4,12 +4,11 @@ use std::io::IsTerminal;
 use std::time::Instant;
 
 use clap::Subcommand;
-use serde::Serialize;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_v1::lifecycle::{
-    CaStatus, ClusterStatus, ENFORCE_PATH, Enforce, NODES_PATH, NodeEntry, NodeTrust,
+    CaStatus, ClusterStatus, ENFORCE_PATH, Enforce, NODES_PATH, NodeEntry, NodeList, NodeTrust,
     ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH, evict_path,
 };
 
@@ -17,8 +16,8 @@ use crate::ask;
 use crate::limits::{ROTATION_POLL, ROTATION_WAIT};
 use crate::list::confirm;
 use crate::members::some_of;
-use crate::output::{Column, OutputForm, calendar, print_list, printable, text_at};
-use crate::response::parse;
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable};
+use crate::response::{parse, read, to_json};
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -50,31 +49,13 @@ pub enum LifecycleCommand {
     },
 }
 
-const COLUMNS: [Column; 6] = [
-    Column {
-        heading: "NAME",
-        cell: |row| text_at(row, "/name"),
-    },
-    Column {
-        heading: "ID",
-        cell: |row| text_at(row, "/id"),
-    },
-    Column {
-        heading: "ROLES",
-        cell: |row| text_at(row, "/roles"),
-    },
-    Column {
-        heading: "TRUST",
-        cell: |row| text_at(row, "/trust"),
-    },
-    Column {
-        heading: "STATUS",
-        cell: |row| text_at(row, "/status"),
-    },
-    Column {
-        heading: "SITE",
-        cell: |row| text_at(row, "/site"),
-    },
+const COLUMNS: [ColumnOf<NodeEntry>; 6] = [
+    ColumnOf::new("NAME", |row| row.name.clone()),
+    ColumnOf::new("ID", |row| row.id.clone()),
+    ColumnOf::new("ROLES", |row| row.roles.clone()),
+    ColumnOf::new("TRUST", |row| optional(to_json(&row.trust).as_str())),
+    ColumnOf::new("STATUS", |row| row.status.clone()),
+    ColumnOf::new("SITE", |row| optional(row.site.as_ref())),
 ];
 
 /// Runs one of the commands.
@@ -88,7 +69,15 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             let status = parse(client.get(STATUS_PATH)?)?;
             confirm(form, &to_json(&status), &describe(&status))
         }
-        LifecycleCommand::Nodes => print_list(form, &client.get(NODES_PATH)?, "nodes", &COLUMNS),
+        LifecycleCommand::Nodes => {
+            let document = client.get(NODES_PATH)?;
+            print_rows(
+                form,
+                &document,
+                &read::<NodeList>(&document)?.nodes,
+                &COLUMNS,
+            )
+        }
         LifecycleCommand::Evict { node, yes } => {
             if !yes && std::io::stdin().is_terminal() {
                 let node = printable(node);
@@ -182,8 +171,4 @@ fn describe_eviction(node: &NodeEntry) -> String {
         );
     }
     format!("evicted {name}\n")
-}
-
-fn to_json(document: &impl Serialize) -> Value {
-    serde_json::to_value(document).expect("a document is plain data")
 }

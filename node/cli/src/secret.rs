@@ -9,12 +9,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::limits::SECRET_VALUE_BYTES;
-use shoal_client::secrets::{NewValue, PATH, Revealed, SecretName, SecretValue, Summary};
+use shoal_client::secrets::{Listing, NewValue, PATH, Revealed, SecretName, SecretValue, Summary};
 use shoal_host::failure::{Exit, Failure};
 
 use crate::exec::Raw;
 use crate::list::{confirm, filtered};
-use crate::output::{Column, OutputForm, calendar, print_json, print_list, text_at};
+use crate::output::{ColumnOf, OutputForm, calendar, print_json, print_rows};
 
 /// `shoal secret`.
 #[derive(Clone, Debug, Subcommand)]
@@ -51,23 +51,13 @@ pub enum SecretCommand {
     },
 }
 
-const COLUMNS: [Column; 4] = [
-    Column {
-        heading: "NAME",
-        cell: |row| text_at(row, "/name"),
-    },
-    Column {
-        heading: "VERSION",
-        cell: |row| text_at(row, "/version"),
-    },
-    Column {
-        heading: "OLDEST",
-        cell: |row| text_at(row, "/oldest_version"),
-    },
-    Column {
-        heading: "UPDATED",
-        cell: |row| calendar(row["updated"].as_f64()).replace(".000Z", "Z"),
-    },
+const COLUMNS: [ColumnOf<Summary>; 4] = [
+    ColumnOf::new("NAME", |row| row.name.to_string()),
+    ColumnOf::new("VERSION", |row| row.version.to_string()),
+    ColumnOf::new("OLDEST", |row| row.oldest_version.to_string()),
+    ColumnOf::new("UPDATED", |row| {
+        calendar(Some(row.updated as f64)).replace(".000Z", "Z")
+    }),
 ];
 
 /// Runs `shoal secret`.
@@ -87,7 +77,8 @@ pub fn run(client: &Client, form: OutputForm, command: &SecretCommand) -> Result
         }
         SecretCommand::List { prefix } => {
             let document = client.get(&filtered(PATH, &[("prefix", prefix)]))?;
-            print_list(form, &document, "secrets", &COLUMNS)
+            let Listing { secrets, .. } = parse(&document)?;
+            print_rows(form, &document, &secrets, &COLUMNS)
         }
         SecretCommand::Delete { name, force } => {
             let path = format!("{}/delete?force={force}", name.route());

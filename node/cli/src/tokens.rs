@@ -4,9 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 use shoal_auth::grant::TokenRole;
 use shoal_auth::tokens::public_part;
 use shoal_client::client::Client;
@@ -20,7 +17,8 @@ use shoal_v1::tokens::{
 use crate::flags::ago;
 use crate::limits::ADMIN_EXPIRY_WARNING;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, calendar, print_list, say, table, text_at};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, say};
+use crate::response::{read, to_json};
 
 const ADMIN_HINT: &str = "root on a master can create one with `shoal cluster admin-token`";
 
@@ -77,56 +75,32 @@ fn port_range(text: &str) -> Result<[u16; 2], &'static str> {
     }
 }
 
-const PUBLISH_COLUMN: Column = Column {
-    heading: "PUBLISH",
-    cell: |row| match &row["publish_ports"] {
-        Value::Null => String::new(),
-        range => format!("{}-{}", range[0], range[1]),
-    },
-};
+const PUBLISH_COLUMN: ColumnOf<TokenInfo> = ColumnOf::new("PUBLISH", |row| {
+    optional(
+        row.publish_ports
+            .map(|[first, last]| format!("{first}-{last}")),
+    )
+});
 
 /// The table's columns. PUBLISH is shown only if a token has a range of ports.
-fn columns(tokens: &[TokenInfo]) -> Vec<Column> {
+fn columns(tokens: &[TokenInfo]) -> Vec<ColumnOf<TokenInfo>> {
     let publishes = tokens.iter().any(|token| token.publish_ports.is_some());
     let extra = publishes.then_some(PUBLISH_COLUMN);
     COLUMNS.into_iter().chain(extra).collect()
 }
 
-const COLUMNS: [Column; 6] = [
-    Column {
-        heading: "NAME",
-        cell: |row| text_at(row, "/name"),
-    },
-    Column {
-        heading: "ID",
-        cell: |row| text_at(row, "/id"),
-    },
-    Column {
-        heading: "ROLE",
-        cell: |row| text_at(row, "/role"),
-    },
-    Column {
-        heading: "PREFIX",
-        cell: |row| text_at(row, "/prefix"),
-    },
-    Column {
-        heading: "ROOT",
-        cell: |row| {
-            if row["allow_root"] == true {
-                "yes"
-            } else {
-                "no"
-            }
-            .to_owned()
-        },
-    },
-    Column {
-        heading: "EXPIRES",
-        cell: |row| match row["expired"] == true {
-            true => "expired".to_owned(),
-            false => expiry(row["expires"].as_i64()),
-        },
-    },
+const COLUMNS: [ColumnOf<TokenInfo>; 6] = [
+    ColumnOf::new("NAME", |row| row.name.clone()),
+    ColumnOf::new("ID", |row| row.id.clone()),
+    ColumnOf::new("ROLE", |row| row.role.clone()),
+    ColumnOf::new("PREFIX", |row| optional(row.prefix.as_ref())),
+    ColumnOf::new("ROOT", |row| {
+        if row.allow_root { "yes" } else { "no" }.to_owned()
+    }),
+    ColumnOf::new("EXPIRES", |row| match row.expired {
+        true => "expired".to_owned(),
+        false => expiry(row.expires),
+    }),
 ];
 
 /// Runs `shoal token`.
@@ -139,7 +113,7 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
         TokenCommand::List => list(client, form),
         TokenCommand::Revoke { token } => {
             let document = client.send("POST", &revoke_path(public_part(token)), None)?;
-            let RevokedToken { info, admins_left } = parse(&document)?;
+            let RevokedToken { info, admins_left } = read(&document)?;
             confirm(
                 form,
                 &document,
@@ -154,16 +128,16 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
         }
         TokenCommand::Whoami => {
             let own = client.get(SELF_PATH)?;
-            let columns = columns(&[parse(&own)?]);
-            confirm(form, &own, &table(std::slice::from_ref(&own), &columns))
+            let tokens = [read(&own)?];
+            print_rows(form, &own, &tokens, &columns(&tokens))
         }
     }
 }
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let document = client.get(LIST_PATH)?;
-    let TokenList { tokens } = parse(&document)?;
-    print_list(form, &document, "tokens", &columns(&tokens))?;
+    let TokenList { tokens, .. } = read(&document)?;
+    print_rows(form, &document, &tokens, &columns(&tokens))?;
     let soon = clock::calendar().as_seconds() + ADMIN_EXPIRY_WARNING.as_secs_f64();
     let lasts = |token: &TokenInfo| token.expires.is_none_or(|at| at as f64 > soon);
     if !tokens.iter().any(|it| it.is_cluster_admin() && lasts(it)) {
@@ -213,7 +187,7 @@ fn create(client: &Client, form: OutputForm, flags: &CreateFlags) -> Result<(), 
 /// # Errors
 /// The API refuses.
 pub fn request_token(client: &Client, request: &NewToken) -> Result<CreatedToken, Failure> {
-    parse(&client.post(CREATE_PATH, &to_json(request))?)
+    read(&client.post(CREATE_PATH, &to_json(request))?)
 }
 
 /// Writes a context file. If that fails, the secret is lost, so the token is revoked.
@@ -244,15 +218,4 @@ pub fn summary(info: &TokenInfo) -> String {
 fn expiry(seconds: Option<i64>) -> String {
     let time = |at: i64| calendar(Some(at as f64)).replace(".000Z", "Z");
     seconds.map_or_else(|| "never".to_owned(), time)
-}
-
-fn parse<T: DeserializeOwned>(document: &Value) -> Result<T, Failure> {
-    T::deserialize(document).map_err(|error| {
-        let error = format!("cannot parse the master's response: {error}");
-        Failure::new(Exit::Failed, error, "")
-    })
-}
-
-fn to_json(document: &impl Serialize) -> Value {
-    serde_json::to_value(document).expect("the document is plain data")
 }

@@ -8,11 +8,12 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::upgrade::{FINALIZE_PATH, STATUS_PATH, UpgradeStatus};
+use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, STATUS_PATH, UpgradeStatus};
 
 use crate::backup;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_text, printable, say, table, text_at};
+use crate::output::{ColumnOf, OutputForm, optional, print_text, printable, say, table};
+use crate::response::{read, to_json};
 
 /// `shoal upgrade`.
 #[derive(Clone, Debug, Subcommand)]
@@ -36,27 +37,12 @@ struct Finalized {
     backup: Option<String>,
 }
 
-const COLUMNS: [Column; 5] = [
-    Column {
-        heading: "NAME",
-        cell: |row| text_at(row, "/name"),
-    },
-    Column {
-        heading: "ROLE",
-        cell: |row| text_at(row, "/role"),
-    },
-    Column {
-        heading: "STATUS",
-        cell: |row| text_at(row, "/status"),
-    },
-    Column {
-        heading: "VERSION",
-        cell: |row| text_at(row, "/version"),
-    },
-    Column {
-        heading: "SUPPORTS LEVEL",
-        cell: |row| text_at(row, "/supported_level"),
-    },
+const COLUMNS: [ColumnOf<NodeVersion>; 5] = [
+    ColumnOf::new("NAME", |row| row.name.clone()),
+    ColumnOf::new("ROLE", |row| row.role.clone()),
+    ColumnOf::new("STATUS", |row| row.status.clone()),
+    ColumnOf::new("VERSION", |row| optional(row.version.as_ref())),
+    ColumnOf::new("SUPPORTS LEVEL", |row| optional(row.supported_level)),
 ];
 
 /// Runs `shoal upgrade`.
@@ -160,17 +146,7 @@ fn parse(answer: Result<Value, Failure>) -> Result<UpgradeStatus, Failure> {
         ),
         false => failure,
     })?;
-    serde_json::from_value(document).map_err(|error| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot parse the upgrade status: {error}"),
-            "",
-        )
-    })
-}
-
-fn to_json(document: &impl Serialize) -> Value {
-    serde_json::to_value(document).expect("a status is plain data")
+    read(&document)
 }
 
 fn describe(status: &UpgradeStatus) -> String {
@@ -181,12 +157,7 @@ fn describe(status: &UpgradeStatus) -> String {
             status.level, status.target_level
         ),
     };
-    let rows: Vec<Value> = status
-        .masters
-        .iter()
-        .chain(&status.agents)
-        .map(to_json)
-        .collect();
+    let rows = [&status.masters[..], &status.agents].concat();
     text += &table(&rows, &COLUMNS);
     text.push('\n');
     for blocker in &status.blockers {

@@ -112,29 +112,32 @@ impl<'de> Deserialize<'de> for SecretValue {
     }
 }
 
-/// The body of `POST /shoal/v1/secrets/{name}/set`, which returns a [`Summary`].
+/// A new version of a secret.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "NewSecretValue")]
 pub struct NewValue {
-    /// The value of the new version.
+    /// The value in base64, of 1 byte to 64 KiB.
     #[schemars(with = "String")]
     pub value: SecretValue,
 }
 
 /// One version of a secret. No other document contains a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RevealedSecret")]
 pub struct Revealed {
     /// The name of the secret.
     pub name: SecretName,
     /// The version that the parameter `version` selected, or the latest one.
     pub version: u64,
-    /// The value of that version.
+    /// The value of that version, in base64.
     #[schemars(with = "String")]
     pub value: SecretValue,
 }
 
-/// A secret without its values. `POST /shoal/v1/secrets/{name}/delete` returns one too.
+/// A secret without its values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SecretSummary")]
 pub struct Summary {
     /// The name of the secret.
     pub name: SecretName,
@@ -148,9 +151,13 @@ pub struct Summary {
 
 /// The secrets that the caller may see.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SecretList")]
 pub struct Listing {
     /// Sorted by name.
     pub secrets: Vec<Summary>,
+    /// The number of matching secrets.
+    #[serde(default)]
+    pub total: usize,
 }
 
 /// An element of `secrets` in the body of `POST /shoal/v1/runs`. It sets either `variable` or `file`.

@@ -6,14 +6,14 @@ use clap::Subcommand;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_cli::list::confirm;
-use shoal_cli::output::{Column, OutputForm, calendar, print_list, say, text_at};
+use shoal_cli::output::{ColumnOf, OutputForm, calendar, optional, print_rows, say};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
 use shoal_security::join_token::JoinToken;
 use shoal_v1::join_tokens::{
-    CREATE_PATH, CreateJoinToken, CreatedJoinToken, JoinTokenInfo, LIST_PATH, revoke_path,
-    role_names,
+    CREATE_PATH, CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList, LIST_PATH,
+    revoke_path, role_names,
 };
 
 /// `shoal cluster token`.
@@ -49,34 +49,15 @@ pub enum TokenCommand {
     },
 }
 
-const COLUMNS: [Column; 5] = [
-    Column {
-        heading: "ID",
-        cell: |row| text_at(row, "/id"),
-    },
-    Column {
-        heading: "ROLES",
-        cell: |row| {
-            let roles = row["roles"].as_array().into_iter().flatten();
-            let roles: Vec<&str> = roles.filter_map(Value::as_str).collect();
-            roles.join(",")
-        },
-    },
-    Column {
-        heading: "SITE",
-        cell: |row| text_at(row, "/site"),
-    },
-    Column {
-        heading: "USES LEFT",
-        cell: |row| match row["uses_left"].as_u64() {
-            Some(uses) => uses.to_string(),
-            None => "unlimited".to_owned(),
-        },
-    },
-    Column {
-        heading: "EXPIRES",
-        cell: |row| time(row["expires"].as_i64().unwrap_or_default()),
-    },
+const COLUMNS: [ColumnOf<JoinTokenInfo>; 5] = [
+    ColumnOf::new("ID", |row| row.id.clone()),
+    ColumnOf::new("ROLES", |row| row.roles.join(",")),
+    ColumnOf::new("SITE", |row| optional(row.site.as_ref())),
+    ColumnOf::new("USES LEFT", |row| match row.uses_left {
+        Some(uses) => uses.to_string(),
+        None => "unlimited".to_owned(),
+    }),
+    ColumnOf::new("EXPIRES", |row| time(row.expires)),
 ];
 
 /// Runs the command.
@@ -108,7 +89,11 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
             }
             confirm(form, &document, &format!("{token}\n"))
         }
-        TokenCommand::List => print_list(form, &client.get(LIST_PATH)?, "tokens", &COLUMNS),
+        TokenCommand::List => {
+            let document = client.get(LIST_PATH)?;
+            let JoinTokenList { tokens } = parse(&document)?;
+            print_rows(form, &document, &tokens, &COLUMNS)
+        }
         TokenCommand::Revoke { id } => {
             let id = id_of(id)?;
             let document = client.send("POST", &revoke_path(&id), None)?;

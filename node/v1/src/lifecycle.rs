@@ -30,7 +30,7 @@ pub struct ClusterStatus {
     pub ca: CaStatus,
     /// Earlier CAs whose certificates are accepted for a few more seconds.
     pub retiring_cas: Vec<CaStatus>,
-    /// The id of the key that encrypts gossip; absent while nodes use their configured keys.
+    /// The id of the key that encrypts gossip; null while nodes use their configured keys.
     pub gossip_key: Option<String>,
     /// Whether a gossip key rotation is in progress.
     pub gossip_key_rotating: bool,
@@ -93,7 +93,7 @@ pub enum NodeTrust {
     Evicted,
 }
 
-/// The body of a request to [`ENFORCE_PATH`].
+/// The request to end the migration to TLS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Enforce {

@@ -77,6 +77,9 @@ impl TokenInfo {
 pub struct TokenList {
     /// The tokens. An expired one is listed until the next token is created.
     pub tokens: Vec<TokenInfo>,
+    /// The number of matching tokens.
+    #[serde(default)]
+    pub total: usize,
 }
 
 /// A new token. This is the only document that contains its secret.

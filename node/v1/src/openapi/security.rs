@@ -1,7 +1,84 @@
-//! The operations on security.
+//! The operations on tokens, secrets, certificates and the audit log.
+
+use shoal_audit::query::Report;
+use shoal_client::secrets::{Listing, NewValue, Revealed, Summary};
 
 use super::Operation;
+use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
+use crate::lifecycle::{ClusterStatus, Enforce, NodeEntry, NodeList};
+use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![]
+    let all = [tokens(), secrets(), certificates(), vec![audit()]];
+    all.into_iter().flatten().collect()
+}
+
+fn tokens() -> Vec<Operation> {
+    vec![
+        Operation::get("tokens", "List API tokens")
+            .paged()
+            .returns::<TokenList>(),
+        Operation::get("tokens/self", "Get the caller's API token").returns::<TokenInfo>(),
+        Operation::post("tokens/create", "Create an API token")
+            .takes::<NewToken>()
+            .responds::<CreatedToken>(201, "application/json"),
+        Operation::post("tokens/{token}/revoke", "Revoke an API token").returns::<RevokedToken>(),
+        Operation::get("cluster/join-tokens", "List join tokens").returns::<JoinTokenList>(),
+        Operation::post("cluster/join-tokens/create", "Create a join token")
+            .takes::<CreateJoinToken>()
+            .responds::<CreatedJoinToken>(201, "application/json"),
+        Operation::post("cluster/join-tokens/{token}/revoke", "Revoke a join token")
+            .returns::<JoinTokenInfo>(),
+    ]
+}
+
+fn secrets() -> Vec<Operation> {
+    vec![
+        Operation::get("secrets", "List secrets without their values")
+            .query::<String>("prefix", "Only the secrets at or below this path.")
+            .paged()
+            .returns::<Listing>(),
+        Operation::get("secrets/{secret}", "Get the value of a secret")
+            .query::<u64>("version", "The version. The latest by default.")
+            .returns::<Revealed>(),
+        Operation::post("secrets/{secret}/set", "Store a new version of a secret")
+            .takes::<NewValue>()
+            .returns::<Summary>(),
+        Operation::post("secrets/{secret}/delete", "Delete all versions of a secret")
+            .query::<bool>("force", "Delete it even if a service, job or task uses it.")
+            .returns::<Summary>(),
+    ]
+}
+
+fn certificates() -> Vec<Operation> {
+    vec![
+        Operation::get("cluster", "Get the state of certificates and keys")
+            .returns::<ClusterStatus>(),
+        Operation::get("cluster/nodes", "List nodes and their trust").returns::<NodeList>(),
+        Operation::post("cluster/nodes/{node}/evict", "Evict a node").returns::<NodeEntry>(),
+        Operation::post("cluster/rotate-ca", "Replace the CA").returns::<ClusterStatus>(),
+        Operation::post("cluster/rotate-gossip-key", "Replace the gossip key")
+            .returns::<ClusterStatus>(),
+        Operation::post("cluster/enforce", "End the migration to TLS")
+            .takes::<Enforce>()
+            .returns::<ClusterStatus>(),
+    ]
+}
+
+fn audit() -> Operation {
+    Operation::get("audit", "Search the audit log")
+        .query::<f64>("since", "Only entries from this time on.")
+        .query::<f64>("until", "Only entries up to this time.")
+        .query::<String>("principal", "Only the entries of this principal.")
+        .query::<bool>("refused", "Only refusals.")
+        .query::<String>(
+            "q",
+            "Only entries with each of these words, in any case, in their node, principal, source, action, \
+             object, result or detail.",
+        )
+        .query::<u32>("offset", "The number of the newest matches to skip.")
+        .query::<u32>("limit", "At most this many: 100 by default, up to 10,000.")
+        .query::<String>("node", "Read this master or agent instead of all masters.")
+        .query::<bool>("verify", "Also verify the hash chains.")
+        .returns::<Report>()
 }

@@ -7,7 +7,6 @@ use shoal_http::reply;
 use shoal_v1::backups::{ScheduledBackup, ScheduledBackups};
 
 use super::{Call, Outcome};
-use crate::v1::drains::to_json;
 use crate::v1::unexpected;
 
 impl Call<'_> {
@@ -29,6 +28,6 @@ impl Call<'_> {
             error: backups.error(),
             backups: stored.collect(),
         };
-        Ok(reply::json(StatusCode::OK, &to_json(&document)))
+        Ok(reply::json(StatusCode::OK, &document))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_gossip_shell::keyring::Slot;
 use shoal_gossip_shell::tags;
@@ -43,7 +43,7 @@ impl Call<'_> {
                 let view = self.view().await?;
                 let mut nodes = nodes(&view.state.records, &self.api.board.members());
                 add_remote_status(&view, &mut nodes);
-                return Ok(document(&view, &NodeList { nodes }));
+                return Ok(listing(&view, &NodeList { nodes }));
             }
             ClusterRoute::Evict(node) => return self.evict(&node, key).await,
             ClusterRoute::RotateCa => {
@@ -62,7 +62,7 @@ impl Call<'_> {
 
     fn cluster_status(&self, view: &View, key: &ClusterKey) -> Outcome {
         let status = status(view, &self.api.board.members(), key);
-        Ok(document(view, &status.map_err(pki_problem)?))
+        Ok(listing(view, &status.map_err(pki_problem)?))
     }
 
     async fn rotate_gossip_key(&self, key: &ClusterKey) -> Result<(), Box<Reply>> {
@@ -116,13 +116,8 @@ impl Call<'_> {
         }
         let view = self.stale().await?;
         let nodes = nodes(&view.state.records, &self.api.board.members());
-        Ok(document(&view, &nodes.iter().find(|node| node.id == id)))
+        Ok(listing(&view, &nodes.iter().find(|node| node.id == id)))
     }
-}
-
-fn document(view: &View, document: &impl Serialize) -> Reply {
-    let document = serde_json::to_value(document);
-    listing(view, &document.expect("a document is plain data"))
 }
 
 fn not_evicted(error: EvictionError) -> Box<Reply> {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::Serialize;
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::{self, Reply};
@@ -34,7 +33,7 @@ impl Call<'_> {
         let valid = records.filter(|(_, record)| !is_expired(record, now));
         let mut tokens: Vec<_> = valid.map(|(id, it)| JoinTokenInfo::of(id, &it)).collect();
         tokens.sort_by_key(|token| token.expires);
-        Ok(document(StatusCode::OK, &JoinTokenList { tokens }))
+        Ok(reply::json(StatusCode::OK, &JoinTokenList { tokens }))
     }
 
     async fn create_join_token(&self) -> Outcome {
@@ -61,7 +60,7 @@ impl Call<'_> {
                 token: token.text(),
             })
         });
-        Ok(document(StatusCode::CREATED, &created.await?))
+        Ok(reply::json(StatusCode::CREATED, &created.await?))
     }
 
     async fn revoke_join_token(&self, id: &str) -> Outcome {
@@ -75,7 +74,7 @@ impl Call<'_> {
             transaction.delete::<JoinTokenRecord>(id);
             Ok(JoinTokenInfo::of(id, &record))
         });
-        Ok(document(StatusCode::OK, &revoked.await?))
+        Ok(reply::json(StatusCode::OK, &revoked.await?))
     }
 }
 
@@ -104,11 +103,6 @@ fn terms(request: CreateJoinToken) -> Result<Terms, String> {
         uses: request.uses.or(standard.uses),
     };
     terms.check().map(|()| terms)
-}
-
-fn document(status: StatusCode, body: &impl Serialize) -> Reply {
-    let body = serde_json::to_value(body).expect("a document is plain data");
-    reply::json(status, &body)
 }
 
 #[cfg(test)]

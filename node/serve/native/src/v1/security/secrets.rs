@@ -16,6 +16,7 @@ use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
 
 use super::super::allowed;
+use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
 
 /// How many references the refusal of a deletion names.
@@ -44,15 +45,16 @@ impl Call<'_> {
         let prefix = self.parameter("prefix").unwrap_or_default();
         let prefix = Some(prefix.trim_end_matches('/')).filter(|prefix| !prefix.is_empty());
         let prefix = prefix.map(parse).transpose()?;
+        let paging = Paging::of(self.query)?;
         let is_wanted = |name: &SecretName| {
             prefix.as_ref().is_none_or(|it| name.is_under(it))
                 && self.caller.may_use_secret(List, name.as_str()).is_ok()
+                && paging.matches(&[name.as_str()])
         };
         let view = self.view().await?;
         let secrets = store::list(&view.state.records).filter(|secret| is_wanted(&secret.name));
-        Ok(document(&Listing {
-            secrets: secrets.collect(),
-        }))
+        let (secrets, total) = paging.page(secrets);
+        Ok(document(&Listing { secrets, total }))
     }
 
     async fn get_secret(&self, key: &ClusterKey, name: &SecretName) -> Outcome {
@@ -148,8 +150,7 @@ fn rejection(error: StoreError) -> Box<Reply> {
 }
 
 fn document(document: &impl Serialize) -> Reply {
-    let text = serde_json::to_string(document).expect("the document is plain data");
-    let mut reply = reply::whole(StatusCode::OK, "application/json", text + "\n");
+    let mut reply = reply::json(StatusCode::OK, document);
     let no_store = HeaderValue::from_static("no-store");
     reply.headers_mut().insert(CACHE_CONTROL, no_store);
     reply

@@ -1,7 +1,6 @@
 //! Creates, lists and revokes API tokens.
 
 use http::StatusCode;
-use serde::Serialize;
 use shoal_auth::grant::{Grant, TokenRole};
 use shoal_auth::prefix::Prefix;
 use shoal_host::clock;
@@ -13,6 +12,7 @@ use shoal_pki::token::Token;
 use shoal_serve_core::route::security::TokenRoute;
 use shoal_v1::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
 
+use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
 use crate::limits::{API_TOKENS, TOKEN_LIFETIME, TOKEN_LIFETIME_MAX, TOKEN_NAME_BYTES};
 
@@ -24,13 +24,15 @@ impl Call<'_> {
         let now = to_seconds(clock::calendar());
         match route {
             TokenRoute::List => {
-                let tokens = list(&self.view().await?.state.records, now);
-                Ok(document(StatusCode::OK, &TokenList { tokens }))
+                let paging = Paging::of(self.query)?;
+                let all = list(&self.view().await?.state.records, now).into_iter();
+                let (tokens, total) = paging.page(all.filter(|it| paging.matches(&[&it.name])));
+                Ok(reply::json(StatusCode::OK, &TokenList { tokens, total }))
             }
             TokenRoute::Own => {
                 let id = self.caller.grant.as_ref().map_or("", |grant| &grant.id);
                 let own = find(&list(&self.view().await?.state.records, now), id)?;
-                Ok(document(StatusCode::OK, &own))
+                Ok(reply::json(StatusCode::OK, &own))
             }
             TokenRoute::Create => {
                 let token = Token::generate();
@@ -46,7 +48,10 @@ impl Call<'_> {
                     role = info.role,
                     "created an API token"
                 );
-                Ok(document(StatusCode::CREATED, &CreatedToken { info, token }))
+                Ok(reply::json(
+                    StatusCode::CREATED,
+                    &CreatedToken { info, token },
+                ))
             }
             TokenRoute::Revoke(name) => {
                 let revoke =
@@ -57,7 +62,7 @@ impl Call<'_> {
                     name = revoked.info.name,
                     "revoked an API token"
                 );
-                Ok(document(StatusCode::OK, &revoked))
+                Ok(reply::json(StatusCode::OK, &revoked))
             }
         }
     }
@@ -226,11 +231,6 @@ fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
         expires: record.expires,
         expired: record.expires.is_some_and(|expires| expires <= now),
     }
-}
-
-fn document(status: StatusCode, document: &impl Serialize) -> Reply {
-    let text = serde_json::to_string(document).expect("the document is plain data");
-    reply::whole(status, "application/json", text + "\n")
 }
 
 #[cfg(test)]
