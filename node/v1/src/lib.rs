@@ -15,6 +15,7 @@ pub mod published;
 pub mod quorum;
 pub mod roles;
 pub mod rollouts;
+pub mod runs;
 pub mod session;
 pub mod sites;
 pub mod status;

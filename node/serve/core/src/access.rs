@@ -107,6 +107,7 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Timeline(_)
         | Ours::Run(_)
         | Ours::Jobs
+        | Ours::JobGraph
         | Ours::JobRuns(_)
         | Ours::Roles
         | Ours::Targets

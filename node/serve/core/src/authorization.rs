@@ -16,7 +16,7 @@ use shoal_api::{
 use shoal_audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
 use shoal_auth::workload::Workload;
-use shoal_builtin::Services;
+use shoal_builtin::{Jobs, Services};
 use shoal_master::State;
 use shoal_mesos::resources::asked_about;
 use shoal_offers::{AgentOrder, QuotaChange};
@@ -153,6 +153,19 @@ pub fn job(
     caller.may_run(&Workload {
         secrets: &spec.secrets,
         ..Workload::of_template(&spec.task, demands)
+    })
+}
+
+/// Whether a caller that may manage a job may also remove it. Its children inherit its parents, so they must be within
+/// the caller's prefix too.
+///
+/// # Errors
+/// [`Denied`].
+pub fn remove_job(caller: &Caller, jobs: &Jobs, name: &JobName) -> Result<(), Denied> {
+    let action = format!("remove the job '{name}', which a job outside it depends on");
+    caller.check_prefix(action, |prefix| {
+        let mut children = jobs.jobs().filter(|(_, row)| row.parents().contains(name));
+        children.all(|(child, _)| prefix.covers_name(child.as_str()))
     })
 }
 

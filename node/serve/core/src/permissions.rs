@@ -160,6 +160,7 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::TaskUsage(_)
         | Ours::Usage
         | Ours::Jobs
+        | Ours::JobGraph
         | Ours::Specs(_)
         | Ours::JobRuns(_)
         | Ours::Run(_)

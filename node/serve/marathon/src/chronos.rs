@@ -178,16 +178,11 @@ impl Call<'_> {
         }))
     }
 
-    /// Removes a job. Its children inherit its parents, so they must be within the caller's prefix too.
     async fn remove(&self, job: &str) -> Outcome {
         let view = self.view().await?;
         let (jobs, (name, row)) = (&view.state.jobs, self.find(&view, job)?);
         self.may(jobs, &name, row)?;
-        let action = format!("remove the job '{name}', which a job outside it depends on");
-        allowed(self.caller.check_prefix(action, |prefix| {
-            let mut children = jobs.jobs().filter(|(_, row)| row.parents().contains(&name));
-            children.all(|(child, _)| prefix.covers_name(child.as_str()))
-        }))?;
+        allowed(authorization::remove_job(self.caller, jobs, &name))?;
         self.order(JobsCommand::Remove(name)).await
     }
 

@@ -69,6 +69,12 @@ pub const TRASH_LISTING: Duration = Duration::from_secs(15);
 pub const TRASH_KEEPALIVE: Duration = Duration::from_secs(10);
 /// Scheduled times of a job that one request lists or backfills; more are refused.
 pub const TIMES: usize = 1_000;
+/// Jobs in a page with timelines. The others are on the next page.
+pub const JOB_TIMELINES: usize = 100;
+/// Finished runs, unfinished runs and scheduled times, each, in the timeline of a job. The nearest to now are listed.
+pub const JOB_TIMELINE_RUNS: usize = 50;
+/// Jobs in one response with the dependency graph. The others are only counted.
+pub const JOB_GRAPH_NODES: usize = 200;
 /// Bytes of the command and the environment of `shoal run` together; more are refused.
 pub const COMMAND_BYTES: usize = 128 * 1024;
 /// Secrets of one run. A run with more is rejected.

@@ -242,6 +242,8 @@ pub enum Ours {
     TaskKill(String),
     /// Jobs.
     Jobs,
+    /// The dependencies between jobs.
+    JobGraph,
     /// No job begins from here on.
     JobsPause,
     /// All may again.
@@ -475,6 +477,7 @@ impl Ours {
             Ours::TaskKill(_) | Ours::RunKill(_) => "kill",
             Ours::Runs | Ours::Run(_) => "runs",
             Ours::Jobs
+            | Ours::JobGraph
             | Ours::JobsPause
             | Ours::JobsResume
             | Ours::JobRuns(_)
@@ -544,6 +547,7 @@ impl Ours {
             | Ours::Usage
             | Ours::Run(_)
             | Ours::Jobs
+            | Ours::JobGraph
             | Ours::JobRuns(_)
             | Ours::Roles
             | Ours::AgentMetrics(_)

@@ -131,4 +131,8 @@ pub enum JobVerb {
     Enable,
     /// It is kept, and does not.
     Disable,
+    /// Kills its unfinished runs.
+    Kill,
+    /// Removes it, and kills its runs.
+    Remove,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::task::Exit;
-use shoal_api::{AgentId, FrameworkId, InstanceId, Resources, Role, SlotState, TaskKey, TaskState};
+use shoal_api::{AgentId, FrameworkId, InstanceId, Resources, Role, TaskKey, TaskState};
 use shoal_auth::authorize::Sight;
 use shoal_client::resolve::Kind;
 use shoal_http::reply::{self, Reply};
@@ -345,39 +345,5 @@ pub(super) fn exit(exit: Exit) -> Value {
     match exit {
         Exit::Code(code) => json!({ "code": code }),
         Exit::Signal(signal) => json!({ "signal": signal }),
-    }
-}
-
-/// Where a slot of a run stands.
-pub(super) fn slot(state: &State, slot: &SlotState) -> Value {
-    let agent_name = |agent: AgentId| {
-        let row = state.offers.agent(agent);
-        row.map(|row| row.info.name.to_string())
-    };
-    match slot {
-        SlotState::Waiting => json!({ "state": "WAITING", "terminal": false, "started": false }),
-        SlotState::Placed { agent, state: task } => json!({
-            "state": task.as_str(),
-            "terminal": false,
-            "started": true,
-            "agent": agent.to_string(),
-            "agent_name": agent_name(*agent),
-        }),
-        SlotState::Ended {
-            agent,
-            state: task,
-            exit: how,
-            message,
-            at,
-        } => json!({
-            "state": task.as_str(),
-            "terminal": true,
-            "started": how.is_some(),
-            "agent": agent.map(|agent| agent.to_string()),
-            "agent_name": agent.and_then(agent_name),
-            "exit": how.map_or(Value::Null, exit),
-            "message": &**message,
-            "ended": at.as_seconds(),
-        }),
     }
 }

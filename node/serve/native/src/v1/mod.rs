@@ -149,6 +149,7 @@ impl Call<'_> {
             Ours::Timeline(task) => self.timeline(&task).await,
             Ours::TaskKill(task) => self.task_kill(&task).await,
             Ours::Jobs => self.jobs().await,
+            Ours::JobGraph => self.job_graph().await,
             Ours::JobsPause => self.pause_jobs(Switch::On).await,
             Ours::JobsResume => self.pause_jobs(Switch::Off).await,
             Ours::JobRuns(job) => self.job_runs(&job).await,

@@ -3,56 +3,20 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use shoal_agent::image::ImageName;
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::standing::Priority;
-use shoal_api::{Command, Image, Resources, RunId, RunRefusal, RunSpec, Slot};
+use shoal_api::{AgentId, Command, Image, Resources, RunId, RunRefusal, RunSpec, Slot, SlotState};
 use shoal_auth::authorize::{List, Object};
 use shoal_auth::workload::Workload;
 use shoal_client::secrets::RunSecret;
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request, State};
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunTask};
 
-use super::{Call, Outcome, allowed, done, listing, lists, refusal, unexpected};
+use super::{Call, Outcome, allowed, done, listing, refusal, unexpected};
 use crate::limits::{COMMAND_BYTES, RUN_SECRET_PLACE_BYTES, RUN_SECRETS};
-
-/// The body of a request for a run.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewRun {
-    name: String,
-    #[serde(default)]
-    command: Vec<String>,
-    #[serde(default)]
-    image: Option<String>,
-    #[serde(default)]
-    environment: Vec<Variable>,
-    #[serde(default)]
-    secrets: Vec<RunSecret>,
-    resources: String,
-    #[serde(default)]
-    user: Option<String>,
-    #[serde(default)]
-    kill_grace: Option<f64>,
-    #[serde(default = "one")]
-    count: u32,
-    #[serde(default)]
-    priority: Option<i16>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Variable {
-    name: String,
-    value: String,
-}
-
-fn one() -> u32 {
-    1
-}
 
 fn spec(run: NewRun) -> Result<RunSpec, String> {
     if run.name.is_empty() {
@@ -199,11 +163,11 @@ impl Call<'_> {
         };
         match self.master.ask(request).await {
             Answer::RunCreated(run) => {
-                let tasks: Vec<Value> = (0..count)
+                let tasks = (0..count)
                     .filter_map(|number| Slot { run, number }.task_id(&name).ok())
-                    .map(|task| json!(task.as_str()))
+                    .map(|task| task.to_string())
                     .collect();
-                let document = json!({ "run": run.0, "tasks": tasks });
+                let document = CreatedRun { run: run.0, tasks };
                 Ok(reply::json(StatusCode::CREATED, &document))
             }
             Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
@@ -224,23 +188,18 @@ impl Call<'_> {
         let Some(row) = runs.run(run).filter(|_| seen.run(run)) else {
             return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
         };
-        let tasks: Vec<Value> = runs
-            .slots_of(run)
-            .map(|(slot, slot_row)| {
-                let mut value = lists::slot(&view.state, &slot_row.state);
-                let task = slot.task_id(&row.spec.name).ok();
-                value["id"] = json!(task.as_ref().map(|task| task.as_str()));
-                value
-            })
-            .collect();
-        let document = json!({
-            "run": run.0,
-            "name": &*row.spec.name,
-            "count": row.spec.count,
-            "unfinished": row.unfinished,
-            "killed": row.killed,
-            "tasks": tasks,
+        let tasks = runs.slots_of(run).map(|(key, task)| RunTask {
+            id: key.task_id(&row.spec.name).ok().map(|id| id.to_string()),
+            slot: slot(&view.state, &task.state),
         });
+        let document = RunProgress {
+            run: run.0,
+            name: row.spec.name.to_string(),
+            count: row.spec.count,
+            unfinished: row.unfinished,
+            killed: row.killed,
+            tasks: tasks.collect(),
+        };
         Ok(listing(&view, &document))
     }
 
@@ -263,6 +222,44 @@ impl Call<'_> {
             )?;
         }
         done(&self.master.ask(Request::KillRun(run)).await)
+    }
+}
+
+/// The state of one task of a run.
+pub(super) fn slot(state: &State, slot: &SlotState) -> RunSlot {
+    let on = |agent: Option<AgentId>| {
+        let row = agent.and_then(|agent| state.offers.agent(agent));
+        RunSlot {
+            agent: Some(agent.map(|agent| agent.to_string())),
+            agent_name: Some(row.map(|row| row.info.name.to_string())),
+            ..RunSlot::default()
+        }
+    };
+    match slot {
+        SlotState::Waiting => RunSlot {
+            state: "WAITING".to_owned(),
+            ..RunSlot::default()
+        },
+        SlotState::Placed { agent, state } => RunSlot {
+            state: state.as_str().to_owned(),
+            started: true,
+            ..on(Some(*agent))
+        },
+        SlotState::Ended {
+            agent,
+            state,
+            exit,
+            message,
+            at,
+        } => RunSlot {
+            state: state.as_str().to_owned(),
+            terminal: true,
+            started: exit.is_some(),
+            exit: Some(exit.map(Into::into)),
+            message: Some(message.to_string()),
+            ended: Some(at.as_seconds()),
+            ..on(*agent)
+        },
     }
 }
 

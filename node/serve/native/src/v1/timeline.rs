@@ -182,7 +182,9 @@ impl Story<'_> {
             Found::Ended(ended) => lists::completed(state, ended),
             Found::Slot(slot) => {
                 let row = state.runs.slot(*slot);
-                row.map_or(Value::Null, |row| lists::slot(state, &row.state))
+                row.map_or(Value::Null, |row| {
+                    json!(super::runs::slot(state, &row.state))
+                })
             }
             Found::Nothing => Value::Null,
         };

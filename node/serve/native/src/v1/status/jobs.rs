@@ -9,6 +9,7 @@ use shoal_serve_core::visibility::sees;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
 
+use super::super::jobs::describe;
 use super::{Inspector, blocker, problem};
 use crate::limits::STATUS_HISTORY;
 use crate::placement::Workload;
@@ -82,18 +83,6 @@ impl Inspector<'_> {
         })
     }
 
-    /// Whether a site job should run, but no agent has it.
-    fn lacks_holder(&self, row: &JobRow) -> bool {
-        let jobs = &self.view.state.jobs;
-        let is_wanted = row.spec.switch == Switch::On && !jobs.is_paused() && row.next.is_some();
-        let mut pins = jobs
-            .pins_of(row.number)
-            .filter_map(|(_, pin)| jobs.run(pin.run?));
-        is_wanted
-            && jobs.site_of(row.number).is_some()
-            && !pins.any(|pin| matches!(pin.stage, Stage::Placed { .. }))
-    }
-
     fn examine_job(
         &self,
         name: &JobName,
@@ -102,7 +91,7 @@ impl Inspector<'_> {
     ) -> (JobSummary, Option<Placement>) {
         let jobs = &self.view.state.jobs;
         let stages = || jobs.runs_of(row.number).map(|(_, run)| &run.stage);
-        let is_unheld = self.lacks_holder(row);
+        let is_unheld = describe::lacks_holder(jobs, row);
         let is_pending = is_unheld || stages().any(|stage| *stage == Stage::Waiting);
         let placement = is_pending
             .then(|| self.placement_alone(Workload::Job(&row.spec.task)))
@@ -140,18 +129,9 @@ impl Inspector<'_> {
             );
         }
         let next = row.next.filter(|_| is_enabled && !jobs.is_paused());
-        let state = match () {
-            () if stages().any(|stage| matches!(stage, Stage::Placed { .. })) => "running",
-            () if is_unheld || stages().next().is_some() => "pending",
-            () if !is_enabled => "disabled",
-            () if row.errors_since > 0 => "failing",
-            () if jobs.is_paused() => "paused",
-            () if next.is_some() => "scheduled",
-            () => "idle",
-        };
         let summary = JobSummary {
             job: name.to_string(),
-            state: state.to_owned(),
+            state: describe::state(jobs, row).to_owned(),
             last,
             next: next.map(Timestamp::as_seconds),
         };
@@ -186,15 +166,13 @@ fn ended(entry: &HistoryEntry<'_>) -> RunStatus {
 }
 
 fn open(run: &RunRow) -> RunStatus {
-    let (state, host, started) = match &run.stage {
-        Stage::Placed { host, started, .. } => ("running", Some(host.to_string()), *started),
-        Stage::Paused => ("retrying", None, None),
-        Stage::Behind => ("queued", None, None),
-        Stage::Waiting => ("pending", None, None),
+    let (host, started) = match &run.stage {
+        Stage::Placed { host, started, .. } => (Some(host.to_string()), *started),
+        Stage::Paused | Stage::Behind | Stage::Waiting => (None, None),
     };
     RunStatus {
         due: run.due.as_seconds(),
-        state: state.to_owned(),
+        state: describe::status(&run.stage).to_owned(),
         host,
         started: started.map(Timestamp::as_seconds),
         ..RunStatus::default()
