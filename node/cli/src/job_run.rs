@@ -10,11 +10,12 @@ use shoal_builtin::jobs::arguments::is_plain;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::jobs::{Ordered, RunJob};
+use shoal_v1::jobs::{JobHistory, JobRun, Ordered, RunJob};
 
 use crate::limits;
 use crate::list::confirm;
-use crate::output::{OutputForm, print_json, printable, say, text_at};
+use crate::output::{OutputForm, print_json, printable, say};
+use crate::response::{parse, read, to_json};
 use crate::tasks::{Log, Piece};
 
 /// `shoal job run`.
@@ -46,18 +47,18 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
 /// The master refuses or skips the run, or the run cannot be followed.
 pub fn run(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<u8, Failure> {
     let (name, job) = (&flags.job, encode(&flags.job));
-    let request = json!(request(flags)?);
+    let request = to_json(&request(flags)?);
     let runs = format!("/shoal/v1/jobs/{job}/runs?count=1");
-    let before = client.get(&runs)?;
+    let before: JobHistory = parse(client.get(&runs)?)?;
     let sent = client.post(&format!("/shoal/v1/jobs/{job}/run"), &request);
     let ordered: Ordered = serde_json::from_value(sent.map_err(too_old)?).unwrap_or_default();
-    let after = client.get(&runs).unwrap_or_default();
-    if let Some(why) = left_out(&before, &after).filter(|_| ordered.run.is_none()) {
+    let after: JobHistory = client.get(&runs).and_then(parse).unwrap_or_default();
+    if let Some(why) = left_out(&before.runs, &after.runs).filter(|_| ordered.run.is_none()) {
         let why = format!("the run of job {name} was skipped: {why}");
         let hint = format!("`shoal job history {name}` lists its runs");
         return Err(Failure::new(Exit::Failed, why, hint));
     }
-    let line = match after["paused"] == true {
+    let line = match after.paused {
         true => format!("job {name} queued; all jobs are paused until `shoal job resume`"),
         false => format!("job {name} queued"),
     };
@@ -66,11 +67,15 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<u8,
     }
     say(line);
     // A master of release 0.1 does not identify the run.
-    let due = ordered.times.first().copied().or_else(|| by_hand(&after));
+    let due = ordered
+        .times
+        .first()
+        .copied()
+        .or_else(|| by_hand(&after.runs));
     let mut follower = Follower::new(due, ordered.run, 0);
-    let last = follower.follow(client, &runs, form)?;
+    let (last, unchanged) = follower.follow(client, &runs, form)?;
     if form == OutputForm::Json {
-        print_json(&last)?;
+        print_json(&unchanged)?;
     }
     say(format!("job {name} {}", outcome(&last)));
     Ok(exit_code(&last))
@@ -114,28 +119,26 @@ fn too_old(failure: Failure) -> Failure {
     }
 }
 
-fn rows(document: &Value) -> impl DoubleEndedIterator<Item = &Value> {
-    document["runs"].as_array().into_iter().flatten()
-}
-
 /// Whether a row of the history records that there was no run.
-fn is_left_out(run: &Value) -> bool {
-    run["state"] == "skipped" || run["state"] == "missed"
+fn is_left_out(run: &JobRun) -> bool {
+    run.state == "skipped" || run.state == "missed"
 }
 
 /// When the latest manual run in the history was due.
-fn by_hand(document: &Value) -> Option<f64> {
-    let runs = rows(document).filter(|run| run["cause"] == "hand" && !is_left_out(run));
-    runs.filter_map(|run| run["due"].as_f64()).reduce(f64::max)
+fn by_hand(runs: &[JobRun]) -> Option<f64> {
+    let manual = runs
+        .iter()
+        .filter(|run| run.cause == "hand" && !is_left_out(run));
+    manual.map(|run| run.due).reduce(f64::max)
 }
 
 /// Why a run that was requested between two reads of the history did not start, if it did not.
-fn left_out(before: &Value, after: &Value) -> Option<String> {
+fn left_out(before: &[JobRun], after: &[JobRun]) -> Option<String> {
     if by_hand(before) != by_hand(after) {
         return None;
     }
-    let last = rows(after).rfind(|run| is_left_out(run));
-    last.map(|run| text_at(run, "/message"))
+    let last = after.iter().rfind(|run| is_left_out(run));
+    last.map(|run| run.message.clone())
 }
 
 /// Follows one run through its attempts, which all have the same due time.
@@ -143,13 +146,13 @@ struct Follower {
     due: Option<f64>,
     /// The number of the current attempt in the ledger, if it is known.
     number: Option<u64>,
-    attempt: u64,
+    attempt: u32,
     /// The logs of that attempt that are not complete.
     logs: Vec<Log>,
 }
 
 impl Follower {
-    fn new(due: Option<f64>, number: Option<u64>, attempt: u64) -> Follower {
+    fn new(due: Option<f64>, number: Option<u64>, attempt: u32) -> Follower {
         Follower {
             due,
             number,
@@ -158,8 +161,13 @@ impl Follower {
         }
     }
 
-    /// Returns the row of the last attempt. It outlasts a leader change.
-    fn follow(&mut self, client: &Client, path: &str, form: OutputForm) -> Result<Value, Failure> {
+    /// Returns the last attempt, also as the master sent it. It outlasts a leader change.
+    fn follow(
+        &mut self,
+        client: &Client,
+        path: &str,
+        form: OutputForm,
+    ) -> Result<(JobRun, Value), Failure> {
         let (mut answered, mut waiting_since) = (Instant::now(), Some(Instant::now()));
         loop {
             std::thread::sleep(limits::JOB_POLL);
@@ -177,23 +185,25 @@ impl Follower {
                 Err(_) => continue,
             };
             answered = Instant::now();
-            let row = self.find(&document).ok_or_else(|| {
+            let JobHistory { runs, .. } = read(&document)?;
+            let position = self.find(&runs).ok_or_else(|| {
                 let why = "the run is no longer in the job's history, so its result is unknown";
                 Failure::new(Exit::RunFailed, why, "")
             })?;
+            let row = &runs[position];
             let is_late = |since: &mut Instant| since.elapsed() > limits::CLIENT_WORD;
-            if waiting_since.take_if(is_late).is_some() && row["task"].is_null() {
+            if waiting_since.take_if(is_late).is_some() && row.task.is_none() {
                 say("the run has not started yet; `shoal status` shows why");
             }
             if form == OutputForm::Table {
                 self.copy(client, row);
             }
-            if row["ended"].is_null() {
+            if row.ended.is_none() {
                 continue;
             }
             let retry = Follower::new(self.due, None, self.attempt + 1);
-            if row["state"] == "succeeded" || retry.find(&document).is_none() {
-                return Ok(row.clone());
+            if row.state == "succeeded" || retry.find(&runs).is_none() {
+                return Ok((row.clone(), document["runs"][position].clone()));
             }
             say(format!(
                 "attempt {} {}; waiting for the retry",
@@ -204,16 +214,16 @@ impl Follower {
         }
     }
 
-    fn find<'a>(&self, document: &'a Value) -> Option<&'a Value> {
-        rows(document).find(|row| match self.number {
-            Some(number) => row["number"] == number,
-            None => row["due"].as_f64() == self.due && row["attempt"] == self.attempt,
+    fn find(&self, runs: &[JobRun]) -> Option<usize> {
+        runs.iter().position(|run| match self.number {
+            Some(number) => run.number == number,
+            None => Some(run.due) == self.due && run.attempt == self.attempt,
         })
     }
 
     /// Copies the new output of an attempt. Logs that cannot be read do not hide its result.
-    fn copy(&mut self, client: &Client, row: &Value) {
-        let Some(task) = row["task"].as_str().filter(|_| !row["started"].is_null()) else {
+    fn copy(&mut self, client: &Client, row: &JobRun) {
+        let Some(task) = row.task.as_deref().filter(|_| row.started.is_some()) else {
             return;
         };
         self.logs.retain_mut(|log| {
@@ -228,7 +238,7 @@ impl Follower {
                         }
                         return false;
                     }
-                    Err(_) if row["ended"].is_null() => return true,
+                    Err(_) if row.ended.is_none() => return true,
                     Err(failure) => {
                         say(format!("warning: cannot read the logs: {}", failure.error));
                         return false;
@@ -240,20 +250,18 @@ impl Follower {
 }
 
 /// The state of an ended attempt, with its cause unless it succeeded.
-fn outcome(row: &Value) -> String {
-    let (state, message) = (text_at(row, "/state"), text_at(row, "/message"));
-    match state == "succeeded" || message.is_empty() {
-        true => state,
-        false => format!("{state}: {}", printable(&message)),
+fn outcome(run: &JobRun) -> String {
+    match run.state == "succeeded" || run.message.is_empty() {
+        true => run.state.clone(),
+        false => format!("{}: {}", run.state, printable(&run.message)),
     }
 }
 
 /// Only a run that succeeded gives 0, even if one that was killed exited with 0.
-fn exit_code(row: &Value) -> u8 {
-    let signalled = row["signal"].as_u64().map(|signal| 128 + signal);
-    let code = row["exit_code"].as_u64().or(signalled);
-    match code.and_then(|code| u8::try_from(code).ok()) {
-        _ if row["state"] == "succeeded" => 0,
+fn exit_code(run: &JobRun) -> u8 {
+    let signalled = run.signal.and_then(|signal| signal.checked_add(128));
+    match run.exit_code.or(signalled) {
+        _ if run.state == "succeeded" => 0,
         Some(code @ 1..) => code,
         Some(0) | None => Exit::RunFailed.code(),
     }
@@ -263,37 +271,44 @@ fn exit_code(row: &Value) -> u8 {
 mod tests {
     use super::*;
 
+    fn run(due: f64, cause: &str, state: &str) -> JobRun {
+        JobRun {
+            due,
+            cause: cause.to_owned(),
+            state: state.to_owned(),
+            message: format!("it is {state}"),
+            ..JobRun::default()
+        }
+    }
+
     #[test]
     fn the_exit_code_is_that_of_the_run() {
-        for (row, expected) in [
-            (json!({ "state": "succeeded", "exit_code": 0 }), 0),
-            (json!({ "state": "failed", "exit_code": 7 }), 7),
-            (json!({ "state": "killed", "signal": 15 }), 143),
-            (json!({ "state": "killed", "exit_code": 0 }), 125),
-            (json!({ "state": "lost" }), 125),
+        for (state, code, signal, expected) in [
+            ("succeeded", Some(0), None, 0),
+            ("failed", Some(7), None, 7),
+            ("killed", None, Some(15), 143),
+            ("killed", Some(0), None, 125),
+            ("lost", None, None, 125),
         ] {
-            assert_eq!(exit_code(&row), expected, "{row}");
+            let mut run = run(0.0, "hand", state);
+            (run.exit_code, run.signal) = (code, signal);
+            assert_eq!(exit_code(&run), expected, "{run:?}");
         }
     }
 
     #[test]
     fn a_skipped_run_is_reported() {
-        let run = |due: f64, cause: &str, state: &str| {
-            let message = format!("it is {state}");
-            json!({ "due": due, "cause": cause, "state": state, "message": message })
-        };
-        let runs = |all: &[Value]| json!({ "runs": all });
         let (old, open) = (
             run(1.0, "hand", "succeeded"),
             run(5.0, "schedule", "RUNNING"),
         );
-        let before = runs(&[old.clone(), open.clone()]);
-        let skipped = runs(&[old.clone(), run(9.0, "schedule", "skipped"), open.clone()]);
+        let before = [old.clone(), open.clone()];
+        let skipped = [old.clone(), run(9.0, "schedule", "skipped"), open.clone()];
         assert_eq!(left_out(&before, &skipped).unwrap(), "it is skipped");
-        let by_hand = runs(&[old.clone(), run(9.0, "hand", "skipped"), open.clone()]);
+        let by_hand = [old.clone(), run(9.0, "hand", "skipped"), open.clone()];
         assert_eq!(left_out(&before, &by_hand).unwrap(), "it is skipped");
-        let begun = runs(&[old, open, run(9.0, "hand", "waits for an offer")]);
+        let begun = [old, open, run(9.0, "hand", "waits for an offer")];
         assert_eq!(left_out(&before, &begun), None);
-        assert_eq!(left_out(&before, &Value::Null), None);
+        assert_eq!(left_out(&before, &[]), None);
     }
 }

@@ -4,8 +4,10 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
+use shoal_v1::jobs::{JobAgent, JobHistory, JobRun};
 
-use crate::output::{OutputForm, calendar, print_json, print_text, printable, text_at};
+use crate::output::{OutputForm, calendar, optional, print_json, print_text, printable, text_at};
+use crate::response::read;
 
 /// `shoal job show`.
 ///
@@ -13,57 +15,48 @@ use crate::output::{OutputForm, calendar, print_json, print_text, printable, tex
 /// What the API says.
 pub fn show(client: &Client, form: OutputForm, job: &str) -> Result<(), Failure> {
     let mut document = client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(job)))?;
-    document["definition"] = client.get(&format!("/v1/scheduler/job/{}", encode(job)))?;
+    let definition = client.get(&format!("/v1/scheduler/job/{}", encode(job)))?;
     match form {
-        OutputForm::Json => print_json(&document),
-        OutputForm::Table => print_text(&tell(&document)),
+        OutputForm::Json => {
+            document["definition"] = definition;
+            print_json(&document)
+        }
+        OutputForm::Table => print_text(&describe(&read(&document)?, &definition)),
     }
 }
 
-fn tell(document: &Value) -> String {
-    let at = |pointer: &str| text_at(document, pointer);
-    let parents = document["parents"].as_array().into_iter().flatten();
-    let parents: Vec<&str> = parents.filter_map(Value::as_str).collect();
-    let runs = match parents.is_empty() {
-        true => at("/definition/schedule"),
-        false => format!("after {}", parents.join(" and ")),
+/// `definition` is in Chronos' format.
+fn describe(history: &JobHistory, definition: &Value) -> String {
+    let (job, durations) = (&history.job, &history.histogram);
+    let at = |pointer: &str| text_at(definition, pointer);
+    let runs = match job.parents.is_empty() {
+        true => at("/schedule"),
+        false => format!("after {}", job.parents.join(" and ")),
     };
-    let next = document["upcoming"][0].as_f64();
-    let histogram = &document["histogram"];
-    let seconds = |key: &str| histogram[key].as_f64().unwrap_or_default();
-    let takes = match histogram["count"].as_u64() {
-        None | Some(0) => String::new(),
-        Some(_) => format!(
-            "p50 {:.1}s, p95 {:.1}s",
-            seconds("median"),
-            seconds("95thPercentile")
-        ),
+    let takes = match durations.count {
+        0 => String::new(),
+        _ => format!("p50 {:.1}s, p95 {:.1}s", durations.median, durations.p95),
     };
-    let last = match at("/last") {
-        last if last.is_empty() => "none".to_owned(),
-        last => last,
-    };
-    let agents = document["agents"].as_array().into_iter().flatten();
-    let agents: Vec<String> = agents.map(on_agent).collect();
-    let on = match (document["enabled"] == true, document["paused"] == true) {
+    let agents: Vec<String> = history.agents.iter().map(on_agent).collect();
+    let on = match (job.enabled, history.paused) {
         (true, true) => "yes, but all jobs are paused until `shoal job resume`",
         (true, false) => "yes",
         (false, _) => "no",
     };
-    let mut text = format!("job {}\n", printable(&at("/name")));
+    let mut text = format!("job {}\n", printable(&job.name));
     for (label, value) in [
-        ("command", at("/definition/command")),
-        ("description", at("/definition/description")),
-        ("owner", at("/definition/owner")),
+        ("command", at("/command")),
+        ("description", at("/description")),
+        ("owner", at("/owner")),
         ("runs", runs),
-        ("zone", at("/definition/scheduleTimeZone")),
+        ("zone", at("/scheduleTimeZone")),
         ("on", on.to_owned()),
-        ("next", calendar(next)),
-        ("succeeded", at("/successes")),
-        ("failed", at("/errors")),
-        ("last", last),
+        ("next", calendar(history.upcoming.first().copied())),
+        ("succeeded", job.successes.to_string()),
+        ("failed", job.errors.to_string()),
+        ("last", job.last.as_deref().unwrap_or("none").to_owned()),
         ("takes", takes),
-        ("site", at("/site")),
+        ("site", optional(job.site.as_ref())),
         ("agents", agents.join(", ")),
     ] {
         if !value.is_empty() {
@@ -74,36 +67,32 @@ fn tell(document: &Value) -> String {
 }
 
 /// An agent that runs a job by itself, and what is wrong with that.
-fn on_agent(agent: &Value) -> String {
-    let name = match agent["host"].as_str() {
-        Some(host) => host.to_owned(),
-        None => text_at(agent, "/agent"),
-    };
-    match (agent["state"].as_str(), agent["problem"].as_str()) {
-        (Some("TASK_RUNNING"), _) => name,
+fn on_agent(agent: &JobAgent) -> String {
+    let name = agent.host.as_ref().unwrap_or(&agent.agent);
+    match (agent.state.as_str(), &agent.problem) {
+        ("TASK_RUNNING", _) => name.clone(),
         (_, Some(problem)) => format!("{name} ({problem})"),
-        (Some("TASK_UNREACHABLE"), None) => {
-            format!("{name} (unreachable, runs the job locally)")
-        }
-        (state, None) => format!("{name} ({})", state.unwrap_or_default()),
+        ("TASK_UNREACHABLE", None) => format!("{name} (unreachable, runs the job locally)"),
+        (state, None) => format!("{name} ({state})"),
     }
 }
 
 /// What runs wrote last, each with how to see all of it.
-pub fn wrote(document: &Value) -> String {
+pub fn wrote(runs: &[JobRun]) -> String {
     let mut text = String::new();
-    for run in document["runs"].as_array().into_iter().flatten() {
-        let task = text_at(run, "/task");
-        for file in ["stdout", "stderr"] {
-            let tail = &run["output"][file];
-            let Some(end) = tail["end"].as_str().filter(|end| !end.is_empty()) else {
+    for run in runs {
+        let (Some(task), Some(Some(output))) = (&run.task, &run.output) else {
+            continue;
+        };
+        for (file, tail) in [("stdout", &output.stdout), ("stderr", &output.stderr)] {
+            let Some(tail) = tail.as_ref().filter(|tail| !tail.end.is_empty()) else {
                 continue;
             };
-            let size = tail["size"].as_u64().unwrap_or_default();
-            text += &format!("\n{} to {file}, {size} bytes; full log: ", printable(&task));
+            let size = tail.size;
+            text += &format!("\n{} to {file}, {size} bytes; full log: ", printable(task));
             let flag = if file == "stderr" { "--stderr " } else { "" };
-            text += &format!("shoal logs {flag}'{}'\n", printable(&task));
-            for line in end.lines() {
+            text += &format!("shoal logs {flag}'{}'\n", printable(task));
+            for line in tail.end.lines() {
                 // An empty line stays one.
                 if !line.is_empty() {
                     text += &format!("  {}", printable(line));
@@ -118,21 +107,31 @@ pub fn wrote(document: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use shoal_v1::jobs::JobDurations;
 
     use super::*;
 
     #[test]
     fn a_job_and_what_it_wrote_are_told() {
-        let run = json!({ "task": "ct:1:0:a:1.1", "output": {
+        let output = json!({
             "stdout": { "size": 0, "end": "" },
             "stderr": { "size": 2000, "end": "no \u{1b}disk\n\nbye\n" },
-        }});
-        let mut document = json!({
-            "name": "a", "enabled": true, "parents": [], "upcoming": [0.0], "successes": 2, "errors": 0,
-            "last": "succeeded", "histogram": { "count": 2, "median": 0.5, "95thPercentile": 1.5 },
-            "definition": { "command": "echo", "schedule": "R//P1D" }, "runs": [run, { "output": null }],
-            "agents": [{ "host": "a1", "state": "TASK_RUNNING" }, { "host": "a2", "state": "TASK_UNREACHABLE" }],
+            "agent": "", "sandbox": "",
         });
+        let run = JobRun {
+            task: Some("ct:1:0:a:1.1".to_owned()),
+            output: Some(read(&output).ok()),
+            ..JobRun::default()
+        };
+        let agent = |host, state| json!({ "agent": "", "host": host, "state": state });
+        let mut history: JobHistory = read(&json!({
+            "name": "a", "enabled": true, "parents": [], "upcoming": [0.0], "successes": 2, "errors": 0,
+            "last": "succeeded", "running": 0, "paused": false, "runs": [],
+            "histogram": JobDurations { count: 2, median: 0.5, p95: 1.5, ..JobDurations::default() },
+            "agents": [agent("a1", "TASK_RUNNING"), agent("a2", "TASK_UNREACHABLE")],
+        }))
+        .unwrap();
+        let definition = json!({ "command": "echo", "schedule": "R//P1D" });
         let lines = [
             "job a",
             "  command     echo",
@@ -145,7 +144,10 @@ mod tests {
             "  takes       p50 0.5s, p95 1.5s",
             "  agents      a1, a2 (unreachable, runs the job locally)",
         ];
-        assert_eq!(tell(&document).lines().collect::<Vec<_>>(), lines);
+        assert_eq!(
+            describe(&history, &definition).lines().collect::<Vec<_>>(),
+            lines
+        );
         let lines = [
             "",
             "ct:1:0:a:1.1 to stderr, 2000 bytes; full log: shoal logs --stderr 'ct:1:0:a:1.1'",
@@ -153,8 +155,11 @@ mod tests {
             "",
             "  bye",
         ];
-        assert_eq!(wrote(&document).lines().collect::<Vec<_>>(), lines);
-        document["paused"] = json!(true);
-        assert!(tell(&document).contains("all jobs are paused"));
+        assert_eq!(
+            wrote(&[run, JobRun::default()]).lines().collect::<Vec<_>>(),
+            lines
+        );
+        history.paused = true;
+        assert!(describe(&history, &definition).contains("all jobs are paused"));
     }
 }

@@ -13,13 +13,18 @@ use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::jobs::{
+    BackfillJob, JobHistory, JobInfo, JobList, JobRun, JobSchedule, Ordered, RerunJob,
+};
 
 use crate::job_run::{self, RunJobFlags};
 use crate::job_show;
 use crate::list::confirm;
 use crate::output::{
-    Column, OutputForm, calendar, print_json, print_list, print_text, say, text_at,
+    Column, ColumnOf, OutputForm, calendar, optional, print_json, print_list, print_rows,
+    print_text, say, text_at,
 };
+use crate::response::{parse, read, to_json};
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
@@ -163,24 +168,21 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
             done(format!("job {} is disabled\n", flags.job))
         }
         JobCommand::Rerun(flags) => {
-            let body = json!({ "due": flags.due.map(Timestamp::as_seconds) });
-            let made = client.post(&own(&flags.job, "rerun"), &body)?;
-            let line = format!(
-                "job {} queued again for {}",
-                flags.job,
-                times(&made).join(" ")
-            );
-            confirm(form, &made, &format!("{line}\n"))
+            let due = flags.due.map(Timestamp::as_seconds);
+            let made = client.post(&own(&flags.job, "rerun"), &to_json(&RerunJob { due }))?;
+            let times = times(&made)?.join(" ");
+            let line = format!("job {} queued again for {times}\n", flags.job);
+            confirm(form, &made, &line)
         }
         JobCommand::Backfill(flags) => {
-            let to = flags
-                .to
-                .unwrap_or_else(shoal_host::clock::calendar)
-                .as_seconds();
-            let from = flags.from.as_seconds();
-            let body = json!({ "from": from, "to": to, "all": flags.all });
-            let made = client.post(&own(&flags.job, "backfill"), &body)?;
-            let count = times(&made).len();
+            let to = flags.to.unwrap_or_else(shoal_host::clock::calendar);
+            let body = BackfillJob {
+                from: flags.from.as_seconds(),
+                to: to.as_seconds(),
+                all: flags.all,
+            };
+            let made = client.post(&own(&flags.job, "backfill"), &to_json(&body))?;
+            let count = times(&made)?.len();
             let line = format!("job {} queued for {count} scheduled times\n", flags.job);
             confirm(form, &made, &line)
         }
@@ -197,14 +199,13 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
     result.map(|()| 0)
 }
 
-fn times(made: &Value) -> Vec<String> {
-    let all = made["times"].as_array().into_iter().flatten();
-    all.map(|at| calendar(at.as_f64())).collect()
+fn times(made: &Value) -> Result<Vec<String>, Failure> {
+    let Ordered { times, .. } = read(made)?;
+    Ok(times.into_iter().map(|at| calendar(Some(at))).collect())
 }
 
-/// Says so if no job begins at all.
-fn tell_pause(form: OutputForm, document: &Value) {
-    if form == OutputForm::Table && document["paused"] == true {
+fn report_pause(form: OutputForm, is_paused: bool) {
+    if form == OutputForm::Table && is_paused {
         say("all jobs are paused until `shoal job resume`");
     }
 }
@@ -215,86 +216,45 @@ fn next(client: &Client, form: OutputForm, flags: &NextFlags) -> Result<(), Fail
     if form == OutputForm::Json {
         return print_json(&document);
     }
-    tell_pause(form, &document);
-    let upcoming = document["upcoming"].as_array().into_iter().flatten();
-    let lines: String = upcoming
-        .map(|at| format!("{}\n", calendar(at.as_f64())))
-        .collect();
-    let parents = document["parents"]
-        .as_array()
-        .is_some_and(|all| !all.is_empty());
-    match (lines.is_empty(), parents) {
+    let history: JobHistory = parse(document)?;
+    report_pause(form, history.paused);
+    let upcoming = history.upcoming.iter();
+    let lines: String = upcoming.map(|at| calendar(Some(*at)) + "\n").collect();
+    match (lines.is_empty(), history.job.parents.is_empty()) {
         (false, _) => print_text(&lines),
-        (true, true) => print_text("after the jobs that it depends on succeed\n"),
-        (true, false) => print_text("never: the job is disabled, or has no scheduled time left\n"),
-    }
-}
-
-/// A time of a row, as the calendar has it.
-fn at(row: &Value, key: &str) -> String {
-    calendar(row[key].as_f64())
-}
-
-fn result(row: &Value) -> String {
-    match row["duplicate"] == true {
-        true => format!("{} (duplicate)", text_at(row, "/state")),
-        false => text_at(row, "/state"),
+        (true, false) => print_text("after the jobs that it depends on succeed\n"),
+        (true, true) => print_text("never: the job is disabled, or has no scheduled time left\n"),
     }
 }
 
 fn history(client: &Client, form: OutputForm, flags: &HistoryFlags) -> Result<(), Failure> {
+    let column = |heading, cell| ColumnOf::<JobRun> { heading, cell };
     let columns = [
-        Column {
-            heading: "DUE",
-            cell: |row| match row["times"].as_u64() {
-                Some(2..) => format!(
-                    "{} and {} more",
-                    at(row, "due"),
-                    row["times"].as_u64().unwrap_or(1) - 1
-                ),
-                _ => at(row, "due"),
-            },
-        },
-        Column {
-            heading: "RESULT",
-            cell: result,
-        },
-        Column {
-            heading: "LATE",
-            cell: |row| {
-                row["late"]
-                    .as_f64()
-                    .map_or_else(String::new, |late| format!("{late:.3}s"))
-            },
-        },
-        Column {
-            heading: "TOOK",
-            cell: |row| {
-                let took = row["ended"].as_f64().zip(row["started"].as_f64());
-                took.map_or_else(String::new, |(end, start)| format!("{:.1}s", end - start))
-            },
-        },
-        Column {
-            heading: "HOST",
-            cell: |row| text_at(row, "/host"),
-        },
-        Column {
-            heading: "EXIT",
-            cell: |row| text_at(row, "/exit_code"),
-        },
-        Column {
-            heading: "TASK",
-            cell: |row| text_at(row, "/task"),
-        },
-        Column {
-            heading: "MESSAGE",
-            cell: |row| text_at(row, "/message"),
-        },
+        column("DUE", |run| match run.times {
+            0 | 1 => calendar(Some(run.due)),
+            times => format!("{} and {} more", calendar(Some(run.due)), times - 1),
+        }),
+        column("RESULT", |run| match run.duplicate {
+            true => format!("{} (duplicate)", run.state),
+            false => run.state.clone(),
+        }),
+        column("LATE", |run| {
+            optional(run.late.map(|late| format!("{late:.3}s")))
+        }),
+        column("TOOK", |run| {
+            let took = run.ended.zip(run.started);
+            optional(took.map(|(end, start)| format!("{:.1}s", end - start)))
+        }),
+        column("HOST", |run| optional(run.host.as_ref())),
+        column("EXIT", |run| optional(run.exit_code)),
+        column("TASK", |run| optional(run.task.as_ref())),
+        column("MESSAGE", |run| run.message.clone()),
     ];
     let document = client.get(&format!("/shoal/v1/jobs/{}/runs", encode(&flags.job)))?;
-    print_list(form, &document, "runs", &columns)?;
+    let JobHistory { runs, .. } = read(&document)?;
+    print_rows(form, &document, &runs, &columns)?;
     match flags.tail && form == OutputForm::Table {
-        true => print_text(&job_show::wrote(&document)),
+        true => print_text(&job_show::wrote(&runs)),
         false => Ok(()),
     }
 }
@@ -363,37 +323,41 @@ fn circle<'a>(jobs: impl Iterator<Item = &'a Value>) -> Vec<String> {
     way
 }
 
-/// The job of that name with its last runs, if there is one.
-pub(crate) fn known(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
+/// The job of that name, if there is one.
+pub(crate) fn known(client: &Client, name: &str) -> Result<Option<JobInfo>, Failure> {
     match client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(name))) {
-        Ok(document) => Ok(Some(document)),
+        Ok(document) => parse(document).map(Some),
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
         Err(failure) => Err(failure),
     }
+}
+
+/// A schedule as the API shows it.
+fn shown(schedule: &Schedule) -> Option<JobSchedule> {
+    parse(show::stored_schedule(schedule)).ok()
 }
 
 /// The next time and the number of remaining times after a write. `old` describes the job, if it exists.
 fn start_after(
     write: &JobWrite,
     schedule: &Schedule,
-    old: Option<&Value>,
+    old: Option<&JobInfo>,
 ) -> (Option<Timestamp>, Option<u32>) {
     let Some(old) = old else {
         return write.start_of_new();
     };
     // Any other unchanged schedule has the same upcoming times as an edit.
-    if !schedule.has_empty_start() || old["schedule"] != show::stored_schedule(schedule) {
+    if !schedule.has_empty_start() || old.schedule != shown(schedule) {
         return write.start_of_edit();
     }
-    let next = old["next"].as_f64().map(Timestamp::from_seconds);
-    (next, old["left"].as_u64().map(|left| left as u32))
+    (old.next.map(Timestamp::from_seconds), old.left)
 }
 
 /// Whether `given` defines the job that Chronos' API shows as `listed`, and Shoal's API as `status`.
 fn is_unchanged(
     given: &Map<String, Value>,
     listed: &Value,
-    status: &Value,
+    status: &JobInfo,
     now: Timestamp,
 ) -> bool {
     let read = |job| shoal_chronos::read(job, Dialect::Three, now).ok();
@@ -401,11 +365,11 @@ fn is_unchanged(
         return false;
     };
     let keeps_schedule = match &new.spec.trigger {
-        Trigger::Schedule(schedule) => show::stored_schedule(schedule) == status["schedule"],
+        Trigger::Schedule(schedule) => shown(schedule) == status.schedule,
         Trigger::Parents(_) => false,
     };
     // A job is disabled after its last time, and the same schedule does not enable it again.
-    if keeps_schedule && status["left"] == 0 && old.spec.switch == Switch::Off {
+    if keeps_schedule && status.left == Some(0) && old.spec.switch == Switch::Off {
         new.spec.switch = Switch::Off;
     }
     // A listing shows the next time as the start, so it matches only a definition that was exported.
@@ -536,10 +500,10 @@ pub fn jobs(client: &Client, form: OutputForm) -> Result<(), Failure> {
         },
     ];
     let rows = client.get("/v1/scheduler/jobs")?;
-    let paused = client.get("/shoal/v1/jobs")?["paused"] == true;
+    let JobList { paused, .. } = parse(client.get("/shoal/v1/jobs?limit=0")?)?;
     let document = json!({ "jobs": rows, "paused": paused });
     print_list(form, &document, "jobs", &columns)?;
-    tell_pause(form, &document);
+    report_pause(form, paused);
     Ok(())
 }
 
@@ -555,7 +519,7 @@ mod tests {
                 .unwrap()
         };
         let now = at("02:30");
-        let start = |schedule: &str, old: Option<&Value>| {
+        let start = |schedule: &str, old: Option<&JobInfo>| {
             let given = json!({ "name": "a", "command": "x", "schedule": schedule });
             let job = shoal_chronos::read(given.as_object().unwrap(), Dialect::Three, now).unwrap();
             let write = JobWrite::new(job.name, job.spec, job.past, WriteMode::Apply, now);
@@ -564,10 +528,16 @@ mod tests {
             };
             start_after(&write, schedule, old)
         };
-        let stored = json!({
-            "expression": "R9//PT1H", "time_zone": "", "runs_skipped_hour": true, "repeats_hour": false,
-        });
-        let old = json!({ "schedule": stored, "next": at("03:10").as_seconds(), "left": 4 });
+        let old = JobInfo {
+            schedule: Some(JobSchedule {
+                expression: "R9//PT1H".to_owned(),
+                runs_skipped_hour: true,
+                ..JobSchedule::default()
+            }),
+            next: Some(at("03:10").as_seconds()),
+            left: Some(4),
+            ..JobInfo::default()
+        };
         let written = "R9/2026-01-01T00:00:00Z/PT1H";
         assert_eq!(start(written, None), (Some(at("02:00")), Some(7)));
         assert_eq!(start(written, Some(&old)), (Some(at("03:00")), Some(6)));
@@ -585,7 +555,11 @@ mod tests {
         };
         let (next, stored) = (
             "R/2026-03-02T00:00:00.000Z/P1D",
-            json!({ "schedule": show::stored_schedule(schedule), "left": 0 }),
+            JobInfo {
+                schedule: shown(schedule),
+                left: Some(0),
+                ..JobInfo::default()
+            },
         );
         let listed = json!({ "name": "a", "command": "x", "schedule": next, "mem": 128.0, "successCount": 9 });
         for (key, value, expected) in [

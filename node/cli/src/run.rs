@@ -11,13 +11,14 @@ use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_client::secrets::RunSecret;
 use shoal_host::failure::{Exit, Failure};
-use shoal_http::query::encode;
+use shoal_v1::runs::{CreatedRun, NewRun, ProcessExit, RunProgress, RunSlot, RunVariable};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::flags::RunFlags;
 use crate::limits;
-use crate::output::{OutputForm, print_json, print_text, say, text_at};
+use crate::output::{OutputForm, print_json, print_text, say};
+use crate::response::{parse, to_json};
 use crate::tasks::{Log, Piece};
 
 /// What a shell gives for a program that is ended by the signal of a pipe without a reader.
@@ -31,7 +32,7 @@ struct Follow {
     err: Log,
     started: bool,
     /// Terminal state seen; what is left is output.
-    ended: Option<Value>,
+    ended: Option<RunSlot>,
     copied: bool,
 }
 
@@ -56,12 +57,14 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Fa
     if let Some(lane) = &flags.lane {
         return crate::lanes::run::run(client, form, lane, flags).map_err(as_run);
     }
-    let wanted = with_secrets(request(flags), flags);
+    let wanted = to_json(&request(flags));
     if flags.detach {
         let created = client.post("/shoal/v1/runs", &wanted).map_err(as_run)?;
         match form {
             OutputForm::Json => print_json(&created)?,
-            OutputForm::Table => print_text(&(tasks_of(&created).join("\n") + "\n"))?,
+            OutputForm::Table => {
+                print_text(&(parse::<CreatedRun>(created)?.tasks.join("\n") + "\n"))?
+            }
         }
         return Ok(0);
     }
@@ -75,14 +78,7 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Fa
     outcome.map_err(as_run)
 }
 
-fn tasks_of(created: &Value) -> Vec<String> {
-    let tasks = created["tasks"].as_array().into_iter().flatten();
-    tasks
-        .filter_map(|task| task.as_str().map(str::to_owned))
-        .collect()
-}
-
-fn request(flags: &RunFlags) -> Value {
+fn request(flags: &RunFlags) -> NewRun {
     let name = flags.name.clone().unwrap_or_else(|| {
         let program = flags.command.first().or(flags.image.as_ref());
         let program = program.and_then(|program| program.rsplit('/').next());
@@ -99,25 +95,24 @@ fn request(flags: &RunFlags) -> Value {
             safe
         }
     });
-    let environment: Vec<Value> = flags
-        .env
-        .iter()
-        .map(|(name, value)| json!({ "name": name, "value": value }))
-        .collect();
-    json!({
-        "name": name,
-        "command": flags.command,
-        "environment": environment,
-        "resources": format!("cpus:{};mem:{}", flags.cpus, flags.mem),
-        "count": flags.count,
-        "image": flags.image,
-        "priority": flags.priority,
-        "user": flags.user,
-    })
+    let environment = flags.env.iter().cloned();
+    NewRun {
+        name,
+        command: flags.command.clone(),
+        image: flags.image.clone(),
+        environment: environment
+            .map(|(name, value)| RunVariable { name, value })
+            .collect(),
+        secrets: secrets(flags),
+        resources: format!("cpus:{};mem:{}", flags.cpus, flags.mem),
+        user: flags.user.clone(),
+        kill_grace: None,
+        count: flags.count,
+        priority: flags.priority,
+    }
 }
 
-/// Adds the field `secrets` only if there are any, because a master of release 0.1 rejects it.
-fn with_secrets(mut request: Value, flags: &RunFlags) -> Value {
+fn secrets(flags: &RunFlags) -> Vec<RunSecret> {
     let variables = flags.secret_env.iter().map(|(name, source)| RunSecret {
         source: source.clone(),
         variable: Some(name.clone()),
@@ -128,11 +123,7 @@ fn with_secrets(mut request: Value, flags: &RunFlags) -> Value {
         variable: None,
         file: Some(path.clone()),
     });
-    let secrets: Vec<RunSecret> = variables.chain(files).collect();
-    if !secrets.is_empty() {
-        request["secrets"] = json!(secrets);
-    }
-    request
+    variables.chain(files).collect()
 }
 
 /// The task's code is what `run` returns, so its own failures have one code apart.
@@ -235,8 +226,8 @@ async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
             },
         }
     };
-    let tasks = tasks_of(&created);
-    let path = format!("/shoal/v1/runs/{}", encode(&text_at(&created, "/run")));
+    let CreatedRun { run, tasks } = parse(created)?;
+    let path = format!("/shoal/v1/runs/{run}");
     let follow = tasks.iter().map(|task| Follow::new(task)).collect();
     // What this command ends with if its tasks end before they begin, as was wanted.
     let wanted: Arc<OnceLock<u8>> = Arc::default();
@@ -404,20 +395,18 @@ fn advance(
     tasks: &mut [Follow],
     unwritable: &mut Option<io::Error>,
 ) -> Result<bool, Failure> {
-    let document = client.get(path)?;
-    let none = Vec::new();
-    let rows = document["tasks"].as_array().unwrap_or(&none);
+    let RunProgress { tasks: rows, .. } = parse(client.get(path)?)?;
     let mut progress = false;
     for task in tasks.iter_mut().filter(|task| !task.copied) {
-        let Some(row) = rows.iter().find(|row| row["id"] == *task.task) else {
+        let Some(row) = rows.iter().find(|row| row.id.as_ref() == Some(&task.task)) else {
             continue;
         };
-        if !task.started && row["started"] == true {
+        if !task.started && row.slot.started {
             task.started = true;
             progress = true;
         }
-        if task.ended.is_none() && row["terminal"] == true {
-            task.ended = Some(row.clone());
+        if task.ended.is_none() && row.slot.terminal {
+            task.ended = Some(row.slot.clone());
             progress = true;
         }
         progress |= copy_output(client, task, unwritable)?;
@@ -474,16 +463,13 @@ fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
     let mut code = 0;
     for task in tasks {
         let end = task.ended.as_ref().expect("a copied task has ended");
-        let one = match (end.pointer("/exit/code"), end.pointer("/exit/signal")) {
-            (Some(Value::Number(n)), _) => n.as_u64().and_then(|n| u8::try_from(n).ok()),
-            (_, Some(Value::Number(n))) => n
-                .as_u64()
-                .and_then(|n| u8::try_from(n.saturating_add(128)).ok()),
-            _ => None,
-        };
-        let wanted = wanted.filter(|_| end["state"] == "TASK_KILLED");
+        let one = end.exit.flatten().and_then(|exit| match exit {
+            ProcessExit::Code(code) => Some(code),
+            ProcessExit::Signal(signal) => signal.checked_add(128),
+        });
+        let wanted = wanted.filter(|_| end.state == "TASK_KILLED");
         let one = one.or(wanted).unwrap_or_else(|| {
-            let (state, message) = (text_at(end, "/state"), text_at(end, "/message"));
+            let (state, message) = (&end.state, end.message.as_deref().unwrap_or_default());
             let task = &task.task;
             say(format_args!(
                 "shoal: task {task} ended as {state}: {message}"
@@ -501,7 +487,12 @@ fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
 mod tests {
     use super::*;
 
-    fn ended(end: Value) -> Follow {
+    fn ended(state: &str, exit: Option<ProcessExit>) -> Follow {
+        let end = RunSlot {
+            state: state.to_owned(),
+            exit: Some(exit),
+            ..RunSlot::default()
+        };
         Follow {
             started: true,
             ended: Some(end),
@@ -512,15 +503,16 @@ mod tests {
 
     #[test]
     fn codes_and_signals_come_through() {
-        let code = |end, wanted| exit_code(&[ended(end)], wanted);
-        assert_eq!(code(json!({"exit": {"code": 3}}), None), 3);
-        assert_eq!(code(json!({"exit": {"signal": 9}}), Some(130)), 137);
-        assert_eq!(code(json!({"state": "TASK_LOST"}), Some(130)), 125);
-        assert_eq!(code(json!({"state": "TASK_KILLED"}), Some(130)), 130);
-        assert_eq!(code(json!({"state": "TASK_KILLED"}), None), 125);
+        let code = |state, exit, wanted| exit_code(&[ended(state, exit)], wanted);
+        let (exited, signalled) = (ProcessExit::Code, ProcessExit::Signal);
+        assert_eq!(code("TASK_FAILED", Some(exited(3)), None), 3);
+        assert_eq!(code("TASK_KILLED", Some(signalled(9)), Some(130)), 137);
+        assert_eq!(code("TASK_LOST", None, Some(130)), 125);
+        assert_eq!(code("TASK_KILLED", None, Some(130)), 130);
+        assert_eq!(code("TASK_KILLED", None, None), 125);
         let both = [
-            ended(json!({"exit": {"code": 0}})),
-            ended(json!({"exit": {"code": 7}})),
+            ended("TASK_FINISHED", Some(exited(0))),
+            ended("TASK_FAILED", Some(exited(7))),
         ];
         assert_eq!(exit_code(&both, None), 7);
     }
