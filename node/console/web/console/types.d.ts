@@ -22,7 +22,7 @@ declare global {
   }
 
   interface Column<Row> {
-    title: string;
+    title: Children;
     cell(row: Row): Children;
     /** `number` aligns right, `wide` takes the spare width, and `optional` is hidden on narrow screens. */
     class?: string;
