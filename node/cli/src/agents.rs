@@ -1,80 +1,75 @@
 //! The commands about agents: the list, `gone`, `cordon`, `undrain`.
 
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
+use shoal_v1::agents::{AgentList, AgentSummary, GoneAgent, OrderedAgent, PATH, PlainAgentOrder};
+use shoal_v1::drain::Phase;
 
 use crate::agents_flags::{AgentsFlags, GoneFlags, UndrainFlags};
 use crate::ask;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_list, printable, sums, text_at};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, sums};
+use crate::response::{parse, read, to_json};
 
 /// `shoal agents`.
 ///
 /// # Errors
 /// What the API says.
 pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<(), Failure> {
-    macro_rules! column {
-        ($heading:literal, $pointer:literal) => {
-            Column {
-                heading: $heading,
-                cell: |row| text_at(row, $pointer),
-            }
-        };
-    }
     if flags.gone {
-        let columns = [
-            column!("NAME", "/name"),
-            column!("HTTP", "/http"),
-            Column {
-                heading: "GONE SINCE",
-                cell: |row| crate::output::calendar(row["since"].as_f64()),
-            },
-            column!("ID", "/id"),
-        ];
-        let document = client.get("/shoal/v1/agents?gone=true")?;
-        return print_list(form, &document, "gone", &columns);
+        return list_gone(client, form);
     }
+    let column = |heading, cell| ColumnOf::<AgentSummary> { heading, cell };
     let mut columns = vec![
-        column!("NAME", "/name"),
-        Column {
-            heading: "STATUS",
-            cell: standing,
-        },
-        column!("HTTP", "/http"),
-        Column {
-            heading: "RESOURCES",
-            cell: |row| sums(&text_at(row, "/resources")),
-        },
-        Column {
-            heading: "FREE",
-            cell: |row| sums(&text_at(row, "/free")),
-        },
-        column!("TASKS", "/tasks"),
-        column!("ID", "/id"),
+        column("NAME", |row| row.name.clone()),
+        column("STATUS", standing),
+        column("HTTP", |row| row.http.clone()),
+        column("RESOURCES", |row| sums(&row.resources)),
+        column("FREE", |row| sums(&row.free)),
+        column("TASKS", |row| row.tasks.to_string()),
+        column("ID", |row| row.id.clone()),
     ];
-    let mut document = client.get("/shoal/v1/agents")?;
-    if let (OutputForm::Table, Some(rows)) = (form, document["agents"].as_array_mut()) {
-        rows.sort_by_cached_key(|row| text_at(row, "/name"));
-        if rows.iter().any(|row| row["domain"].is_string()) {
-            columns.insert(3, column!("DOMAIN", "/domain"));
-        }
+    let document = client.get(PATH)?;
+    let mut rows = read::<AgentList>(&document)?.agents;
+    rows.sort_by(|a, b| a.name.cmp(&b.name));
+    if rows.iter().any(|row| row.domain.is_some()) {
+        columns.insert(3, column("DOMAIN", |row| optional(row.domain.as_ref())));
     }
-    print_list(form, &document, "agents", &columns)
+    print_rows(form, &document, &rows, &columns)
 }
 
-/// Whether an agent is there, and what was ordered of it.
-fn standing(row: &Value) -> String {
-    let status = text_at(row, "/status");
-    match (text_at(row, "/drain/state"), &row["deactivated"]) {
-        _ if row["drain"]["phase"] == "migrating" => format!("{status}, draining (migrating)"),
-        (state, _) if !state.is_empty() => format!("{status}, {state}"),
-        (_, Value::Bool(true)) => format!("{status}, deactivated"),
-        (_, _) if row["disk_full"] == true => format!("{status}, disk full"),
-        (_, _) if row["disk_read_only"] == true => format!("{status}, disk read-only"),
-        (_, _) => status,
-    }
+fn list_gone(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    let column = |heading, cell| ColumnOf::<GoneAgent> { heading, cell };
+    let columns = [
+        column("NAME", |row| row.name.clone()),
+        column("HTTP", |row| row.http.clone()),
+        column("GONE SINCE", |row| calendar(Some(row.since))),
+        column("ID", |row| row.id.clone()),
+    ];
+    let document = client.get(&format!("{PATH}?gone=true"))?;
+    let rows = read::<AgentList>(&document)?.gone.unwrap_or_default();
+    print_rows(form, &document, &rows, &columns)
+}
+
+/// All agents.
+pub(crate) fn all(client: &Client) -> Result<Vec<AgentSummary>, Failure> {
+    Ok(parse::<AgentList>(client.get(PATH)?)?.agents)
+}
+
+/// An agent's connection status, and why it accepts no new work.
+fn standing(row: &AgentSummary) -> String {
+    let reason = match &row.drain {
+        Some(drain) if drain.phase == Some(Phase::Migrating) => "draining (migrating)",
+        Some(drain) => &drain.state,
+        None if row.deactivated => "deactivated",
+        None if row.disk_full => "disk full",
+        None if row.disk_read_only => "disk read-only",
+        None => return row.status.clone(),
+    };
+    format!("{}, {reason}", row.status)
 }
 
 /// `shoal gone`.
@@ -85,8 +80,8 @@ pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), 
     if !flags.yes {
         confirmed(client, &flags.agent, "Mark agent", "as gone")?;
     }
-    let document = order(client, &flags.agent, "gone", &json!({}))?;
-    let (agent, tasks) = (text_at(&document, "/agent"), text_at(&document, "/tasks"));
+    let document = order(client, &flags.agent, "gone", &PlainAgentOrder {})?;
+    let OrderedAgent { agent, tasks } = read(&document)?;
     let line = format!("agent {agent} is marked gone, with {tasks} tasks\n");
     confirm(form, &document, &line)
 }
@@ -96,8 +91,8 @@ pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), 
 /// # Errors
 /// The API refuses.
 pub fn cordon(client: &Client, form: OutputForm, agent: &str) -> Result<(), Failure> {
-    let document = order(client, agent, "deactivate", &json!({}))?;
-    let (id, tasks) = (text_at(&document, "/agent"), text_at(&document, "/tasks"));
+    let document = order(client, agent, "deactivate", &PlainAgentOrder {})?;
+    let OrderedAgent { agent: id, tasks } = read(&document)?;
     let line = format!("agent {id} takes no new work; {tasks} tasks keep running\n");
     confirm(form, &document, &line)
 }
@@ -107,8 +102,9 @@ pub fn cordon(client: &Client, form: OutputForm, agent: &str) -> Result<(), Fail
 /// # Errors
 /// What the API says.
 pub fn undrain(client: &Client, form: OutputForm, flags: &UndrainFlags) -> Result<(), Failure> {
-    let document = order(client, &flags.agent, "reactivate", &json!({}))?;
-    let line = format!("agent {} takes new work\n", text_at(&document, "/agent"));
+    let document = order(client, &flags.agent, "reactivate", &PlainAgentOrder {})?;
+    let OrderedAgent { agent, .. } = read(&document)?;
+    let line = format!("agent {agent} takes new work\n");
     confirm(form, &document, &line)
 }
 
@@ -116,9 +112,9 @@ pub(crate) fn order(
     client: &Client,
     agent: &str,
     verb: &str,
-    body: &Value,
+    body: &impl Serialize,
 ) -> Result<Value, Failure> {
-    client.post(&format!("/shoal/v1/agents/{}/{verb}", encode(agent)), body)
+    client.post(&format!("{PATH}/{}/{verb}", encode(agent)), &to_json(body))
 }
 
 /// Asks whoever sits at the terminal for the agent's name, so that nobody loses one by a habit.
@@ -130,21 +126,17 @@ pub(crate) fn confirmed(
 ) -> Result<(), Failure> {
     let follows = "its tasks are killed, its volumes are lost, and its id is refused permanently";
     ask::need_terminal(&format!("marking agent '{agent}' as gone"), follows)?;
-    let document = client.get("/shoal/v1/agents")?;
-    let rows = document["agents"].as_array();
-    let meant = rows
-        .into_iter()
-        .flatten()
-        .find(|row| row["id"] == agent || row["name"] == agent);
+    let rows = all(client)?;
+    let meant = rows.iter().find(|row| row.id == agent || row.name == agent);
     let (name, what) = match meant {
         Some(row) => (
-            text_at(row, "/name"),
+            row.name.clone(),
             format!(
                 "{} ({}, {}) with {} tasks",
-                printable(&text_at(row, "/name")),
-                text_at(row, "/id"),
+                printable(&row.name),
+                row.id,
                 standing(row),
-                text_at(row, "/tasks")
+                row.tasks
             ),
         ),
         None => (agent.to_owned(), printable(agent)),

@@ -7,6 +7,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::agents::{self, AgentList, ImmediateDrain, OrderedAgent};
 use shoal_v1::drain::{
     DrainRequest, DrainStatus, InstanceState, InstanceStatus, MIGRATIONS_PATH, Migrations,
     NEEDS_UPGRADE, Phase, migrate_path,
@@ -16,27 +17,8 @@ use crate::agents::{confirmed, cordon, order};
 use crate::agents_flags::DrainFlags;
 use crate::limits;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, printable, say, table, text_at};
-use crate::response::parse;
-
-const COLUMNS: [Column; 4] = [
-    Column {
-        heading: "SERVICE",
-        cell: |row| text_at(row, "/service"),
-    },
-    Column {
-        heading: "INSTANCE",
-        cell: |row| text_at(row, "/instance"),
-    },
-    Column {
-        heading: "STATE",
-        cell: |row| text_at(row, "/state"),
-    },
-    Column {
-        heading: "DETAIL",
-        cell: |row| text_at(row, "/message"),
-    },
-];
+use crate::output::{ColumnOf, OutputForm, printable, say, table};
+use crate::response::{parse, read, to_json};
 
 /// Runs `shoal drain`.
 ///
@@ -65,9 +47,9 @@ pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), 
         confirmed(client, agent, "Drain agent", "and mark it as gone")?;
     }
     let (document, migration) = start(client, flags)?;
-    let id = text_at(&document, "/agent");
+    // The status of a migrating drain also has these fields.
+    let OrderedAgent { agent: id, tasks } = read(&document)?;
     if !flags.wait {
-        let tasks = text_at(&document, "/tasks");
         let text = match &migration {
             Some(status) if status.phase == Phase::Migrating => format!(
                 "{}`shoal drain --status {}` shows the progress\n",
@@ -82,11 +64,7 @@ pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), 
         };
         return confirm(form, &document, &text);
     }
-    let document = wait_until_empty(client, &id, flags, migration)?;
-    let word = match text_at(&document, "/drain/state").as_str() {
-        "" => "is gone",
-        _ => "is drained",
-    };
+    let (document, word) = wait_until_empty(client, &id, flags, migration)?;
     confirm(form, &document, &format!("agent {id} {word}\n"))
 }
 
@@ -94,7 +72,10 @@ pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), 
 fn start(client: &Client, flags: &DrainFlags) -> Result<(Value, Option<DrainStatus>), Failure> {
     let stop_now = || {
         let grace = flags.grace.map(|grace| grace.as_secs_f64());
-        let body = json!({ "grace": grace, "mark_gone": flags.mark_gone });
+        let body = ImmediateDrain {
+            grace,
+            mark_gone: flags.mark_gone,
+        };
         order(client, &flags.agent, "drain", &body)
     };
     if flags.now || flags.grace.is_some() {
@@ -147,10 +128,6 @@ fn status(client: &Client, agent: &str) -> Result<Option<DrainStatus>, Failure> 
     Ok(drains.find(|drain| drain.agent == agent || drain.name == agent))
 }
 
-pub(crate) fn to_json(document: &impl serde::Serialize) -> Value {
-    serde_json::to_value(document).expect("a document is plain data")
-}
-
 fn summary(status: &DrainStatus) -> String {
     let (name, tasks) = (printable(&status.name), status.tasks);
     let count = |state| {
@@ -174,10 +151,16 @@ fn summary(status: &DrainStatus) -> String {
 }
 
 fn instances(status: &DrainStatus) -> String {
-    let rows: Vec<Value> = status.instances.iter().map(to_json).collect();
-    match rows.is_empty() {
+    let column = |heading, cell| ColumnOf::<InstanceStatus> { heading, cell };
+    let columns = [
+        column("SERVICE", |row| row.service.clone()),
+        column("INSTANCE", |row| row.instance.clone()),
+        column("STATE", |row| row.state.as_str().to_owned()),
+        column("DETAIL", |row| row.message.clone()),
+    ];
+    match status.instances.is_empty() {
         true => String::new(),
-        false => table(&rows, &COLUMNS),
+        false => table(&status.instances, &columns),
     }
 }
 
@@ -216,23 +199,20 @@ fn report(status: &DrainStatus, shown: &mut BTreeSet<String>) {
 }
 
 /// Polls until the agent is empty, with progress on standard error. Returns its row in the list of agents, or in the
-/// list of gone agents.
+/// list of gone agents, and the words for that outcome.
 fn wait_until_empty(
     client: &Client,
     id: &str,
     flags: &DrainFlags,
     mut migration: Option<DrainStatus>,
-) -> Result<Value, Failure> {
+) -> Result<(Value, &'static str), Failure> {
     let until = flags
         .timeout
         .and_then(|timeout| Instant::now().checked_add(timeout));
-    let (mut shown, mut tasks_shown) = (BTreeSet::new(), String::new());
+    let (mut shown, mut tasks_shown) = (BTreeSet::new(), None);
     loop {
-        let document = client.get("/shoal/v1/agents?gone=true")?;
-        let row = |list: &str| {
-            let mut rows = document[list].as_array().into_iter().flatten();
-            rows.find(|row| row["id"] == id).cloned()
-        };
+        let document = client.get(&format!("{}?gone=true", agents::PATH))?;
+        let list: AgentList = read(&document)?;
         // Fetched after the list, so that a finished drain is reported with its stopped instances.
         if let Some(last) = &mut migration {
             if let Some(next) = status(client, id)? {
@@ -240,32 +220,34 @@ fn wait_until_empty(
             }
             report(last, &mut shown);
         }
-        let Some(found) = row("agents") else {
-            return Ok(row("gone").unwrap_or_else(|| json!({ "id": id })));
+        let Some(at) = list.agents.iter().position(|row| row.id == id) else {
+            let at = list.gone.iter().flatten().position(|row| row.id == id);
+            let row = at.map_or_else(|| json!({ "id": id }), |at| document["gone"][at].clone());
+            return Ok((row, "is gone"));
         };
-        if found["drain"]["state"] == "drained" && !flags.mark_gone {
-            return Ok(found);
-        }
-        if found["drain"].is_null() {
+        let Some(drain) = &list.agents[at].drain else {
             let error = format!("the drain of agent {id} was cancelled");
             return Err(Failure::new(Exit::Failed, error, ""));
+        };
+        if drain.state == "drained" && !flags.mark_gone {
+            return Ok((document["agents"][at].clone(), "is drained"));
         }
-        let tasks = text_at(&found, "/tasks");
+        let tasks = list.agents[at].tasks;
         if until.is_some_and(|until| until <= Instant::now()) {
-            return Err(timed_out(id, &tasks, migration.as_ref()));
+            return Err(timed_out(id, tasks, migration.as_ref()));
         }
         if migration.is_none()
             && std::io::IsTerminal::is_terminal(&std::io::stderr())
-            && tasks != tasks_shown
+            && Some(tasks) != tasks_shown
         {
             say(format_args!("draining {id}: stopping {tasks} tasks"));
-            tasks_shown = tasks;
+            tasks_shown = Some(tasks);
         }
         sleep(limits::CLIENT_POLL_MAX);
     }
 }
 
-fn timed_out(id: &str, tasks: &str, migration: Option<&DrainStatus>) -> Failure {
+fn timed_out(id: &str, tasks: usize, migration: Option<&DrainStatus>) -> Failure {
     let hint = match migration.map(|status| status.phase) {
         Some(Phase::Migrating) => {
             "the drain continues; `shoal drain --status` shows what blocks it, `shoal drain --now` stops the tasks, \

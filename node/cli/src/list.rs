@@ -1,11 +1,11 @@
-//! The commands that list: the leader, tasks, offers, frameworks.
+//! The commands that list: the leader and tasks.
 
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
-use crate::flags::{OffersFlags, TasksFlags};
+use crate::flags::TasksFlags;
 use crate::output::{Column, OutputForm, print_json, print_list, print_text, sums, text_at};
 
 /// A column whose cell is the text at a pointer; a list's items are joined by commas.
@@ -97,35 +97,6 @@ pub fn tasks(client: &Client, form: OutputForm, flags: &TasksFlags) -> Result<()
     print_list(form, &document, "tasks", &columns)
 }
 
-/// `shoal offers`.
-///
-/// # Errors
-/// Any error of the API.
-pub fn offers(client: &Client, form: OutputForm, flags: &OffersFlags) -> Result<(), Failure> {
-    let path = filtered(
-        "/shoal/v1/offers",
-        &[("framework", &flags.framework), ("agent", &flags.agent)],
-    );
-    let columns = [
-        column!("FRAMEWORK", "/framework_name"),
-        column!("AGENT", "/agent_name"),
-        column!("ROLE", "/role"),
-        Column {
-            heading: "RESOURCES",
-            cell: |row| sums(&text_at(row, "/resources")),
-        },
-        Column {
-            heading: "AGE",
-            cell: |row| match row["age_seconds"].as_f64() {
-                Some(seconds) => format!("{seconds:.1} s"),
-                None => String::new(),
-            },
-        },
-        column!("ID", "/id"),
-    ];
-    print_list(form, &client.get(&path)?, "offers", &columns)
-}
-
 /// A path with those parameters that were given.
 pub fn filtered(path: &str, parameters: &[(&str, &Option<String>)]) -> String {
     let given = parameters.iter().filter_map(|(name, value)| {
@@ -145,23 +116,6 @@ fn exit_of(row: &Value) -> String {
         (_, signal) if !signal.is_empty() => format!("signal {signal}"),
         _ => String::new(),
     }
-}
-
-/// `shoal frameworks`.
-///
-/// # Errors
-/// Any error of the API.
-pub fn frameworks(client: &Client, form: OutputForm) -> Result<(), Failure> {
-    let columns = [
-        column!("NAME", "/name"),
-        column!("STATUS", "/status"),
-        column!("ROLES", "/roles"),
-        column!("TASKS", "/tasks"),
-        column!("OFFERS", "/offers"),
-        column!("ID", "/id"),
-    ];
-    let document = client.get("/shoal/v1/frameworks")?;
-    print_list(form, &document, "frameworks", &columns)
 }
 
 /// Prints the API's response as JSON, or one line of text.

@@ -4,17 +4,16 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::drain::{REBALANCE_PATH, RebalancePlan, RebalanceRequest};
+use shoal_v1::drain::{MoveStatus, REBALANCE_PATH, RebalancePlan, RebalanceRequest};
 
-use crate::drain::{is_unsupported, migrations, to_json, unsupported};
+use crate::drain::{is_unsupported, migrations, unsupported};
 use crate::flags::seconds;
 use crate::limits;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_text, say, table, text_at};
-use crate::response::parse;
+use crate::output::{ColumnOf, OutputForm, print_text, say, table, text_at};
+use crate::response::{parse, to_json};
 
 /// `shoal rebalance`.
 #[derive(Args, Clone, Debug)]
@@ -31,25 +30,6 @@ pub struct RebalanceFlags {
     /// The service to rebalance; all services by default.
     pub service: Option<String>,
 }
-
-const COLUMNS: [Column; 4] = [
-    Column {
-        heading: "SERVICE",
-        cell: |row| text_at(row, "/service"),
-    },
-    Column {
-        heading: "INSTANCE",
-        cell: |row| text_at(row, "/instance"),
-    },
-    Column {
-        heading: "FROM",
-        cell: |row| text_at(row, "/from"),
-    },
-    Column {
-        heading: "TO",
-        cell: |row| text_at(row, "/to"),
-    },
-];
 
 /// Runs `shoal rebalance`.
 ///
@@ -84,15 +64,21 @@ fn request(
 }
 
 fn describe(plan: &RebalancePlan, flags: &RebalanceFlags) -> String {
-    let rows: Vec<Value> = plan.moves.iter().map(to_json).collect();
-    let count = rows.len();
+    let column = |heading, cell| ColumnOf::<MoveStatus> { heading, cell };
+    let columns = [
+        column("SERVICE", |row| row.service.clone()),
+        column("INSTANCE", |row| row.instance.clone()),
+        column("FROM", |row| row.from.clone()),
+        column("TO", |row| row.to.clone()),
+    ];
+    let (count, rows) = (plan.moves.len(), table(&plan.moves, &columns));
     let skipped = plan.skipped.iter();
     let skipped = skipped.map(|one| format!("skipped {}: {}\n", one.service, one.reason));
     let skipped: String = skipped.collect();
     let moves = match flags.dry_run {
         _ if count == 0 => "no instance to move\n".to_owned(),
-        true => format!("would move {count} instances\n{}", table(&rows, &COLUMNS)),
-        false => format!("moving {count} instances\n{}", table(&rows, &COLUMNS)),
+        true => format!("would move {count} instances\n{rows}"),
+        false => format!("moving {count} instances\n{rows}"),
     };
     moves + &skipped
 }

@@ -8,10 +8,12 @@ use shoal_client::client::{Client, speaker};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_mesos::resources::to_json;
+use shoal_v1::agents::{self, AgentList, AgentVolume};
 
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_list, printable, text_at};
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, text_at};
 use crate::resource_flags::{CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand};
+use crate::response;
 
 /// `shoal reserve`.
 ///
@@ -113,19 +115,20 @@ pub fn volumes(
 }
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
-    let document = client.get("/shoal/v1/agents?volumes=true")?;
-    let document = json!({ "volumes": document["volumes"] });
-    let column = |heading, cell| Column { heading, cell };
+    let document = client.get(&format!("{}?volumes=true", agents::PATH))?;
+    let list: AgentList = response::read(&document)?;
+    let column = |heading, cell| ColumnOf::<AgentVolume> { heading, cell };
     let columns = [
-        column("VOLUME", |row: &Value| text_at(row, "/volume")),
-        column("AGENT", |row: &Value| text_at(row, "/agent")),
-        column("STATUS", |row: &Value| text_at(row, "/agent_status")),
-        column("ROLE", |row: &Value| text_at(row, "/role")),
-        column("MIB", |row: &Value| text_at(row, "/size_mib")),
-        column("PATH", |row: &Value| text_at(row, "/path")),
-        column("SHARED", |row: &Value| text_at(row, "/shared")),
+        column("VOLUME", |row| row.volume.clone()),
+        column("AGENT", |row| row.agent.clone()),
+        column("STATUS", |row| row.agent_status.clone()),
+        column("ROLE", |row| optional(row.role.as_ref())),
+        column("MIB", |row| format!("{:?}", row.size_mib)),
+        column("PATH", |row| row.path.clone()),
+        column("SHARED", |row| row.shared.to_string()),
     ];
-    print_list(form, &document, "volumes", &columns)
+    let document = json!({ "volumes": document["volumes"] });
+    print_rows(form, &document, &list.volumes.unwrap_or_default(), &columns)
 }
 
 fn create(client: &Client, form: OutputForm, flags: &CreateVolumeFlags) -> Result<(), Failure> {
@@ -231,11 +234,10 @@ struct Agent {
 
 impl Agent {
     fn all(client: &Client) -> Result<Vec<Agent>, Failure> {
-        let document = client.get("/shoal/v1/agents")?;
-        let rows = document["agents"].as_array().into_iter().flatten();
+        let rows = crate::agents::all(client)?.into_iter();
         let agents = rows.map(|row| Agent {
-            id: text_at(row, "/id"),
-            name: printable(&text_at(row, "/name")),
+            id: row.id,
+            name: printable(&row.name),
         });
         Ok(agents.collect())
     }

@@ -25,8 +25,8 @@ use shoal_cli::agents::undrain;
 use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
-    agents, backup, context, dashboards, events, import, inspect, jobs, keyring, list, maintenance,
-    members, quorum, resources, restore, roles, run, services, teardown, upgrade,
+    agents, backup, context, dashboards, events, frameworks, import, inspect, jobs, keyring, list,
+    maintenance, members, quorum, resources, restore, roles, run, services, upgrade,
 };
 use shoal_client::client;
 use shoal_host::failure::{Exit, Failure};
@@ -109,7 +109,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Members(command) => members::run(&target::member(target, command)?, form, command),
         Command::Leader => list::leader(&client()?, form),
         Command::Tasks(flags) => list::tasks(&client()?, form, flags),
-        Command::Offers(flags) => list::offers(&client()?, form, flags),
+        Command::Offers(flags) => frameworks::offers(&client()?, form, flags),
         Command::Agents(flags) => agents::agents(&client()?, form, flags),
         Command::Drain(flags) => shoal_cli::drain::run(&client()?, form, flags),
         Command::Cordon(flags) => agents::cordon(&client()?, form, &flags.agent),
@@ -124,7 +124,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Import { command } => import::run(&client()?, form, command),
         Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
         Command::Lanes(command) => command.run(&client()?, form),
-        Command::Frameworks => list::frameworks(&client()?, form),
+        Command::Frameworks => frameworks::list(&client()?, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
         Command::Backup(flags) => backup::run(&client()?, form, flags),
         Command::Upgrade { command } => upgrade::run(&client()?, form, command),
@@ -140,7 +140,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Status(flags) => shoal_cli::status::status(&client()?, form, flags),
         Command::Site { command } => shoal_cli::site::run(&client()?, form, command),
         Command::Why(flags) => shoal_cli::why::why(&client()?, form, flags),
-        Command::Teardown(flags) => teardown::teardown(&client()?, form, flags),
+        Command::Teardown(flags) => frameworks::teardown(&client()?, form, flags),
         Command::Reserve(flags) => resources::reserve(&client()?, form, flags),
         Command::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
         Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),

@@ -31,6 +31,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::io_runtime;
 use shoal_host::roles::NodeRoles;
 use shoal_host::stop::{self, Stop};
+use shoal_v1::agents::AgentList;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -409,14 +410,10 @@ fn usable(client: &Client, agents: usize) -> Result<usize, String> {
             voters.len()
         ));
     }
-    let document = client
-        .get("/shoal/v1/agents")
-        .map_err(|failure| failure.error)?;
-    let rows = document["agents"].as_array().map_or(0, |rows| {
-        rows.iter()
-            .filter(|row| row["status"] == "connected")
-            .count()
-    });
+    let document = client.get(shoal_v1::agents::PATH);
+    let list = document.and_then(|document| shoal_cli::response::read::<AgentList>(&document));
+    let rows = list.map_err(|failure| failure.error)?.agents.into_iter();
+    let rows = rows.filter(|row| row.status == "connected").count();
     if rows < agents {
         return Err(format!("{rows} of {agents} agents are connected"));
     }

@@ -21,8 +21,10 @@ pub fn migrate_path(agent: &str) -> String {
 #[serde(default, deny_unknown_fields)]
 pub struct DrainRequest {
     /// Seconds after which the remaining tasks stop.
+    #[schemars(range(min = 0))]
     pub deadline: Option<f64>,
     /// Seconds within which the agent should be empty. It shortens the default deadline.
+    #[schemars(range(min = 0))]
     pub timeout: Option<f64>,
     /// Refuse if an instance cannot migrate, and never take a service below its minimum.
     pub safe: bool,
@@ -52,6 +54,7 @@ pub struct DrainStatus {
 /// The stage of a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "DrainPhase")]
 pub enum Phase {
     /// Service instances move to other agents. Other tasks keep running.
     Migrating,
@@ -63,6 +66,7 @@ pub enum Phase {
 
 /// An instance on a draining agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "DrainInstance")]
 pub struct InstanceStatus {
     /// The path of its service.
     pub service: String,
@@ -77,6 +81,7 @@ pub struct InstanceStatus {
 /// What happens to an instance on a draining agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "DrainInstanceState")]
 pub enum InstanceState {
     /// It will be replaced on another agent.
     Migrating,
@@ -86,6 +91,18 @@ pub enum InstanceState {
     System,
     /// It was stopped without a healthy replacement.
     Stopped,
+}
+
+impl InstanceState {
+    /// Its name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Migrating => "migrating",
+            Self::Blocked => "blocked",
+            Self::System => "system",
+            Self::Stopped => "stopped",
+        }
+    }
 }
 
 /// Spreads instances evenly.
@@ -122,6 +139,7 @@ pub struct MoveStatus {
 
 /// A service that a rebalance leaves alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SkippedService")]
 pub struct Skipped {
     /// Its path.
     pub service: String,

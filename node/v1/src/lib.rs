@@ -2,9 +2,11 @@
 //!
 //! The documentation of a type or a field becomes its description in that document. Times are seconds since 1970.
 
+pub mod agents;
 pub mod backups;
 pub mod common;
 pub mod drain;
+pub mod frameworks;
 pub mod jobs;
 pub mod join_tokens;
 pub mod lifecycle;

@@ -94,6 +94,8 @@ fn of_master(ours: &Ours) -> Wanted {
     match ours {
         Ours::Events
         | Ours::Agents
+        | Ours::Agent(_)
+        | Ours::AgentMap
         | Ours::Specs(_)
         | Ours::Migrations
         | Ours::Maintenance

@@ -176,6 +176,8 @@ fn of_native(ours: &Ours) -> Need {
             | Deployments::Definition(_),
         ) => VIEW,
         Ours::Agents
+        | Ours::Agent(_)
+        | Ours::AgentMap
         | Ours::Migrations
         | Ours::Maintenance
         | Ours::Frameworks

@@ -186,6 +186,10 @@ pub enum Ours {
     Events,
     /// Agents.
     Agents,
+    /// One agent, by id or name.
+    Agent(String),
+    /// All agents by site, in a compact form.
+    AgentMap,
     /// Order something of an agent.
     AgentOrder(AgentVerb, String),
     /// The metrics of an agent, through its tunnel.
@@ -462,7 +466,7 @@ impl Ours {
     fn label(&self) -> &'static str {
         match self {
             Ours::Events => "events",
-            Ours::Agents | Ours::AgentOrder(..) => "agents",
+            Ours::Agents | Ours::Agent(_) | Ours::AgentMap | Ours::AgentOrder(..) => "agents",
             Ours::Migrate(_) | Ours::Migrations | Ours::Rebalance => "migrations",
             Ours::Maintenance | Ours::Maintain(..) => "maintenance",
             Ours::Frameworks => "frameworks",
@@ -529,6 +533,8 @@ impl Ours {
             | Ours::QuorumPromote => true,
             Ours::Events
             | Ours::Agents
+            | Ours::Agent(_)
+            | Ours::AgentMap
             | Ours::Specs(_)
             | Ours::Migrations
             | Ours::Maintenance

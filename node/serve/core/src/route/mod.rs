@@ -221,6 +221,8 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     ("apply", |_| Endpoint::Apply),
     ("events", |_| Endpoint::Ours(Ours::Events)),
     ("agents", |_| Endpoint::Ours(Ours::Agents)),
+    ("agent-map", |_| Endpoint::Ours(Ours::AgentMap)),
+    ("agents/{agent}", |id| Endpoint::Ours(Ours::Agent(id))),
     ("agents/{agent}/gone", |id| order(AgentVerb::Gone, id)),
     ("agents/{agent}/drain", |id| order(AgentVerb::Drain, id)),
     ("agents/{agent}/deactivate", |id| {

@@ -6,6 +6,7 @@ use http::StatusCode;
 use serde::Serialize;
 use shoal_api::limits::KILL_GRACE;
 use shoal_api::{AgentId, ServiceId};
+use shoal_auth::authorize::Sight;
 use shoal_http::reply::{self, Reply};
 use shoal_master::drains::{DrainCommand, DrainOptions, InstanceProgress, Step, progress};
 use shoal_master::{Answer, LedgerCommand, Refused, Request, State, View};
@@ -51,11 +52,9 @@ impl Call<'_> {
         // This master has applied the command, so its own state is recent enough.
         let (after, sight) = (self.stale().await?, self.sight());
         let name = agent_name(&view.state, agent);
-        self.written(after, move |view| {
-            let seen = Seen::new(&view.state, &sight);
-            let all = progress(&view.state, view.time, None);
-            let status = status(view, &seen, agent, &all);
-            to_json(&DrainStatus { name, ..status })
+        self.written(after, move |view| DrainStatus {
+            name,
+            ..status_of(view, &sight, agent)
         })
         .await
     }
@@ -68,12 +67,12 @@ impl Call<'_> {
             let orders = state.offers.all_orders();
             let draining =
                 orders.filter(|(id, row)| row.drain.is_some() || state.drains.get(*id).is_some());
-            to_json(&Migrations {
+            Migrations {
                 drains: draining
                     .map(|(id, _)| status(view, &seen, id, &all))
                     .collect(),
                 moves: rebalance::describe(state, &seen, state.services.moves()),
-            })
+            }
         })
         .await
     }
@@ -152,6 +151,12 @@ fn deadline(request: &DrainRequest, grace: Duration) -> Result<Duration, Box<Rep
     });
     let default = for_timeout.map_or(DRAIN_DEADLINE, |deadline| deadline.min(DRAIN_DEADLINE));
     Ok(duration("deadline", request.deadline)?.unwrap_or(default))
+}
+
+/// The progress of the drain of an agent that has one.
+pub(super) fn status_of(view: &View, sight: &Sight, agent: AgentId) -> DrainStatus {
+    let all = progress(&view.state, view.time, None);
+    status(view, &Seen::new(&view.state, sight), agent, &all)
 }
 
 fn status(view: &View, seen: &Seen<'_>, agent: AgentId, all: &[InstanceProgress]) -> DrainStatus {

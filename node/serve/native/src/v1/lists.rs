@@ -1,98 +1,22 @@
-//! Lists of agents, frameworks, offers and tasks, from one moment of the ledger.
+//! The list of tasks, from one moment of the ledger.
 
 use std::collections::BTreeSet;
 
 use http::StatusCode;
 use serde_json::{Value, json};
 use shoal_api::task::Exit;
-use shoal_api::{AgentId, FrameworkId, InstanceId, Resources, Role, TaskKey, TaskState};
+use shoal_api::{AgentId, FrameworkId, InstanceId, Resources, TaskKey, TaskState};
 use shoal_auth::authorize::Sight;
 use shoal_client::resolve::Kind;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{State, View, runs_framework, services_framework};
-use shoal_offers::{AgentRow, CompletedTask, FrameworkRow, Presence, Report, Standing, TaskRow};
+use shoal_offers::{CompletedTask, Report, Standing, TaskRow};
 use shoal_serve_core::visibility::Seen;
 
 use super::names::{agent_named, framework_named};
-use super::{Call, Outcome, agents, resolve, volumes};
+use super::{Call, Outcome, resolve};
 
 impl Call<'_> {
-    pub(super) async fn agents(&self) -> Outcome {
-        let view = self.view().await?;
-        let wants = |name| self.parameter(name).is_some_and(|text| text != "false");
-        let (gone, with_volumes) = (wants("gone"), wants("volumes"));
-        let sight = self.sight();
-        let write = move |view: &View| {
-            let offers = &view.state.offers;
-            let rows: Vec<Value> = offers
-                .agents()
-                .map(|(id, row)| {
-                    let mut value = agent(id, row, &sight, offers.tasks_of_agent(id).count());
-                    agents::put_orders(&view.state, id, &mut value);
-                    let lent = offers.lent_by(id).map(ToString::to_string);
-                    value["lends"] = json!(lent);
-                    value
-                })
-                .collect();
-            let mut document = json!({ "agents": rows });
-            if gone {
-                document["gone"] = json!(agents::gone(&view.state));
-            }
-            if with_volumes {
-                document["volumes"] = json!(volumes::volumes(&view.state, &sight));
-            }
-            document
-        };
-        self.written(view, write).await
-    }
-
-    pub(super) async fn frameworks(&self) -> Outcome {
-        let view = self.view().await?;
-        let sight = self.sight();
-        let write = move |view: &View| {
-            let offers = &view.state.offers;
-            let rows: Vec<Value> = offers
-                .frameworks()
-                .filter(|(_, row)| sight.framework(&row.info))
-                .map(|(id, row)| {
-                    let mut value = framework(row);
-                    value["id"] = json!(id.as_str());
-                    value["tasks"] = json!(offers.tasks_of_framework(id).count());
-                    value["offers"] = json!(offers.offers_of(id).count());
-                    value
-                })
-                .collect();
-            json!({ "frameworks": rows })
-        };
-        self.written(view, write).await
-    }
-
-    pub(super) async fn offers(&self) -> Outcome {
-        let view = self.view().await?;
-        let wanted = self.wanted(&view.state)?;
-        let write = move |view: &View| {
-            let state = &view.state;
-            let seen = Seen::new(state, &wanted.sight);
-            let rows: Vec<Value> = state
-                .offers
-                .offers()
-                .filter(|row| wanted.has(&row.offer.framework, Some(row.offer.agent)))
-                .filter(|row| seen.framework(&row.offer.framework))
-                .map(|row| {
-                    let offer = &row.offer;
-                    let mut value = named(state, &offer.framework);
-                    put_place(state, &mut value, offer.agent, &offer.resources);
-                    value["id"] = json!(offer.id.to_string());
-                    value["role"] = json!(offer.role.as_str());
-                    value["age_seconds"] = json!(view.time.since(row.made).as_secs_f64());
-                    value
-                })
-                .collect();
-            json!({ "offers": rows })
-        };
-        self.written(view, write).await
-    }
-
     pub(super) async fn tasks(&self) -> Outcome {
         let view = self.view().await?;
         let wanted = self.wanted(&view.state)?;
@@ -211,50 +135,6 @@ impl Wanted {
         self.framework.as_ref().is_none_or(|only| only == framework)
             && (self.agent.is_none() || self.agent == agent)
     }
-}
-
-/// Whether an agent is there.
-pub(super) fn status(row: &AgentRow) -> &'static str {
-    match row.presence {
-        Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => {
-            "connected"
-        }
-        Presence::Disconnected { .. } => "disconnected",
-        Presence::Unreachable { .. } => "unreachable",
-    }
-}
-
-fn agent(id: AgentId, row: &AgentRow, sight: &Sight, tasks: usize) -> Value {
-    let master = row.presence.master().map(|master| master.to_string());
-    json!({
-        "id": id.to_string(),
-        "name": row.info.name.as_str(),
-        "node": row.info.node.to_string(),
-        "http": row.info.http.to_string(),
-        "status": status(row),
-        "disk_full": matches!(row.presence, Presence::Full { .. }),
-        "disk_read_only": matches!(row.presence, Presence::ReadOnly { .. }),
-        "master": master,
-        "epoch": row.epoch.0,
-        "domain": row.info.domain().map(ToString::to_string),
-        "resources": sight.resources(&row.info.resources).to_string(),
-        "free": sight.resources(&row.free).to_string(),
-        "tasks": tasks,
-    })
-}
-
-fn framework(row: &FrameworkRow) -> Value {
-    let status = match row.stream() {
-        Some(_) => "connected",
-        None => "disconnected",
-    };
-    let roles: Vec<&str> = row.info.roles.iter().map(Role::as_str).collect();
-    json!({
-        "name": &*row.info.name,
-        "status": status,
-        "roles": roles,
-        "failover_timeout": row.info.failover_timeout.as_secs_f64(),
-    })
 }
 
 /// Slots of runs that no offer was accepted for.

@@ -1,11 +1,13 @@
 //! Shoal's own API, `/shoal/v1`: JSON in, JSON out, errors that say what, why and what to do.
 
+mod agent_list;
 mod agent_metrics;
 mod agents;
 mod backup;
 mod deployments;
 mod drains;
 mod events;
+mod frameworks;
 mod inside;
 mod jobs;
 mod lists;
@@ -127,6 +129,8 @@ impl Call<'_> {
             Ours::Session => Ok(self.session()),
             Ours::Events => self.events().await,
             Ours::Agents => self.agents().await,
+            Ours::Agent(agent) => self.agent(&agent).await,
+            Ours::AgentMap => self.agent_map().await,
             Ours::AgentOrder(verb, agent) => self.order_agent(verb, &agent).await,
             Ours::Migrate(agent) => self.migrate(&agent).await,
             Ours::Migrations => self.migrations().await,

@@ -13,7 +13,7 @@ use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::drain::{MoveStatus, RebalancePlan, RebalanceRequest, Skipped};
 
-use super::drains::{agent_name, check_level, to_json};
+use super::drains::{agent_name, check_level};
 use super::{Call, Outcome, allowed, done, listing, unexpected};
 
 impl Call<'_> {
@@ -40,7 +40,7 @@ impl Call<'_> {
         }
         let sight = self.sight();
         let moves = describe(&view.state, &Seen::new(&view.state, &sight), moves);
-        Ok(listing(&view, &to_json(&RebalancePlan { moves, skipped })))
+        Ok(listing(&view, &RebalancePlan { moves, skipped }))
     }
 
     /// The named service, or all that the caller may change.

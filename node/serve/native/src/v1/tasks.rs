@@ -12,10 +12,9 @@ use shoal_auth::authorize::{List, Object, Sight, user_of};
 use shoal_auth::workload::Workload;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, Request, State, jobs_framework, runs_framework};
-use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
 
-use super::{Call, Outcome, allowed, done, listing, lists, logs, names, refusal, runs, unexpected};
+use super::{Call, Outcome, allowed, done, listing, lists, logs, refusal, runs, unexpected};
 
 /// The body of a request to end a task.
 #[derive(Debug, Deserialize)]
@@ -188,29 +187,6 @@ impl Call<'_> {
             }
         };
         done(&self.master.ask(request).await)
-    }
-
-    pub(super) async fn teardown(&self, framework: &str) -> Outcome {
-        let view = self.view().await?;
-        // Whoever may remove one need not see it.
-        let framework = names::framework_named(&view.state, &Sight::default(), framework)?;
-        let policy = &self.api.policy;
-        allowed(authorization::teardown(
-            policy,
-            self.caller,
-            &view.state,
-            &framework,
-        ))?;
-        let tasks = view.state.offers.tasks_of_framework(&framework);
-        let tasks = tasks.filter(|task| task.row.holds()).count();
-        let request = Request::RemoveFramework(framework.clone());
-        match self.master.ask(request).await {
-            Answer::Done => {
-                let document = json!({ "framework": framework.as_str(), "tasks": tasks });
-                Ok(reply::json(StatusCode::OK, &document))
-            }
-            answer => done(&answer),
-        }
     }
 
     pub(super) async fn task_logs(&self, task: &str) -> Outcome {

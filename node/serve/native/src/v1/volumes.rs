@@ -1,47 +1,54 @@
-//! Persistent volumes, with those that wait for agents that are away.
+//! Persistent volumes, including those of agents that are down.
 
-use serde_json::{Value, json};
-use shoal_api::Resource;
+use shoal_api::{AgentId, Resource, Resources};
 use shoal_auth::authorize::Sight;
 use shoal_master::State;
 use shoal_mesos::resources::to_json;
+use shoal_offers::AgentRow;
+use shoal_v1::agents::AgentVolume;
 
-use super::lists::status;
+use super::agent_list::status;
 
 /// All volumes that the ledger knows, by their agents.
-pub(super) fn volumes(state: &State, sight: &Sight) -> Vec<Value> {
-    let there = state.offers.agents().map(|(id, row)| {
-        let info = &row.info;
-        (id, &info.name, status(row), &info.resources)
-    });
+pub(super) fn all(state: &State, sight: &Sight) -> Vec<AgentVolume> {
+    let agents = state.offers.agents();
+    let present = agents.flat_map(|(id, row)| of_agent(sight, id, row));
     let down = state.offers.down_agents();
-    let down = down.map(|(id, row)| (id, &row.name, "down", &row.resources));
-    let mut volumes = Vec::new();
-    for (id, name, status, resources) in there.chain(down) {
-        if !resources.iter().any(is_volume) {
-            continue;
-        }
-        let own = sight.resources(resources).filter(is_volume);
-        volumes.extend(to_json(&own).iter().map(|volume| {
-            let top = volume["reservations"].as_array().and_then(|all| all.last());
-            json!({
-                "volume": volume["disk"]["persistence"]["id"],
-                "agent": name.as_str(),
-                "agent_id": id.to_string(),
-                "agent_status": status,
-                "role": top.map(|top| &top["role"]),
-                "principal": volume["disk"]["persistence"]["principal"],
-                "path": volume["disk"]["volume"]["container_path"],
-                "size_mib": volume["scalar"]["value"],
-                "shared": !volume["shared"].is_null(),
-                "disk": volume["disk"]["source"],
-            })
-        }));
-    }
-    volumes
+    let down =
+        down.flat_map(|(id, row)| among(&row.resources, sight, id, row.name.as_str(), "down"));
+    present.chain(down).collect()
 }
 
-fn is_volume(resource: &Resource) -> bool {
-    let terms = resource.terms.as_ref();
-    terms.is_some_and(|terms| terms.volume().is_some())
+pub(super) fn of_agent(sight: &Sight, id: AgentId, row: &AgentRow) -> Vec<AgentVolume> {
+    let info = &row.info;
+    among(&info.resources, sight, id, info.name.as_str(), status(row))
+}
+
+fn among(
+    resources: &Resources,
+    sight: &Sight,
+    agent: AgentId,
+    name: &str,
+    status: &str,
+) -> Vec<AgentVolume> {
+    let describe = |resource: &Resource| {
+        let terms = resource.terms.as_ref()?;
+        let volume = terms.volume()?;
+        let alone = resources.filter(|other| other == resource);
+        let wire = to_json(&alone).pop()?;
+        Some(AgentVolume {
+            volume: volume.id.to_string(),
+            agent: name.to_owned(),
+            agent_id: agent.to_string(),
+            agent_status: status.to_owned(),
+            role: terms.role().map(|role| role.as_str().to_owned()),
+            principal: volume.principal.as_ref().map(ToString::to_string),
+            path: volume.container_path.to_string(),
+            size_mib: alone.scalar(&resource.name).as_f64(),
+            shared: terms.shared,
+            disk: wire.pointer("/disk/source").cloned(),
+        })
+    };
+    let visible = sight.resources(resources);
+    visible.iter().filter_map(describe).collect()
 }
