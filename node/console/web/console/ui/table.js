@@ -30,6 +30,9 @@ export function Table({ label, columns, rows, rowKey, empty }) {
 /** @param {string | undefined} page Counts from 1. */
 const offsetOf = (page) => (Math.max(1, Math.floor(Number(page)) || 1) - 1) * PAGE_ROWS;
 
+/** @type {<Row>(rows: Row[], page: string | undefined) => Row[]} One page of a list that is loaded as a whole. */
+export const pageOf = (rows, page) => rows.slice(offsetOf(page), offsetOf(page) + PAGE_ROWS);
+
 /**
  * The page of a list that the URL's `q` and `page` select.
  * @template T

@@ -1,0 +1,100 @@
+// One agent: its properties, allocation, usage, tasks and volumes.
+import { path } from "../../lib/api.js";
+import { mebibytes } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { useResource } from "../../lib/live.js";
+import { href, link } from "../../lib/router.js";
+import { Card, Loaded, Notice, Page } from "../../ui/layout.js";
+import { Table } from "../../ui/table.js";
+import { Badge, Facts, Meter, None, Time } from "../../ui/values.js";
+import { TaskTable } from "../tasks/table.js";
+import { UsagePlots } from "../tasks/usage.js";
+import { AgentActions } from "./agent-actions.js";
+import { AgentBadges, AgentTable } from "./agent-table.js";
+import { DrainProgress } from "./drain.js";
+
+/** @type {Column<Api<"AgentVolume">>[]} */
+const VOLUMES = [
+  { title: "Volume", class: "wide", cell: ({ volume }) => volume },
+  { title: "Path", cell: (volume) => html`<code>${volume.path}</code>` },
+  { title: "Role", cell: ({ role }) => role ?? html`<${None} />` },
+  { title: "Shared", cell: ({ shared }) => (shared ? "yes" : "no") },
+  { title: "Size", class: "number", cell: ({ size_mib: size }) => mebibytes(size) },
+];
+
+/** @param {{name: string}} props A name or an id. */
+export function Agent({ name }) {
+  /** @type {Resource<Api<"AgentDetail">>} */
+  const detail = useResource(path`agents/${name}`);
+  const agent = detail.data?.agent;
+  return html`
+    <${Page} title=${agent?.name ?? name} parent=${{ title: "Agents", href: href("agents") }}
+      status=${agent && html`<${AgentBadges} ...${agent} />`} actions=${agent && html`<${AgentActions} ...${agent} />`}>
+      <${Loaded} resource=${detail}>${(/** @type {Api<"AgentDetail">} */ data) => html`<${Details} ...${data} />`}<//>
+      ${detail.error?.status === 409 && html`<${AgentTable} filters=${{ q: name }} />`}
+    <//>
+  `;
+}
+
+/** @param {Api<"AgentDetail">} detail */
+function Details(detail) {
+  const { agent, progress, volumes } = detail;
+  const { id, cpus, memory, disk } = agent;
+  return html`
+    <${Condition} ...${agent} />
+    ${progress && html`<${DrainProgress} agent=${agent} progress=${progress} />`}
+    <div class="columns">
+      <${Properties} ...${detail} />
+      <${Card} title="Allocation">
+        <div class="stack">
+          <${Meter} title="CPUs" value=${cpus.allocated} total=${cpus.total} />
+          <${Meter} title="Memory" value=${memory.allocated} total=${memory.total} format=${mebibytes} />
+          <${Meter} title="Disk" value=${disk.allocated} total=${disk.total} format=${mebibytes} />
+        </div>
+      <//>
+    </div>
+    ${agent.status === "connected" && agent.tasks > 0 && html`<${UsagePlots} query=${{ agent: id }} />`}
+    <${TaskTable} filters=${{ agent: id }} />
+    ${volumes.length > 0 && html`<${Card} title="Volumes" flush><${Table} label="Volumes" columns=${VOLUMES} rows=${volumes} /><//>`}
+  `;
+}
+
+/** @param {Api<"AgentSummary">} agent Explains why it accepts no new task. */
+function Condition({ status, state, disk_full: isFull, disk_read_only: isReadOnly }) {
+  /** @type {[boolean, Tone, string, string][]} */
+  const conditions = [
+    [status === "unreachable", "bad", "This agent is unreachable", "Its lease has expired, so its tasks count as unreachable. They may return with it. If the machine is lost, mark the agent as gone."],
+    [status === "disconnected", "warning", "This agent is disconnected", "Its tasks count as running until its lease expires."],
+    [isFull || isReadOnly, "bad", `This agent's disk is ${isFull ? "full" : "read-only"}`, "It accepts no new task until it can write."],
+    [state === "cordoned", "warning", "This agent is cordoned", "It accepts no new task. Its tasks keep running."],
+  ];
+  return conditions.map(([holds, tone, title, text]) => holds && html`<${Notice} tone=${tone} title=${title}><p>${text}</p><//>`);
+}
+
+/** @param {Api<"AgentDetail">} detail */
+function Properties({ agent, registered, master_name: master }) {
+  const mono = (/** @type {string | null} */ text) => text && html`<span class="mono">${text}</span>`;
+  const attributes = agent.attributes.map(({ name, value }) => html`<li><code>${name}: ${value}</code></li>`);
+  const wide = [
+    ["Id", mono(agent.id)],
+    ["Resources", mono(agent.resources)],
+    ["Revocable", mono(agent.lends)],
+    ["Attributes", attributes.length > 0 && html`<ul class="attributes">${attributes}</ul>`],
+  ];
+  return html`
+    <${Card} title="Properties">
+      <div class="stack">
+        <${Facts} items=${[
+          ["Address", mono(agent.http)],
+          ["Site", agent.site && html`<a href=${link.site(agent.site)}>${agent.site}</a>`],
+          ["Fault domain", agent.domain],
+          ["Gossip", agent.gossip && html`<${Badge} state=${agent.gossip} />`],
+          ["Connected to", master],
+          ["Version", agent.version],
+          ["Registered", html`<${Time} at=${registered} />`],
+        ]} />
+        <div class="wide-facts"><${Facts} items=${wide} /></div>
+      </div>
+    <//>
+  `;
+}
