@@ -22,7 +22,7 @@ use crate::permissions::{self, Need};
 use crate::route::security::{SecurityRoute, TokenRoute};
 use crate::route::{Door, Endpoint, LaneRoute, Ours, Own};
 use crate::state::Api;
-use crate::{identity, limits};
+use crate::{identity, limits, origin};
 
 /// The principal of a caller that proved possession of the cluster key.
 const KEY_HOLDER: &str = "key:cluster";
@@ -112,7 +112,14 @@ pub async fn caller<Body: Sync>(
         None => Rejected::Missing,
     };
     api.authenticator.count(why);
-    Err(Box::new(refusal(why, request.uri().path())))
+    let mut reply = refusal(why, request.uri().path());
+    // A Basic challenge would open the browser's password dialog in front of the console's sign-in form.
+    if let Some(challenge) = reply.headers_mut().get_mut(WWW_AUTHENTICATE)
+        && origin::is_script(request.headers())
+    {
+        *challenge = HeaderValue::from_static("Bearer realm=\"shoal\"");
+    }
+    Err(Box::new(reply))
 }
 
 /// Whether a request needs no API token: its endpoint is public, or the agent verifies its executor's token.

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use http::header::{
-    ACCEPT_LANGUAGE, HOST, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT,
+    ACCEPT, ACCEPT_LANGUAGE, HOST, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT,
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::{HeaderMap, Method, Request, StatusCode};
@@ -139,6 +139,11 @@ fn is_browser(headers: &HeaderMap) -> bool {
         || headers.contains_key(SITE)
         || (headers.contains_key(ACCEPT_LANGUAGE) && !headers.contains_key(MODE))
         || (agent.starts_with("Mozilla/") && !agent.contains("PowerShell"))
+}
+
+/// Whether a script in a browser sent the request, and not the user.
+pub(crate) fn is_script(headers: &HeaderMap) -> bool {
+    is_browser(headers) && !text(headers, ACCEPT).is_some_and(|types| types.contains("text/html"))
 }
 
 /// Whether the user follows a link to a page, as from a dashboard or an alert to a runbook.
