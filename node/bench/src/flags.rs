@@ -68,6 +68,8 @@ pub enum BenchCommand {
     Wire(WireFlags),
     /// `/state`, `/state-summary`, `/tasks` and the metrics of a ledger with many tasks.
     Listings(ListingsFlags),
+    /// Time and size of the requests of the console's views, on a large cluster.
+    Console(ConsoleFlags),
 }
 
 /// Where a measurement's own cluster lives.
@@ -477,4 +479,30 @@ pub struct ListingsFlags {
     /// The number of rounds for each case.
     #[arg(long, default_value = "5", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
+}
+
+/// `shoal bench console`.
+#[derive(Args, Clone, Debug)]
+pub struct ConsoleFlags {
+    /// The number of simulated agents. Each has room for about 25 tasks.
+    #[arg(long, default_value = "10000", value_parser = clap::value_parser!(u32).range(1..=15_000))]
+    pub agents: u32,
+    /// The total number of running tasks.
+    #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u32).range(1..=300_000))]
+    pub tasks: u32,
+    /// The number of services. They share a fifth of the tasks.
+    #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    pub services: u32,
+    /// The number of jobs.
+    #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(0..=100_000))]
+    pub jobs: u32,
+    /// The number of requests for each view.
+    #[arg(long, default_value = "5", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Keep the cluster running until Ctrl-C, so that a browser can open its console.
+    #[arg(long)]
+    pub keep: bool,
+    /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
 }

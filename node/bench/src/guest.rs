@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use shoal_api::agent::HostPort;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage};
-use shoal_api::{AgentId, Generation, Name, NodeId, RaftId, RequestId};
+use shoal_api::{AgentId, Attribute, Generation, Name, NodeId, RaftId, RequestId, Resources};
 use shoal_auth::purpose::Purpose;
 use shoal_host::failure::Failure;
 use shoal_host::roles::NodeRoles;
@@ -141,7 +141,7 @@ pub async fn one(connection: &mut Connection, command: Forwarded) -> Result<Outc
 }
 
 /// How many sessions are opened at one time.
-const OPENING: usize = 64;
+pub const OPENING: usize = 64;
 
 /// An agent that is played: it says hello, and runs nothing.
 #[derive(Debug)]
@@ -149,6 +149,10 @@ pub struct Played {
     identity: Identity,
     hellos: u64,
     agent: Option<AgentId>,
+    /// Replaces the resources of [`sample::hello`].
+    pub resources: Option<Resources>,
+    /// Its attributes.
+    pub attributes: Vec<Attribute>,
 }
 
 impl Played {
@@ -177,6 +181,8 @@ impl Played {
             identity,
             hellos: 0,
             agent: None,
+            resources: None,
+            attributes: Vec::new(),
         })
     }
 
@@ -189,11 +195,13 @@ impl Played {
             .await
             .map_err(failed)?;
         self.hellos += 1;
-        let hello = Hello {
+        let mut hello = Hello {
             number: self.hellos,
             agent: self.agent,
             ..sample::hello(self.identity.node, &self.identity.name)
         };
+        hello.info.resources = self.resources.clone().unwrap_or(hello.info.resources);
+        hello.info.attributes.clone_from(&self.attributes);
         say(&mut connection, &AgentMessage::Hello(Box::new(hello))).await?;
         loop {
             match hear(&mut connection).await? {
@@ -284,7 +292,10 @@ pub async fn answer_pings(mut connection: Connection) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn say(connection: &mut Connection, message: &AgentMessage) -> Result<(), Failure> {
+pub(super) async fn say(
+    connection: &mut Connection,
+    message: &AgentMessage,
+) -> Result<(), Failure> {
     let bytes = Bytes::from(postcard::to_allocvec(message).map_err(failed)?);
     connection
         .writer
@@ -293,7 +304,7 @@ async fn say(connection: &mut Connection, message: &AgentMessage) -> Result<(), 
         .map_err(failed)
 }
 
-async fn hear(connection: &mut Connection) -> Result<MasterMessage, Failure> {
+pub(super) async fn hear(connection: &mut Connection) -> Result<MasterMessage, Failure> {
     let payload = connection.reader.next().await.map_err(failed)?;
     let payload = payload.ok_or_else(|| failed("the master closed a session"))?;
     postcard::from_bytes(&payload).map_err(failed)

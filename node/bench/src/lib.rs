@@ -11,6 +11,7 @@ mod allocator;
 mod alone;
 mod cluster;
 mod conditions;
+mod console;
 mod cycles;
 mod elections;
 mod failover;
@@ -32,6 +33,7 @@ mod polling;
 mod processes;
 mod publish;
 mod restarts;
+mod runners;
 mod services;
 mod sessions;
 mod starts;
@@ -113,6 +115,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         BenchCommand::Sessions(flags) => ("sessions", runtime.block_on(sessions::run(flags))),
         BenchCommand::Wire(flags) => ("wire", wire::run(flags)),
         BenchCommand::Listings(flags) => ("listings", listings::run(flags)),
+        BenchCommand::Console(flags) => ("console", runtime.block_on(console::run(flags))),
     });
     let measured = measured?;
     let report = Report {

@@ -579,6 +579,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["bench", "sessions"],
         &["shoal bench sessions --agents 1000 --rounds 1"],
     ),
+    (
+        &["bench", "console"],
+        &["shoal bench console --agents 1000 --tasks 10000 --keep"],
+    ),
     (&["bench", "wire"], &["shoal bench wire --tasks 1"]),
     (
         &["bench", "listings"],
