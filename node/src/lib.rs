@@ -15,6 +15,8 @@ pub mod facts;
 pub mod limits;
 mod listeners;
 pub mod node;
+#[cfg(test)]
+mod openapi;
 mod publish;
 pub mod reload;
 mod security;
