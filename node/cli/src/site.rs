@@ -9,6 +9,7 @@ use shoal_http::query::encode;
 use shoal_v1::sites::{OWN_PATH, PATH, SiteService, SiteStatus, Sites};
 
 use crate::output::{OutputForm, print_json, print_text, printable};
+use crate::response::{parse, to_json};
 use crate::status::{Page, span};
 use crate::style::Style;
 
@@ -43,7 +44,7 @@ fn print<T: Serialize>(
     write: fn(&mut Page, &T),
 ) -> Result<(), Failure> {
     if form == OutputForm::Json {
-        return print_json(&serde_json::to_value(document).expect("it is plain data"));
+        return print_json(&to_json(document));
     }
     let mut page = Page::new(Style::stdout());
     write(&mut page, document);
@@ -51,10 +52,7 @@ fn print<T: Serialize>(
 }
 
 fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {
-    serde_json::from_value(client.get(path)?).map_err(|error| {
-        let error = format!("cannot read the response of {path}: {error}");
-        Failure::new(Exit::Failed, error, "")
-    })
+    parse(client.get(path)?)
 }
 
 /// The site of the node that was asked, if `failure` shows that this node could not answer as a master.
@@ -77,13 +75,13 @@ fn own_site(client: &Client, failure: Failure) -> Result<SiteStatus, Failure> {
 fn all(client: &Client) -> Result<Sites, Failure> {
     get(client, PATH).or_else(|failure| {
         let sites = vec![own_site(client, failure)?];
-        Ok(Sites { sites })
+        Ok(Sites { sites, total: 1 })
     })
 }
 
 fn one(client: &Client, name: Option<&str>) -> Result<SiteStatus, Failure> {
     let Some(name) = name.filter(|name| !name.is_empty()) else {
-        let Sites { mut sites } = all(client)?;
+        let Sites { mut sites, .. } = all(client)?;
         if sites.len() == 1 {
             return Ok(sites.remove(0));
         }
@@ -107,7 +105,7 @@ fn one(client: &Client, name: Option<&str>) -> Result<SiteStatus, Failure> {
 
 const NO_SITES: &str = "set `site` in the configuration of an agent, or try `shoal dev --sites 2`";
 
-fn write_list(page: &mut Page, Sites { sites }: &Sites) {
+fn write_list(page: &mut Page, Sites { sites, .. }: &Sites) {
     if sites.is_empty() {
         return page.push(&format!("No sites: {NO_SITES}.\n"));
     }

@@ -28,12 +28,13 @@ pub fn stream_path(lane: &str) -> String {
 /// A batch of tasks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(rename = "LaneBatch")]
 pub struct Run {
     /// The program and its arguments, or more arguments if the lane has a command.
     pub command: Vec<String>,
     /// More environment variables.
     pub env: BTreeMap<String, String>,
-    /// The number of tasks. Default: 1.
+    /// The number of tasks, at most 100,000. Default: 1.
     pub count: Option<u32>,
     /// Batches with the same key prefer the same agents.
     pub key: Option<String>,
@@ -43,9 +44,10 @@ pub struct Run {
     pub wait_seconds: Option<f64>,
 }
 
-/// One line of the response to a [`Run`].
+/// One line of the response to a batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
+#[schemars(rename = "LaneBatchLine")]
 pub enum Line {
     /// The process of a task is running. The result of a short task can come without this line.
     Started {
@@ -56,7 +58,7 @@ pub enum Line {
     },
     /// The result of one task.
     Task(TaskResult),
-    /// Keeps an idle connection open.
+    /// Follows 5 seconds of silence, to keep the connection open.
     Heartbeat,
     /// The last line. Without it, the tasks that have no result are unknown.
     Done(Summary),
@@ -65,6 +67,7 @@ pub enum Line {
 /// What became of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "LaneTaskFate")]
 pub enum Fate {
     /// Its process started and has ended.
     Ended,
@@ -76,6 +79,7 @@ pub enum Fate {
 
 /// The result of one task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "LaneTaskResult")]
 pub struct TaskResult {
     /// Its position in the batch, from 0.
     pub index: u32,
@@ -91,9 +95,9 @@ pub struct TaskResult {
     pub signal: Option<u32>,
     /// Why it failed, did not start or is unknown. It may be empty.
     pub message: String,
-    /// The end of its standard output.
+    /// The last 4 KiB of its standard output.
     pub stdout: Output,
-    /// The end of its standard error.
+    /// The last 4 KiB of its standard error.
     pub stderr: Output,
     /// Whether the start of either output is missing.
     pub truncated: bool,
@@ -102,6 +106,7 @@ pub struct TaskResult {
 /// What a task wrote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
+#[schemars(rename = "LaneTaskOutput")]
 pub enum Output {
     /// Valid UTF-8.
     Text(String),
@@ -134,6 +139,7 @@ impl Output {
 
 /// The totals of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "LaneBatchSummary")]
 pub struct Summary {
     /// The tasks that ended, successfully or not.
     pub ended: u32,
@@ -141,14 +147,15 @@ pub struct Summary {
     pub not_started: u32,
     /// The tasks whose result is unknown.
     pub unknown: u32,
-    /// See [`Lanes::nodes`].
+    /// A few agents that a client can ask when the masters are down.
     pub nodes: Vec<Node>,
 }
 
 /// A node that answers the routes of lanes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "LaneNode")]
 pub struct Node {
-    /// Its id, for [`NODE_PARAMETER`].
+    /// Its id, for the parameter `node`.
     pub id: String,
     /// Its API, as `HOST:PORT`.
     pub address: String,
@@ -159,6 +166,9 @@ pub struct Node {
 pub struct Lanes {
     /// By name.
     pub lanes: Vec<LaneRow>,
+    /// The number of matching lanes, on all pages.
+    #[serde(default)]
+    pub total: usize,
     /// What is missing from the totals.
     pub warnings: Vec<String>,
     /// A few agents that a client can ask when the masters are down.
@@ -184,6 +194,7 @@ pub struct LaneRow {
 
 /// One lane on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "LaneUsage")]
 pub struct Usage {
     /// The lane's name.
     pub name: String,

@@ -10,6 +10,7 @@ pub const PREVIEW_PATH: &str = "/shoal/v1/trash/preview";
 
 /// The contents of one volume in an agent's trash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TrashEntry")]
 pub struct Entry {
     /// Random, and unique in the cluster.
     pub id: String,
@@ -40,6 +41,7 @@ pub struct Entry {
 /// Why data is in the trash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "TrashReason")]
 pub enum Reason {
     /// Its service was removed.
     #[default]
@@ -50,6 +52,7 @@ pub enum Reason {
 
 /// The trash of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TrashList")]
 pub struct Listing {
     /// Oldest first.
     pub entries: Vec<Entry>,
@@ -60,6 +63,7 @@ pub struct Listing {
 /// The body of `POST /shoal/v1/trash/{entry}/restore`. Each field defaults to that of the entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "RestoreTarget")]
 pub struct Target {
     /// The service or pod.
     pub service: Option<String>,
@@ -71,6 +75,7 @@ pub struct Target {
 
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RestoredEntry")]
 pub struct Restored {
     /// The id of the entry.
     pub entry: String,
@@ -97,12 +102,13 @@ pub struct Installed {
 
 /// What removing a service would do to its volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RemovalPreview")]
 pub struct Preview {
     /// One element per volume of each instance.
     pub volumes: Vec<PreviewVolume>,
 }
 
-/// One volume in a [`Preview`].
+/// One volume of a service that would be removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PreviewVolume {
     /// The index of its instance.
@@ -120,6 +126,7 @@ pub struct PreviewVolume {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "VolumeFate")]
 pub enum Fate {
     /// It moves to the agent's trash.
     Trash,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Job, Lane, Service};
@@ -10,8 +11,9 @@ use crate::model::{Job, Lane, Service};
 pub const PATH: &str = "/shoal/v1/apply";
 
 /// Services and jobs to create or update. Variables and the `source` of templates are already resolved.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(rename = "ApplyRequest")]
 pub struct Apply {
     /// The services, by name. Those that change share one deployment, which follows their `depends_on`.
     pub service: BTreeMap<String, Service>,
@@ -26,8 +28,9 @@ pub struct Apply {
     pub indexes: Option<String>,
 }
 
-/// The result of an [`Apply`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What a request to apply definitions has changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ApplyResult")]
 pub struct Applied {
     /// What happened to each service, by its id.
     pub services: BTreeMap<String, Outcome>,
@@ -43,8 +46,9 @@ pub struct Applied {
 }
 
 /// What happened to a service or a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "ApplyOutcome")]
 pub enum Outcome {
     /// It did not exist.
     Created,

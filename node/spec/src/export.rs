@@ -12,6 +12,7 @@ mod ports;
 mod service;
 mod source;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use shoal_api::extension::Extension;
@@ -37,13 +38,16 @@ pub struct Exported<T> {
     pub warnings: Vec<String>,
 }
 
-/// The response of [`PATH`].
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// Services, jobs and lanes in the native format, whichever format they were written in.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Specs {
-    /// The definitions. Their strings are literal: variables are not escaped.
+    /// The definitions, without the keys that have their default. Their strings are literal: variables are not escaped.
     pub document: Document,
     /// What the definitions do not express. Each names its service or job.
     pub warnings: Vec<String>,
+    /// The number of matching definitions. Pages hold the services, then the jobs, then the lanes.
+    #[serde(default)]
+    pub total: usize,
     /// The definitions for many sites. They have a route of their own, so the client adds them.
     #[serde(skip)]
     pub multi_site: Vec<MultiSite>,

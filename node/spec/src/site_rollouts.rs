@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::read::MultiSite;
@@ -12,8 +13,8 @@ pub const PATH: &str = "/shoal/v1/site-rollouts";
 /// `POST` of an [`ApplySites`] returns [`AppliedSites`].
 pub const APPLY_PATH: &str = "/shoal/v1/apply-sites";
 
-/// A definition to create or update.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A definition for many sites to create or update.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplySites {
     /// The definition.
@@ -26,8 +27,8 @@ pub struct ApplySites {
     pub dry_run: bool,
 }
 
-/// The result of an [`ApplySites`]. The lists have the names of sites.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What a new version of a definition changes. The lists have the names of sites.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedSites {
     /// The version of the definition.
     pub version: u64,
@@ -44,14 +45,17 @@ pub struct AppliedSites {
 }
 
 /// All definitions for many sites that the caller can see.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteRollouts {
     /// By name.
     pub rollouts: Vec<SiteRollout>,
+    /// The number of matching rollouts, on all pages.
+    #[serde(default)]
+    pub total: usize,
 }
 
 /// A definition for many sites, and the rollout of its newest version.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteRollout {
     /// The newest version.
     pub wanted: MultiSite,
@@ -68,8 +72,9 @@ pub struct SiteRollout {
 }
 
 /// The state of a rollout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "SiteRolloutState")]
 pub enum RolloutState {
     /// Sites are being updated.
     Running,
@@ -110,7 +115,7 @@ impl RolloutState {
 }
 
 /// One site of a rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteProgress {
     /// The site.
     pub site: String,
@@ -127,8 +132,9 @@ pub struct SiteProgress {
 }
 
 /// The state of one site in a rollout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "SiteProgressState")]
 pub enum SiteState {
     /// It has the newest version.
     Updated,

@@ -20,3 +20,14 @@ pub struct ErrorBody {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchanged: Option<bool>,
 }
+
+/// The result of an operation that can be slow. After 10 seconds the status is 200, so an error arrives in the body.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum SlowResult<T> {
+    /// It succeeded.
+    Done(T),
+    /// It failed after the response had begun.
+    Failed(ErrorBody),
+}

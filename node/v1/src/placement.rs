@@ -48,7 +48,7 @@ pub struct PlanRequest {
     pub jobs: Vec<Map<String, Value>>,
 }
 
-/// An app or a pod in a [`PlanRequest`].
+/// An app or a pod whose placement is tried.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedService {
@@ -60,7 +60,7 @@ pub struct PlannedService {
     pub definition: Map<String, Value>,
 }
 
-/// The result of a [`PlanRequest`].
+/// Whether the definitions of a plan would fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Forecast {
     /// What would not fit.

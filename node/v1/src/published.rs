@@ -11,7 +11,11 @@ pub const PATH: &str = "/shoal/v1/published";
 pub struct Published {
     /// Ordered by service id and port name.
     pub ports: Vec<PublishedPort>,
+    /// The number of matching published ports, on all pages.
+    #[serde(default)]
+    pub total: usize,
     /// With `?unpublished=true`: for each service that publishes no port, the ports of one healthy instance.
+    /// `q` filters this list, but it is not paged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unpublished: Vec<InstancePort>,
 }

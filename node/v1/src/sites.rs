@@ -12,9 +12,13 @@ pub const OWN_PATH: &str = "/shoal/v1/site";
 
 /// The sites that the caller can see.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SiteList")]
 pub struct Sites {
     /// Ordered by name.
     pub sites: Vec<SiteStatus>,
+    /// The number of matching sites, on all pages.
+    #[serde(default)]
+    pub total: usize,
 }
 
 /// One site, as the masters or one of its agents know it.

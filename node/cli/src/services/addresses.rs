@@ -8,6 +8,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::published::{PATH, Published};
 
 use crate::output::{Column, text_at};
+use crate::response::parse;
 
 pub(super) const COLUMN: Column = Column {
     heading: "ADDRESS",
@@ -18,10 +19,7 @@ pub(super) const COLUMN: Column = Column {
 /// address. With a master of release 0.1.0 the rows stay as they are.
 pub(super) fn join(client: &Client, apps: &mut Value) -> Result<bool, Failure> {
     let published = match client.get(&format!("{PATH}?unpublished=true")) {
-        Ok(document) => serde_json::from_value(document).map_err(|error| {
-            let error = format!("cannot parse the master's response: {error}");
-            Failure::new(Exit::Failed, error, "")
-        })?,
+        Ok(document) => parse(document)?,
         Err(failure) if failure.exit == Exit::NotFound => return Ok(false),
         Err(failure) => return Err(failure),
     };
@@ -64,6 +62,7 @@ mod tests {
                 addresses: vec!["a1:8080".to_owned(), "a2:8080".to_owned()],
                 ..PublishedPort::default()
             }],
+            total: 1,
             unpublished: vec![InstancePort {
                 service: "/db".to_owned(),
                 port: 31_000,

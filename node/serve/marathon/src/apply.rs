@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_auth::authorize::{Action, Caller, List, Object};
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -28,7 +28,7 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Reply {
     match apply(api, caller, master, request).await {
-        Ok(applied) => reply::json(StatusCode::OK, &json!(applied)),
+        Ok(applied) => reply::json(StatusCode::OK, &applied),
         Err(refusal) => *refusal,
     }
 }
@@ -57,7 +57,9 @@ async fn apply(
         Ok(lanes::Definition {
             name: name.to_owned(),
             spec: translate::lane(name, lane)?,
-            native: json!(lane).to_string(),
+            native: serde_json::to_value(lane)
+                .expect("a lane is plain data")
+                .to_string(),
         })
     })?;
     if wanted.indexes.is_some() && (services.len() != 1 || !jobs.is_empty()) {

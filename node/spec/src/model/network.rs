@@ -130,7 +130,11 @@ impl Forms for HostPort {
 
 by_forms!(HostPort, |_| {
     "description": "A port number, or false.",
-    "anyOf": [{ "type": "integer", "minimum": 0, "maximum": 65535 }, { "const": false }],
+    "anyOf": [
+        { "type": "integer", "minimum": 0, "maximum": 65535 },
+        { "const": false },
+        { "type": "string", "pattern": r"^(\+?[0-9]+|false)$" },
+    ],
 });
 
 impl Serialize for HostPort {

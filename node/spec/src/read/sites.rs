@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use shoal_document::{Content, Diagnostic, Node, Position, nearest};
@@ -26,8 +27,9 @@ const PLACEHOLDERS: [&str; 2] = ["any-site", "other-site"];
 const PRIVILEGED: [&str; 5] = ["user", "role", "resource_roles", "seccomp", "network"];
 
 /// Whether a definition is a service or a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "MultiSiteKind")]
 pub enum Kind {
     /// A service.
     Service,
@@ -46,7 +48,7 @@ impl Kind {
 }
 
 /// A service or a job for many sites. File variables and the `source` of templates are resolved.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MultiSite {
     /// Whether each site gets a service or a job.

@@ -1,7 +1,111 @@
-//! The operations on deployments.
+//! The operations that deploy services, describe their versions and addresses, and restore their volumes.
+
+use shoal_client::trash::{Entry, Listing, Preview, Restored, Target};
+use shoal_spec::apply::{Applied, Apply};
+use shoal_spec::export::Specs;
 
 use super::Operation;
+use crate::common::{Empty, SlowResult};
+use crate::deployments::{Deployment, DeploymentList};
+use crate::placement::{Forecast, PlanRequest};
+use crate::published::Published;
+use crate::rollouts::{History, Rollouts, StoredDefinition};
+use crate::scaling::AutoscalingList;
+use crate::targets::ScrapeTarget;
+use crate::traefik::Configuration;
+use crate::why::Diagnosis;
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![]
+    let areas = [definitions(), deployments(), discovery(), trash()];
+    areas.into_iter().flatten().collect()
+}
+
+fn definitions() -> Vec<Operation> {
+    vec![
+        Operation::post("apply", "Create or update services, jobs and lanes")
+            .takes::<Apply>()
+            .returns::<Applied>(),
+        Operation::post("plan", "Check whether definitions would fit")
+            .takes::<PlanRequest>()
+            .returns::<Forecast>(),
+        Operation::get("specs", "List definitions in the native format")
+            .paged()
+            .returns::<Specs>(),
+        Operation::get("specs/{name}", "Get the definitions of a name or a group")
+            .paged()
+            .returns::<Specs>(),
+        Operation::get("history/{service}", "List the versions of a service").returns::<History>(),
+        Operation::get("definitions/{service}", "Get a stored definition")
+            .query::<String>("version", "The timestamp of an earlier version.")
+            .returns::<StoredDefinition>(),
+    ]
+}
+
+fn deployments() -> Vec<Operation> {
+    vec![
+        Operation::get("deployments", "List deployments")
+            .query::<bool>("ended", "Also list the last 100 finished deployments.")
+            .paged()
+            .returns::<DeploymentList>(),
+        Operation::get("deployments/{deployment}", "Get a deployment").returns::<Deployment>(),
+        Operation::post("deployments/{deployment}/pause", "Pause a deployment").returns::<Empty>(),
+        Operation::post(
+            "deployments/{deployment}/resume",
+            "Resume a deployment, or promote its canaries",
+        )
+        .returns::<Empty>(),
+        Operation::get("rollouts", "Report whether the newest definitions work")
+            .query::<String>(
+                "deployment",
+                "Only the services that this deployment has reached.",
+            )
+            .returns::<Rollouts>(),
+        Operation::get("scaling", "List the services with autoscaling")
+            .returns::<AutoscalingList>(),
+        Operation::get(
+            "why/{name}",
+            "Explain why a service, a job, a task or a framework is waiting",
+        )
+        .returns::<Diagnosis>(),
+    ]
+}
+
+fn discovery() -> Vec<Operation> {
+    vec![
+        Operation::get("published", "List published ports")
+            .query::<bool>("unpublished", "Also list the ports of the other services.")
+            .paged()
+            .returns::<Published>(),
+        Operation::get("traefik", "Get the configuration for Traefik")
+            .query::<String>(
+                "cert_resolver",
+                "The certificate resolver of the routers with TLS.",
+            )
+            .returns::<Configuration>(),
+        Operation::get("targets", "List the scrape targets for Prometheus")
+            .returns::<Vec<ScrapeTarget>>(),
+    ]
+}
+
+fn trash() -> Vec<Operation> {
+    const AGENT: &str = "Search only this agent, given by name or id.";
+    vec![
+        Operation::get("trash", "List the volumes in the trash")
+            .query::<String>("service", "Only the entries of this service.")
+            .query::<String>("agent", AGENT)
+            .returns::<Listing>(),
+        Operation::get("trash/preview", "Preview what a removal does to volumes")
+            .requires::<String>("service", "The service that would be removed.")
+            .returns::<Preview>(),
+        Operation::get("trash/{entry}/archive", "Download a trash entry")
+            .query::<String>("agent", AGENT)
+            .responds_raw(200, "application/x-tar"),
+        Operation::post("trash/{entry}/restore", "Restore a trash entry")
+            .query::<String>("agent", AGENT)
+            .takes::<Target>()
+            .returns::<SlowResult<Restored>>(),
+        Operation::post("trash/{entry}/purge", "Delete a trash entry permanently")
+            .query::<String>("agent", AGENT)
+            .returns::<SlowResult<Entry>>(),
+    ]
 }

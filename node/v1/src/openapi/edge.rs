@@ -1,7 +1,66 @@
-//! The operations on edge.
+//! The operations on sites, rollouts across sites, and lanes.
+
+use shoal_client::lanes::{Lanes, Line, NODE_PARAMETER, Run, Usage};
+use shoal_spec::read::Kind;
+use shoal_spec::site_rollouts::{AppliedSites, ApplySites, SiteRollout, SiteRollouts};
 
 use super::Operation;
+use crate::sites::{SiteStatus, Sites};
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![]
+    let mut operations = vec![
+        Operation::get("sites", "List sites")
+            .query::<String>("state", "Only the sites in this state, such as `dark`.")
+            .paged()
+            .returns::<Sites>(),
+        Operation::get("sites/{site}", "Get a site").returns::<SiteStatus>(),
+        Operation::get("site", "Get the site of this agent").returns::<SiteStatus>(),
+        Operation::post("apply-sites", "Deploy a definition to many sites")
+            .takes::<ApplySites>()
+            .returns::<AppliedSites>(),
+        Operation::get("site-rollouts", "List rollouts across sites")
+            .paged()
+            .returns::<SiteRollouts>(),
+    ];
+    operations.extend(of_one_rollout());
+    operations.extend(of_lanes());
+    operations
+}
+
+fn of_one_rollout() -> [Operation; 5] {
+    let operations = [
+        Operation::get("site-rollouts/{name}", "Get a rollout across sites"),
+        Operation::post("site-rollouts/{name}/pause", "Pause a rollout"),
+        Operation::post(
+            "site-rollouts/{name}/resume",
+            "Resume a rollout, or promote its canary sites",
+        ),
+        Operation::post(
+            "site-rollouts/{name}/rollback",
+            "Roll out the last complete version again",
+        ),
+        Operation::post(
+            "site-rollouts/{name}/remove",
+            "Remove a definition from all its sites",
+        ),
+    ];
+    let kind = "With `job`, the name is a job even if a service has it too.";
+    operations.map(|it| it.query::<Kind>("kind", kind).returns::<SiteRollout>())
+}
+
+fn of_lanes() -> [Operation; 5] {
+    let operations = [
+        Operation::get("lanes", "List lanes")
+            .paged()
+            .returns::<Lanes>(),
+        Operation::get("lane-usage", "List the lanes of this agent").returns::<Vec<Usage>>(),
+        Operation::new("DELETE", "lanes/{lane}", "Delete a lane").responds_raw(204, ""),
+        Operation::post("lanes/{lane}/run", "Run a batch of tasks in a lane")
+            .takes::<Run>()
+            .responds::<Line>(200, "application/x-ndjson"),
+        Operation::post("lanes/{lane}/stream", "Open a lane stream between nodes")
+            .responds_raw(101, ""),
+    ];
+    let node = "The id of the intended node. Any other node answers 503.";
+    operations.map(|it| it.query::<String>(NODE_PARAMETER, node))
 }

@@ -17,6 +17,7 @@ use shoal_lanes::LaneRecord;
 use shoal_master::State;
 use shoal_master_shell::records;
 use shoal_serve_core::state::Api;
+use shoal_serve_native::v1::paging::Paging;
 use tokio::task::JoinSet;
 
 use super::{Outcome, fallbacks, is_live, name_of, require_token};
@@ -40,9 +41,11 @@ pub(super) async fn all(
     api: &Api,
     caller: &Caller,
     gossip: &Gossip,
+    parameters: Option<&str>,
     headers: &HeaderMap,
 ) -> Outcome {
     require_token(api, caller)?;
+    let paging = Paging::of(parameters)?;
     let dialer = Dialer::new(api.trust.get().cloned(), headers);
     let ((defined, state), (mut used, mut warnings)) =
         tokio::join!(defined(api), usage(&dialer, gossip));
@@ -70,11 +73,13 @@ pub(super) async fn all(
         row.busy = row.busy.saturating_add(lane.busy);
         row.queued = row.queued.saturating_add(lane.queued);
     }
-    rows.retain(|name, _| sight.covers_name(name));
+    rows.retain(|name, _| sight.covers_name(name) && paging.matches(&[name]));
     warnings.sort();
     let named = rows.into_iter().map(|(name, row)| LaneRow { name, ..row });
+    let (lanes, total) = paging.page(named);
     Ok(respond(&Lanes {
-        lanes: named.collect(),
+        lanes,
+        total,
         warnings,
         nodes: fallbacks(gossip),
     }))

@@ -43,7 +43,16 @@ pub async fn answer(
         return reply::unchanged("another node has this address now", "");
     }
     let outcome = match route {
-        LaneRoute::List => list::all(api, caller, gossip, request.headers()).await,
+        LaneRoute::List => {
+            list::all(
+                api,
+                caller,
+                gossip,
+                request.uri().query(),
+                request.headers(),
+            )
+            .await
+        }
         LaneRoute::Usage => Ok(list::own(api, caller)),
         LaneRoute::Delete(lane) => delete(api, caller, &lane).await,
         LaneRoute::Run(lane) => run::run(api, caller, gossip, &lane, request).await,

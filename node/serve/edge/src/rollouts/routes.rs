@@ -17,6 +17,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::rollouts::{RolloutRoute, RolloutVerb};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, listing, page, responses};
+use shoal_serve_native::v1::paging::Paging;
 use shoal_spec::read::{Kind, MultiSite};
 use shoal_spec::site_rollouts::{ApplySites, SiteRollouts};
 
@@ -81,6 +82,7 @@ async fn serve(
         api: Arc::clone(api),
         caller: caller.clone(),
         is_job: query(parts.uri.query(), "kind").as_deref() == Some("job"),
+        query: parts.uri.query().map(str::to_owned),
         route,
         applied,
     });
@@ -130,6 +132,7 @@ struct Call {
     route: RolloutRoute,
     /// Whether the name in the path is that of a job.
     is_job: bool,
+    query: Option<String>,
     /// The body of [`RolloutRoute::Apply`].
     applied: Option<ApplySites>,
 }
@@ -144,23 +147,7 @@ impl Call {
 
     fn decide(&self, view: &View) -> Decided {
         match &self.route {
-            RolloutRoute::List => {
-                let sight = self.api.policy.sight(&self.caller);
-                let all = view
-                    .state
-                    .records
-                    .list::<Rollout>()
-                    .filter_map(|(_, rollout)| {
-                        let target = rollout.target.read().filter(|it| sees(&sight, it))?;
-                        Some(rollout.describe(target))
-                    });
-                Ok((
-                    json(&SiteRollouts {
-                        rollouts: all.collect(),
-                    }),
-                    None,
-                ))
-            }
+            RolloutRoute::List => Ok((json(&self.list(&view.state)?), None)),
             RolloutRoute::One(name) => {
                 let (rollout, target) = self.find(&view.state, name)?;
                 Ok((json(&rollout.describe(target)), None))
@@ -176,6 +163,22 @@ impl Call {
                 ))
             }
         }
+    }
+
+    fn list(&self, state: &State) -> Result<SiteRollouts, Box<Reply>> {
+        let paging = Paging::of(self.query.as_deref())?;
+        let sight = self.api.policy.sight(&self.caller);
+        let all = state.records.list::<Rollout>();
+        let named = all.filter(|(name, _)| paging.matches(&[name]));
+        let (page, total) = paging.page(named.filter_map(|(_, rollout)| {
+            let target = rollout.target.read().filter(|it| sees(&sight, it))?;
+            Some((rollout, target))
+        }));
+        let rollouts = page.into_iter().map(|(it, target)| it.describe(target));
+        Ok(SiteRollouts {
+            rollouts: rollouts.collect(),
+            total,
+        })
     }
 
     /// A name means a job only if no service has it, so that `shoal stop NAME` never removes the wrong one.
@@ -221,6 +224,5 @@ impl Call {
 }
 
 fn json(document: &impl Serialize) -> Reply {
-    let document = serde_json::to_value(document).expect("a document is plain data");
-    reply::json(StatusCode::OK, &document)
+    reply::json(StatusCode::OK, document)
 }

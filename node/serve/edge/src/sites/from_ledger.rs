@@ -12,13 +12,25 @@ use shoal_serve_core::visibility::sees;
 use shoal_site::{Placement, coverage};
 use shoal_v1::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
 
-/// Describes what the caller may see of a site. A token with a prefix sees only the sites that have its work.
-pub(super) fn describe(
-    state: &State,
-    sight: &Sight,
-    name: &str,
-    site: &Site<'_>,
-) -> Option<SiteStatus> {
+/// A token with a prefix sees only the sites that have its work.
+pub(super) fn is_visible(sight: &Sight, site: &Site<'_>) -> bool {
+    sight.prefix().is_none()
+        || (site.services.iter()).any(|(id, row)| sight.service(id, &row.spec))
+        || site.jobs.iter().any(|(job, row)| sees(sight, job, row))
+}
+
+/// The value of [`SiteStatus::state`].
+pub(super) fn state_of(site: &Site<'_>) -> &'static str {
+    match site.connected() {
+        _ if site.members.is_empty() => "empty",
+        _ if site.is_dark() => "dark",
+        connected if connected < site.members.len() => "degraded",
+        _ => "connected",
+    }
+}
+
+/// Describes what the caller may see of a site.
+pub(super) fn describe(state: &State, sight: &Sight, name: &str, site: &Site<'_>) -> SiteStatus {
     let services = (site.services.iter()).filter(|(id, row)| sight.service(id, &row.spec));
     let services = services.map(|(id, row)| service(state, site, id, row));
     let (services, placements): (Vec<_>, Vec<_>) = services.unzip();
@@ -26,9 +38,6 @@ pub(super) fn describe(
     let jobs: Vec<_> = jobs
         .map(|(own, row)| job(state, site, own.as_str(), row))
         .collect();
-    if sight.prefix().is_some() && services.is_empty() && jobs.is_empty() {
-        return None;
-    }
     let rows = || site.members.iter().map(|(_, row)| *row);
     let members = rows().filter(|_| sight.prefix().is_none());
     let members = members.map(|row| SiteMember {
@@ -53,21 +62,15 @@ pub(super) fn describe(
         lacks_agents: gap.lacks_members,
         service: gap.service,
     });
-    let word = match site.connected() {
-        _ if site.members.is_empty() => "empty",
-        _ if site.is_dark() => "dark",
-        connected if connected < site.members.len() => "degraded",
-        _ => "connected",
-    };
-    Some(SiteStatus {
+    SiteStatus {
         name: name.to_owned(),
-        state: word.to_owned(),
+        state: state_of(site).to_owned(),
         seen_by: None,
         members,
         services,
         jobs,
         uncovered: uncovered.collect(),
-    })
+    }
 }
 
 fn name_of(site: &Site<'_>, node: NodeId) -> String {

@@ -12,6 +12,7 @@ use shoal_master::{Answer, View};
 use shoal_serve_core::listing;
 use shoal_serve_core::route::sites::SiteRoute;
 use shoal_serve_core::state::Api;
+use shoal_serve_native::v1::paging::Paging;
 use shoal_v1::sites::Sites;
 
 use super::{from_agent, from_ledger};
@@ -29,7 +30,7 @@ pub async fn status(
     let is_stale = query(request.uri().query(), "stale").as_deref() == Some("ok");
     let sight = api.policy.sight(caller);
     let outcome = match route {
-        SiteRoute::List => list(api, sight, is_stale).await,
+        SiteRoute::List => list(api, sight, request.uri().query(), is_stale).await,
         SiteRoute::One(name) => one(api, &sight, &name, is_stale).await,
         SiteRoute::Own => own(api, &sight),
     };
@@ -67,14 +68,25 @@ async fn ledger(api: &Api, is_stale: bool) -> Result<View, Box<Reply>> {
     }
 }
 
-async fn list(api: &Api, sight: Sight, is_stale: bool) -> Result<Reply, Box<Reply>> {
+async fn list(
+    api: &Api,
+    sight: Sight,
+    parameters: Option<&str>,
+    is_stale: bool,
+) -> Result<Reply, Box<Reply>> {
+    let (paging, wanted) = (Paging::of(parameters)?, query(parameters, "state"));
     let view = ledger(api, is_stale).await?;
     let write = move || {
         let sites = view.state.sites().into_iter();
-        let sites = sites
-            .filter_map(|(name, site)| from_ledger::describe(&view.state, &sight, &name, &site));
+        let (page, total) = paging.page(sites.filter(|(name, site)| {
+            paging.matches(&[name])
+                && (wanted.as_ref()).is_none_or(|state| state == from_ledger::state_of(site))
+                && from_ledger::is_visible(&sight, site)
+        }));
+        let sites = (page.iter())
+            .map(|(name, site)| from_ledger::describe(&view.state, &sight, name, site));
         let sites = sites.collect();
-        text(&Sites { sites })
+        text(&Sites { sites, total })
     };
     listing::written(api, "application/json", write).await
 }
@@ -82,7 +94,8 @@ async fn list(api: &Api, sight: Sight, is_stale: bool) -> Result<Reply, Box<Repl
 async fn one(api: &Api, sight: &Sight, name: &str, is_stale: bool) -> Result<Reply, Box<Reply>> {
     let view = ledger(api, is_stale).await?;
     let site = view.state.sites().remove(name);
-    let site = site.and_then(|site| from_ledger::describe(&view.state, sight, name, &site));
+    let site = site.filter(|site| from_ledger::is_visible(sight, site));
+    let site = site.map(|site| from_ledger::describe(&view.state, sight, name, &site));
     let unknown = || {
         not_found(
             format!("no site is named '{name:.200}'"),

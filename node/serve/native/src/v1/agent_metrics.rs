@@ -3,9 +3,9 @@
 use http::StatusCode;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http_body_util::{BodyExt, Limited};
-use serde_json::{Value, json};
 use shoal_http::reply;
 use shoal_master::State;
+use shoal_v1::targets::ScrapeTarget;
 
 use super::inside::{away, question};
 use super::{Call, Outcome, names};
@@ -52,22 +52,28 @@ impl Call<'_> {
 
     /// The scrape targets of the agents that gossip only within their sites. Disconnected ones stay listed, so that
     /// Prometheus reports them as down.
-    pub(super) fn relayed_targets(&self, state: &State) -> Vec<Value> {
+    pub(super) fn relayed_targets(&self, state: &State) -> Vec<ScrapeTarget> {
         let remote = state
             .offers
             .agents()
             .filter(|(_, row)| row.info.is_confined());
         let targets = remote.map(|(agent, row)| {
             let (name, site) = (row.info.name.as_str(), row.info.site().unwrap_or_default());
-            let labels = json!({
-                "__meta_shoal_node": name,
-                "__meta_shoal_site": &*site,
-                "__metrics_path__": format!("/shoal/v1/agents/{agent}/metrics"),
-                "__scheme__": self.api.scheme(),
+            let labels = [
+                ("__meta_shoal_node", name.to_owned()),
+                ("__meta_shoal_site", site.to_string()),
+                (
+                    "__metrics_path__",
+                    format!("/shoal/v1/agents/{agent}/metrics"),
+                ),
+                ("__scheme__", self.api.scheme().to_owned()),
                 // The address is the master's, so it cannot identify the agent.
-                "instance": format!("{site}/{name}"),
-            });
-            json!({ "targets": [self.api.board.http().to_string()], "labels": labels })
+                ("instance", format!("{site}/{name}")),
+            ];
+            ScrapeTarget {
+                targets: vec![self.api.board.http().to_string()],
+                labels: labels.map(|(key, value)| (key.to_owned(), value)).into(),
+            }
         });
         targets.collect()
     }

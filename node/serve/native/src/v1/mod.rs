@@ -36,6 +36,7 @@ mod trash;
 mod upgrade;
 mod volumes;
 mod why;
+mod why_service;
 
 use std::sync::Arc;
 use std::time::Duration;

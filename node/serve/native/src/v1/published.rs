@@ -11,6 +11,7 @@ use shoal_proxy::hub::Hub;
 use shoal_proxy::table::{Deriver, Endpoint};
 use shoal_v1::published::{InstancePort, Published, PublishedPort, Taken};
 
+use super::paging::Paging;
 use super::{Call, Outcome};
 use crate::limits::PUBLISHED_ADDRESSES;
 
@@ -18,12 +19,23 @@ impl Call<'_> {
     pub(super) async fn published(&self) -> Outcome {
         let (hub, sight) = (Arc::clone(&self.api.routes), self.sight());
         let adds_unpublished = self.parameter("unpublished").as_deref() == Some("true");
+        let paging = Paging::of(self.query)?;
         self.written(self.view().await?, move |view| {
-            let mut published = published(&view.state, &hub, &sight);
-            if adds_unpublished {
-                published.unpublished = unpublished(&view.state, &sight, &published);
+            let state = &*view.state;
+            let mut endpoints = Deriver::default().endpoints(state);
+            endpoints.retain(|it| it.exposure.publish.is_some() && is_visible(state, &sight, it));
+            endpoints.sort_by(|a, b| a.service.cmp(&b.service));
+            let unpublished = match adds_unpublished {
+                true => unpublished(state, &sight, &paging, &endpoints),
+                false => Vec::new(),
+            };
+            endpoints.retain(|it| paging.matches(&[it.service.as_str(), &it.name]));
+            let (page, total) = paging.page(endpoints);
+            Published {
+                ports: describe(state, &hub, page),
+                total,
+                unpublished,
             }
-            serde_json::to_value(published).expect("the document is plain data")
         })
         .await
     }
@@ -35,11 +47,8 @@ pub(super) fn is_visible(state: &State, sight: &Sight, endpoint: &Endpoint) -> b
     row.is_some_and(|row| sight.service(&endpoint.service, &row.spec))
 }
 
-/// The published ports that a caller can see.
-pub(super) fn published(state: &State, hub: &Hub, sight: &Sight) -> Published {
-    let mut endpoints = Deriver::default().endpoints(state);
-    endpoints.retain(|endpoint| is_visible(state, sight, endpoint));
-    endpoints.sort_by(|a, b| a.service.cmp(&b.service));
+/// Adds to each endpoint the agents that publish it.
+fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Vec<PublishedPort> {
     let mut agents: Vec<_> = state.offers.agents().map(|(_, row)| row).collect();
     agents.sort_by_key(|row| (!row.is_connected(), row.info.name.as_str()));
     let reports = hub.failures();
@@ -80,18 +89,21 @@ pub(super) fn published(state: &State, hub: &Hub, sight: &Sight) -> Published {
         }
         Some(port)
     });
-    Published {
-        ports: ports.collect(),
-        unpublished: Vec::new(),
-    }
+    ports.collect()
 }
 
 /// The ports of one healthy instance of each visible service that publishes no port.
-fn unpublished(state: &State, sight: &Sight, published: &Published) -> Vec<InstancePort> {
-    let publishing: BTreeSet<&str> = published.ports.iter().map(|it| &*it.service).collect();
+fn unpublished(
+    state: &State,
+    sight: &Sight,
+    paging: &Paging,
+    published: &[Endpoint],
+) -> Vec<InstancePort> {
+    let publishing: BTreeSet<&str> = published.iter().map(|it| it.service.as_str()).collect();
     let mut ports = Vec::new();
     for (id, row) in state.services.services() {
-        if publishing.contains(id.as_str()) || !sight.service(id, &row.spec) {
+        let is_wanted = !publishing.contains(id.as_str()) && paging.matches(&[id.as_str()]);
+        if !is_wanted || !sight.service(id, &row.spec) {
             continue;
         }
         let mut instances = state.services.instances_of(row.number);

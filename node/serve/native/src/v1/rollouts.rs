@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::Serialize;
-use serde_json::Value;
 use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
@@ -38,7 +36,7 @@ impl Call<'_> {
             let seen = Seen::new(&view.state, &sight);
             rollouts.retain(|id, _| seen.service(id));
             let rollouts = rollouts.into_values().collect();
-            document(&Rollouts { rollouts })
+            Rollouts { rollouts }
         })
         .await
     }
@@ -64,7 +62,7 @@ impl Call<'_> {
             instances: spec.instances,
             ports: spec.ports.iter().map(|port| port.port).collect(),
         };
-        Ok(listing(&view, &document(&stored)))
+        Ok(listing(&view, &stored))
     }
 
     fn visible_service<'v>(
@@ -97,12 +95,8 @@ impl Call<'_> {
         });
         let history: Vec<Version> = history.collect();
         let versions = history.iter().map(|one| one.version.clone()).collect();
-        Ok(listing(&view, &document(&History { versions, history })))
+        Ok(listing(&view, &History { versions, history }))
     }
-}
-
-fn document(value: &impl Serialize) -> Value {
-    serde_json::to_value(value).expect("a plain struct is JSON")
 }
 
 fn rollout(view: &View, id: &ServiceId, row: &ServiceRow) -> Rollout {

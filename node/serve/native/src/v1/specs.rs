@@ -12,11 +12,28 @@ use shoal_master::View;
 use shoal_serve_core::visibility::{Seen, sees};
 use shoal_spec::export::Specs;
 
-use super::drains::to_json;
+use super::paging::Paging;
 use super::{Call, Outcome};
+
+enum Definition<'a> {
+    Service(&'a ServiceId, &'a ServiceRow),
+    Job(&'a JobName, &'a JobRow),
+    Lane(&'a str, LaneRecord),
+}
+
+impl Definition<'_> {
+    fn name(&self) -> &str {
+        match self {
+            Definition::Service(id, _) => id.as_str(),
+            Definition::Job(name, _) => name.as_str(),
+            Definition::Lane(name, _) => name,
+        }
+    }
+}
 
 impl Call<'_> {
     pub(super) async fn specs(&self, name: Option<String>) -> Outcome {
+        let paging = Paging::of(self.query)?;
         let (view, sight) = (self.view().await?, self.sight());
         if let Some(name) = name.as_deref()
             && services(&view, &sight, Some(name)).is_empty()
@@ -29,17 +46,26 @@ impl Call<'_> {
             return Err(Box::new(refusal));
         }
         self.written(view, move |view| {
-            let mut specs = Specs::default();
-            for (id, row) in services(view, &sight, name.as_deref()) {
-                specs.add_service(id, &row.spec);
+            let name = name.as_deref();
+            let services = services(view, &sight, name).into_iter();
+            let jobs = jobs(view, &sight, name).into_iter();
+            let lanes = lanes(view, &sight, name).into_iter();
+            let all = (services.map(|(id, row)| Definition::Service(id, row)))
+                .chain(jobs.map(|(name, row)| Definition::Job(name, row)))
+                .chain(lanes.map(|(name, record)| Definition::Lane(name, record)));
+            let (page, total) = paging.page(all.filter(|it| paging.matches(&[it.name()])));
+            let mut specs = Specs {
+                total,
+                ..Specs::default()
+            };
+            for definition in page {
+                match definition {
+                    Definition::Service(id, row) => specs.add_service(id, &row.spec),
+                    Definition::Job(name, row) => specs.add_job(name.as_str(), &row.spec),
+                    Definition::Lane(name, record) => specs.add_lane(name, &record.definition),
+                }
             }
-            for (name, row) in jobs(view, &sight, name.as_deref()) {
-                specs.add_job(name.as_str(), &row.spec);
-            }
-            for (name, record) in lanes(view, &sight, name.as_deref()) {
-                specs.add_lane(name, &record.definition);
-            }
-            to_json(&specs)
+            specs
         })
         .await
     }

@@ -1,13 +1,16 @@
 //! `GET /shoal/v1/targets`: what Prometheus can scrape, in the form of its HTTP service discovery: every node, and
 //! every port of every instance of a service.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use shoal_api::member::MemberStatus;
 use shoal_api::{HostPort, TaskState};
 use shoal_gossip_shell::tags;
 use shoal_http::reply;
 use shoal_marathon::stored;
+use shoal_v1::targets::ScrapeTarget;
 
 use super::{Call, Outcome};
 
@@ -21,14 +24,17 @@ impl Call<'_> {
             .filter(|member| member.status == MemberStatus::Alive && sight.prefix().is_none());
         let nodes = living.filter_map(|member| {
             let http = tags::http(member)?;
-            let mut labels =
-                json!({ "__meta_shoal_node": member.name.as_ref().map(|name| name.as_str()) });
+            let name = member.name.as_ref().map_or("", |name| name.as_str());
+            let mut labels = BTreeMap::from([("__meta_shoal_node".to_owned(), name.to_owned())]);
             if self.api.scheme() == "https" {
-                labels["__scheme__"] = json!("https");
+                labels.insert("__scheme__".to_owned(), "https".to_owned());
             }
-            Some(json!({ "targets": [http.to_string()], "labels": labels }))
+            Some(ScrapeTarget {
+                targets: vec![http.to_string()],
+                labels,
+            })
         });
-        let mut targets: Vec<Value> = nodes.collect();
+        let mut targets: Vec<ScrapeTarget> = nodes.collect();
         if sight.prefix().is_none() {
             targets.extend(self.relayed_targets(&view.state));
         }
@@ -47,9 +53,9 @@ impl Call<'_> {
                         continue;
                     };
                     let name = row.spec.ports.get(at).and_then(|port| port.name.as_deref());
-                    let mut labels = Map::new();
+                    let mut labels = BTreeMap::new();
                     let mut put = |key: String, value: &str| {
-                        labels.insert(format!("__meta_shoal_{key}"), json!(value));
+                        labels.insert(format!("__meta_shoal_{key}"), value.to_owned());
                     };
                     put("service".to_owned(), id.as_str());
                     put("instance".to_owned(), &one.name(id));
@@ -66,10 +72,13 @@ impl Call<'_> {
                     let host =
                         address.map_or_else(|| placed.host.to_string(), |own| own.to_string());
                     let target = HostPort::new(&host, port).to_string();
-                    targets.push(json!({ "targets": [target], "labels": labels }));
+                    targets.push(ScrapeTarget {
+                        targets: vec![target],
+                        labels,
+                    });
                 }
             }
         }
-        Ok(reply::json(StatusCode::OK, &Value::from(targets)))
+        Ok(reply::json(StatusCode::OK, &targets))
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
 use shoal_proxy::exposure::is_hostname;
 use shoal_proxy::table::{Deriver, Endpoint};
+use shoal_v1::traefik::{Configuration, Http, Middleware, Router, Server, Service, Tls};
 
 use super::published::is_visible;
 use super::{Call, Outcome};
@@ -13,60 +13,6 @@ use super::{Call, Outcome};
 const RETRY: &str = "shoal-retry";
 const RETRY_ATTEMPTS: u32 = 3;
 
-/// Traefik rejects empty objects and lists in most places, so they are omitted.
-#[derive(Debug, Serialize)]
-struct Configuration {
-    http: Http,
-}
-
-#[derive(Debug, Serialize)]
-struct Http {
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    routers: BTreeMap<String, Router>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    services: BTreeMap<String, Service>,
-    middlewares: BTreeMap<&'static str, Middleware>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Router {
-    rule: String,
-    service: String,
-    middlewares: [&'static str; 1],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    tls: Option<Tls>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Tls {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cert_resolver: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-enum Service {
-    #[serde(rename_all = "camelCase")]
-    LoadBalancer {
-        #[serde(skip_serializing_if = "Vec::is_empty")]
-        servers: Vec<Server>,
-        pass_host_header: bool,
-    },
-}
-
-#[derive(Debug, Serialize)]
-struct Server {
-    url: String,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-enum Middleware {
-    Retry { attempts: u32 },
-}
-
 impl Call<'_> {
     pub(super) async fn traefik(&self) -> Outcome {
         let (sight, cert_resolver) = (self.sight(), self.parameter("cert_resolver"));
@@ -74,8 +20,7 @@ impl Call<'_> {
             let mut endpoints = Deriver::default().endpoints(&view.state);
             endpoints.retain(|endpoint| endpoint.site.is_none());
             let is_visible = |endpoint: &Endpoint| is_visible(&view.state, &sight, endpoint);
-            let configuration = configuration(&endpoints, is_visible, &Tls { cert_resolver });
-            serde_json::to_value(configuration).expect("the document is plain data")
+            configuration(&endpoints, is_visible, &Tls { cert_resolver })
         })
         .await
     }
@@ -93,7 +38,7 @@ fn configuration(
     let mut http = Http {
         routers: BTreeMap::new(),
         services: BTreeMap::new(),
-        middlewares: [(RETRY, retry)].into(),
+        middlewares: [(RETRY.to_owned(), retry)].into(),
     };
     let mut used = BTreeSet::new();
     for endpoint in endpoints {
@@ -109,7 +54,7 @@ fn configuration(
         let router = Router {
             rule: matchers.join(" || "),
             service: name_of(endpoint),
-            middlewares: [RETRY],
+            middlewares: vec![RETRY.to_owned()],
             tls: endpoint.exposure.tls.then(|| tls.clone()),
         };
         let servers = endpoint.backends.iter().map(|backend| Server {

@@ -1,18 +1,19 @@
 //! `/shoal/v1/why`: why a service, a job or a run's task is pending, or why a framework gets no offers.
 
 use http::StatusCode;
-use serde_json::{Value, json};
 use shoal_api::{FrameworkId, Role, SlotState, TaskId};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Request, State, is_built_in, runs_framework};
 use shoal_offers::allocator::{Explanation, Reasons, RoleExplanation};
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::why::{
+    FrameworkDiagnosis, OfferObstacles, QuotaDiagnosis, RoleDiagnosis, TaskDiagnosis,
+};
 
-use super::drains::to_json;
 use super::names::framework_named;
 use super::status::Inspector;
 use super::tasks::slot_named;
-use super::{Call, Outcome, allowed, listing, refusal, unexpected};
+use super::{Call, Outcome, allowed, listing, refusal, unexpected, why_service};
 
 impl Call<'_> {
     pub(super) async fn why(&self, name: &str) -> Outcome {
@@ -21,9 +22,8 @@ impl Call<'_> {
         let sight = self.sight();
         let seen = Seen::new(state, &sight);
         let inspector = Inspector::new(&view, &sight);
-        if let Some(mut document) = self.why_service(&view, &seen, name) {
-            document["placement"] = to_json(&inspector.placement_of_service(name));
-            return Ok(listing(&view, &document));
+        if let Some(service) = why_service::diagnose(&view, &seen, &inspector, name) {
+            return Ok(listing(&view, &service));
         }
         let task = waiting(state, &seen, &inspector, name);
         let framework = match &task {
@@ -32,15 +32,16 @@ impl Call<'_> {
         };
         let framework = match (framework, inspector.job(name, &mut Vec::new())) {
             (Ok(framework), _) => framework,
-            (Err(_), Some(job)) => return Ok(listing(&view, &to_json(&job))),
+            (Err(_), Some(job)) => return Ok(listing(&view, &job)),
             (Err(refusal), None) => return Err(placed(state, &seen, name, refusal)),
         };
         let action = "explain a framework";
         allowed(self.caller.check_prefix(action, |_| task.is_some()))?;
         let explained = self.explanation(framework.clone()).await?;
-        let mut document = describe(state, &framework, &explained);
-        document["task"] = task.unwrap_or(Value::Null);
-        Ok(listing(&view, &document))
+        Ok(listing(
+            &view,
+            &describe(state, &framework, &explained, task),
+        ))
     }
 
     async fn explanation(&self, framework: FrameworkId) -> Result<Explanation, Box<Reply>> {
@@ -86,7 +87,12 @@ fn placed(state: &State, seen: &Seen<'_>, name: &str, otherwise: Box<Reply>) -> 
 }
 
 /// A run's task of that name that waits, and which agents could hold it.
-fn waiting(state: &State, seen: &Seen<'_>, inspector: &Inspector<'_>, name: &str) -> Option<Value> {
+fn waiting(
+    state: &State,
+    seen: &Seen<'_>,
+    inspector: &Inspector<'_>,
+    name: &str,
+) -> Option<TaskDiagnosis> {
     let task = TaskId::new(name).ok()?;
     let slot = slot_named(state, &task)?;
     let row = state.runs.slot(slot)?;
@@ -97,40 +103,47 @@ fn waiting(state: &State, seen: &Seen<'_>, inspector: &Inspector<'_>, name: &str
     let connected = || state.offers.agents().filter(|(_, row)| row.is_connected());
     let large = connected().filter(|(_, row)| row.info.resources.contains(wanted));
     let free = connected().filter(|(_, row)| row.free.contains(wanted));
-    Some(json!({
-        "id": name,
-        "resources": wanted.to_string(),
-        "agents": connected().count(),
-        "large_enough": large.count(),
-        "free_enough": free.count(),
-        "placement": inspector.placement_of_run(wanted),
-    }))
+    Some(TaskDiagnosis {
+        id: name.to_owned(),
+        resources: wanted.to_string(),
+        agents: connected().count() as u32,
+        large_enough: large.count() as u32,
+        free_enough: free.count() as u32,
+        placement: inspector.placement_of_run(wanted),
+    })
 }
 
-fn describe(state: &State, framework: &FrameworkId, explained: &Explanation) -> Value {
+fn describe(
+    state: &State,
+    framework: &FrameworkId,
+    explained: &Explanation,
+    task: Option<TaskDiagnosis>,
+) -> FrameworkDiagnosis {
     let offers = &state.offers;
     let row = offers.framework(framework);
     let tasks = offers.tasks_of_framework(framework);
     let others = offers
         .offers()
         .filter(|row| row.offer.framework != *framework);
-    json!({
-        "framework": framework.as_str(),
-        "name": row.map(|row| &*row.info.name),
-        "connected": row.is_some_and(|row| row.stream().is_some()),
-        "tasks": tasks.filter(|task| task.row.holds()).count(),
-        "offers": offers.offers_of(framework).count(),
-        "offers_of_others": others.count(),
-        "hoarded_for_seconds": explained.hoarded_for.map(|left| left.as_secs_f64()),
-        "roles": explained
-            .roles
-            .iter()
-            .map(|role| describe_role(state, framework, role))
-            .collect::<Vec<Value>>(),
-    })
+    let roles = explained.roles.iter();
+    FrameworkDiagnosis {
+        framework: framework.as_str().to_owned(),
+        name: row.map(|row| row.info.name.to_string()),
+        connected: row.is_some_and(|row| row.stream().is_some()),
+        tasks: tasks.filter(|task| task.row.holds()).count() as u32,
+        offers: offers.offers_of(framework).count() as u32,
+        offers_of_others: others.count() as u32,
+        hoarded_for_seconds: explained.hoarded_for.map(|left| left.as_secs_f64()),
+        roles: Vec::from_iter(roles.map(|role| describe_role(state, framework, role))),
+        task,
+    }
 }
 
-fn describe_role(state: &State, framework: &FrameworkId, explained: &RoleExplanation) -> Value {
+fn describe_role(
+    state: &State,
+    framework: &FrameworkId,
+    explained: &RoleExplanation,
+) -> RoleDiagnosis {
     let RoleExplanation {
         role,
         wants,
@@ -140,40 +153,36 @@ fn describe_role(state: &State, framework: &FrameworkId, explained: &RoleExplana
         filtered_for,
     } = explained;
     let row = state.offers.framework(framework);
-    json!({
-        "role": role.as_str(),
-        "wants_offers": wants,
-        "suppressed": row.is_some_and(|row| row.suppressed.contains(role)),
-        "share": *share as f64 / 1e6,
-        "ahead": ahead,
-        "quota": quota(state, &role.top()),
-        "own_minimum": own_minimum(state, framework, role),
-        "agents": counts(agents, confined(state, framework)),
-        "filtered_for_seconds": filtered_for.map(|left| left.as_secs_f64()),
-    })
+    RoleDiagnosis {
+        role: role.as_str().to_owned(),
+        wants_offers: *wants,
+        suppressed: row.is_some_and(|row| row.suppressed.contains(role)),
+        share: *share as f64 / 1e6,
+        ahead: *ahead,
+        quota: quota(state, &role.top()),
+        own_minimum: own_minimum(state, framework, role),
+        agents: counts(agents, confined(state, framework)),
+        filtered_for_seconds: filtered_for.map(|left| left.as_secs_f64()),
+    }
 }
 
-/// What the framework wants offers to have at least in a role: all of one of these; null if it does not say.
-fn own_minimum(state: &State, framework: &FrameworkId, role: &Role) -> Value {
+/// The minimum offers that the framework has set for a role.
+fn own_minimum(state: &State, framework: &FrameworkId, role: &Role) -> Option<Vec<String>> {
     let mut constraints = state.offers.constraints_of(framework).iter();
     let own = constraints.find(|own| own.role == *role);
-    let Some(least) = own.and_then(|own| own.least.as_ref()) else {
-        return Value::Null;
-    };
-    least.iter().map(ToString::to_string).collect()
+    let least = own?.least.as_ref()?;
+    Some(least.iter().map(ToString::to_string).collect())
 }
 
-/// What an operator said of a role at the top, with what is consumed of it.
-fn quota(state: &State, top: &Role) -> Value {
-    let Some((_, quota)) = state.offers.quotas().find(|(role, _)| *role == top) else {
-        return Value::Null;
-    };
+/// The quota of a top-level role, and its consumption.
+fn quota(state: &State, top: &Role) -> Option<QuotaDiagnosis> {
+    let (_, quota) = state.offers.quotas().find(|(role, _)| *role == top)?;
     let consumption = state.offers.consumption();
-    json!({
-        "role": top.as_str(),
-        "guarantees": quota.guarantees.to_string(),
-        "limits": quota.limits.to_string(),
-        "consumed": consumption.get(top).map(ToString::to_string),
+    Some(QuotaDiagnosis {
+        role: top.as_str().to_owned(),
+        guarantees: quota.guarantees.to_string(),
+        limits: quota.limits.to_string(),
+        consumed: consumption.get(top).map(ToString::to_string),
     })
 }
 
@@ -186,8 +195,7 @@ fn confined(state: &State, framework: &FrameworkId) -> u32 {
     agents.filter(|(_, row)| row.info.is_confined()).count() as u32
 }
 
-/// The agents by reason; those that nothing keeps from it first.
-fn counts(reasons: &Reasons, confined: u32) -> Value {
+fn counts(reasons: &Reasons, confined: u32) -> OfferObstacles {
     let Reasons {
         offerable,
         not_connected,
@@ -201,20 +209,20 @@ fn counts(reasons: &Reasons, confined: u32) -> Value {
         limit,
         guarantees,
         filtered,
-    } = reasons;
-    json!({
-        "offerable": offerable,
-        "not_connected": not_connected,
-        "being_offered": unsettled,
-        "nothing_free": too_small,
-        "confined_to_site": confined,
-        "excluded_by_constraints": constraints.saturating_sub(confined),
-        "gpus_not_asked_for": gpus,
-        "other_region": region,
-        "reserved_for_others": reserved,
-        "below_own_minimum": below_own_minimum,
-        "quota_limit": limit,
-        "held_for_guarantees": guarantees,
-        "filtered": filtered,
-    })
+    } = *reasons;
+    OfferObstacles {
+        offerable,
+        not_connected,
+        being_offered: unsettled,
+        nothing_free: too_small,
+        confined_to_site: confined,
+        excluded_by_constraints: constraints.saturating_sub(confined),
+        gpus_not_asked_for: gpus,
+        other_region: region,
+        reserved_for_others: reserved,
+        below_own_minimum,
+        quota_limit: limit,
+        held_for_guarantees: guarantees,
+        filtered,
+    }
 }

@@ -7,7 +7,6 @@ use shoal_http::reply::{self, Reply};
 use shoal_marathon::{App, keep_equivalent};
 use shoal_v1::placement::{PlanRequest, PlannedService};
 
-use super::super::drains::to_json;
 use super::super::{Call, Outcome, allowed};
 use super::Inspector;
 use crate::placement::plan::{Change, Changes, forecast};
@@ -57,7 +56,7 @@ impl Call<'_> {
                 removed: removed.iter().filter_map(existing).collect(),
                 jobs,
             };
-            to_json(&forecast(&view.state, inspector.new_cluster(), changes))
+            forecast(&view.state, inspector.new_cluster(), changes)
         })
         .await
     }

@@ -176,8 +176,7 @@ fn problem(status: StatusCode, why: String, hint: &str) -> Box<Reply> {
 }
 
 fn document(document: &impl Serialize) -> Reply {
-    let text = serde_json::to_string(document).expect("the document is plain data");
-    reply::whole(StatusCode::OK, "application/json", text + "\n")
+    reply::json(StatusCode::OK, document)
 }
 
 fn service_id(text: &str) -> Result<ServiceId, Box<Reply>> {
