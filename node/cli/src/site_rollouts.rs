@@ -1,23 +1,26 @@
 //! What `shoal apply`, `status`, `promote` and the other commands do with a definition for many sites.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::read::{Kind, MultiSite};
 use shoal_spec::site_rollouts::{
-    APPLY_PATH, AppliedSites, ApplySites, PATH, RolloutState, SiteRollout, SiteRollouts, SiteState,
+    APPLY_PATH, AppliedSites, ApplySites, PATH, RolloutState, SiteProgress, SiteRollout,
+    SiteRollouts, SiteState,
 };
+use shoal_v1::common::Empty;
 
 use crate::limits::{LISTED_SITES, SITE_ROLLOUT_POLL};
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, printable, say, table, text_at};
-use crate::response::parse;
+use crate::output::{ColumnOf, OutputForm, optional, printable, say, table};
+use crate::response::{parse, to_json};
 
 /// How long `--wait` waits, if it is given.
 pub(crate) type Wait = Option<Duration>;
@@ -67,7 +70,7 @@ fn submit(
         force,
         dry_run,
     };
-    let response = client.post(APPLY_PATH, &json!(request));
+    let response = client.post(APPLY_PATH, &to_json(&request));
     parse(response.map_err(|failure| match failure.exit {
         Exit::NoMaster => failure,
         Exit::NotFound => Failure::new(
@@ -82,6 +85,25 @@ fn submit(
     })?)
 }
 
+/// What `shoal apply` and `shoal plan` print with `-o json`.
+fn report(wanted: &MultiSite, applied: &AppliedSites, changes: Option<&str>) -> Value {
+    #[derive(Serialize)]
+    struct Report<'a> {
+        #[serde(flatten)]
+        applied: &'a AppliedSites,
+        /// The name, under `service` or `job`.
+        #[serde(flatten)]
+        name: BTreeMap<&'a str, &'a str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        changes: Option<&'a str>,
+    }
+    to_json(&Report {
+        applied,
+        name: [(wanted.kind.table(), wanted.name.as_str())].into(),
+        changes,
+    })
+}
+
 /// `shoal apply` of one definition.
 pub(crate) fn apply(
     client: &Client,
@@ -92,8 +114,7 @@ pub(crate) fn apply(
 ) -> Result<(), Failure> {
     let applied = submit(client, wanted, force, false)?;
     let (name, version) = (&wanted.name, applied.version);
-    let mut document = json!(applied);
-    document[wanted.kind.table()] = json!(name);
+    let document = report(wanted, &applied, None);
     let sites = applied.create.len() + applied.update.len() + applied.keep.len();
     if sites == 0 && !applied.unchanged {
         say(format!(
@@ -133,8 +154,7 @@ pub(crate) fn plan(client: &Client, wanted: &MultiSite) -> Result<(Value, String
         true => format!("{kind} {name}: no changes"),
         false => format!("{kind} {name}: {changes} ({})", effects(&applied)),
     };
-    let mut document = json!(applied);
-    (document[kind], document["changes"]) = (json!(name), json!(changes));
+    let document = report(wanted, &applied, Some(&changes));
     Ok((document, printable(&line) + "\n"))
 }
 
@@ -257,7 +277,7 @@ fn next_step(rollout: &SiteRollout) -> String {
 
 fn post(client: &Client, wanted: &MultiSite, verb: &str) -> Result<SiteRollout, Failure> {
     let path = path(wanted.kind, &wanted.name, &format!("/{verb}"));
-    parse(client.post(&path, &json!({}))?)
+    parse(client.post(&path, &to_json(&Empty {}))?)
 }
 
 /// `shoal pause` or `shoal resume`, depending on `verb`.
@@ -272,7 +292,7 @@ pub(crate) fn steer(
         "pause" => format!("the rollout of {name} is paused; `shoal resume` continues it\n"),
         _ => format!("the rollout of {name} is resumed\n"),
     };
-    confirm(form, &json!(rollout), &line)
+    confirm(form, &to_json(&rollout), &line)
 }
 
 /// `shoal rollback`.
@@ -286,11 +306,11 @@ pub(crate) fn rollback(
     let restored = rollout.restores.unwrap_or_default();
     let Some(timeout) = wait else {
         let line = format!("{name}: rollback to version {restored} started\n");
-        return confirm(form, &json!(rollout), &line);
+        return confirm(form, &to_json(&rollout), &line);
     };
     let rollout = follow(client, wanted, rollout.version, timeout)?;
     let line = format!("{name} is rolled back to version {restored}: {rollout}\n");
-    confirm(form, &json!(rollout), &line)
+    confirm(form, &to_json(&rollout), &line)
 }
 
 /// `shoal stop` and `shoal job remove`.
@@ -310,31 +330,31 @@ pub(crate) fn remove(
         }
         line = format!("{name} is removed\n");
     }
-    confirm(form, &json!(rollout), &line)
+    confirm(form, &to_json(&rollout), &line)
 }
 
 /// `shoal status NAME`.
 pub(crate) fn status(form: OutputForm, rollout: &SiteRollout) -> Result<(), Failure> {
-    let columns = [
-        Column {
+    let columns: [ColumnOf<SiteProgress>; 5] = [
+        ColumnOf {
             heading: "SITE",
-            cell: |row| text_at(row, "/site"),
+            cell: |row| row.site.clone(),
         },
-        Column {
+        ColumnOf {
             heading: "STATE",
-            cell: |row| text_at(row, "/state"),
+            cell: |row| row.state.as_str().to_owned(),
         },
-        Column {
+        ColumnOf {
             heading: "VERSION",
-            cell: |row| text_at(row, "/version"),
+            cell: |row| optional(row.version),
         },
-        Column {
+        ColumnOf {
             heading: "NAME",
-            cell: |row| text_at(row, "/member"),
+            cell: |row| optional(row.member.as_ref()),
         },
-        Column {
+        ColumnOf {
             heading: "ERROR",
-            cell: |row| text_at(row, "/error"),
+            cell: |row| optional(row.error.as_ref()),
         },
     ];
     let (wanted, state) = (&rollout.wanted, state(rollout.state));
@@ -345,14 +365,13 @@ pub(crate) fn status(form: OutputForm, rollout: &SiteRollout) -> Result<(), Fail
         version(rollout)
     );
     text += &format!("rollout {state}: {rollout}\n\n");
-    let rows: Vec<Value> = rollout.sites.iter().map(|site| json!(site)).collect();
-    text += &table(&rows, &columns);
+    text += &table(&rollout.sites, &columns);
     text += &locks(rollout);
     let hint = next_step(rollout);
     if !hint.is_empty() {
         text += &format!("\n{hint}\n");
     }
-    confirm(form, &json!(rollout), &text)
+    confirm(form, &to_json(rollout), &text)
 }
 
 /// One line for each site that waits for another deployment, after an empty line. Empty if there are none.
@@ -388,39 +407,32 @@ pub(crate) fn is_open(rollout: &SiteRollout) -> bool {
 
 /// A table of rollouts, after an empty line. Empty if there are none.
 pub(crate) fn summary(rollouts: &[SiteRollout]) -> String {
-    let columns = [
-        Column {
+    let columns: [ColumnOf<SiteRollout>; 4] = [
+        ColumnOf {
             heading: "ROLLOUT",
-            cell: |row| text_at(row, "/0"),
+            cell: |row| row.wanted.name.clone(),
         },
-        Column {
+        ColumnOf {
             heading: "VERSION",
-            cell: |row| text_at(row, "/1"),
+            cell: |row| row.version.to_string(),
         },
-        Column {
+        ColumnOf {
             heading: "STATE",
-            cell: |row| text_at(row, "/2"),
+            cell: |row| state(row.state).to_owned(),
         },
-        Column {
+        ColumnOf {
             heading: "SITES",
-            cell: |row| text_at(row, "/3"),
+            cell: SiteRollout::to_string,
         },
     ];
-    let row =
-        |it: &SiteRollout| json!([it.wanted.name, it.version, state(it.state), it.to_string()]);
     match rollouts.is_empty() {
         true => String::new(),
-        false => format!(
-            "\n{}",
-            table(&Vec::from_iter(rollouts.iter().map(row)), &columns)
-        ),
+        false => format!("\n{}", table(rollouts, &columns)),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use shoal_spec::site_rollouts::SiteProgress;
-
     use super::*;
 
     fn paused() -> SiteRollout {

@@ -8,16 +8,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_client::client::Client;
-use shoal_client::trash::{Entry, Listing, PATH, Restored, Target};
+use shoal_client::trash::{Entry, Listing, PATH, Reason, Restored, Target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_trash::archive;
+use shoal_v1::common::SlowResult;
 
 use crate::ask;
 use crate::list::confirm;
 use crate::output::{
-    Column, OutputForm, calendar, print_json, print_list, print_text, printable, say, text_at,
+    ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, printable, say,
 };
+use crate::response::{parse, to_json};
 use crate::top::size;
 
 /// `shoal trash`.
@@ -94,44 +96,51 @@ struct Copied<'a> {
     directory: String,
 }
 
-const COLUMNS: [Column; 9] = [
-    Column {
+const COLUMNS: [ColumnOf<Entry>; 9] = [
+    ColumnOf {
         heading: "ID",
-        cell: |row| text_at(row, "/id"),
+        cell: |row| row.id.clone(),
     },
-    Column {
+    ColumnOf {
         heading: "SERVICE",
-        cell: |row| text_at(row, "/service"),
+        cell: |row| row.service.clone(),
     },
-    Column {
+    ColumnOf {
         heading: "INDEX",
-        cell: |row| text_at(row, "/index"),
+        cell: |row| optional(row.index),
     },
-    Column {
+    ColumnOf {
         heading: "PATH",
-        cell: |row| text_at(row, "/path"),
+        cell: |row| row.path.clone(),
     },
-    Column {
+    ColumnOf {
         heading: "AGENT",
-        cell: |row| text_at(row, "/agent"),
+        cell: |row| row.agent.clone(),
     },
-    Column {
+    ColumnOf {
         heading: "SIZE",
-        cell: |row| size(row["size_bytes"].as_f64()),
+        cell: |row| size(Some(row.size_bytes as f64)),
     },
-    Column {
+    ColumnOf {
         heading: "REASON",
-        cell: |row| text_at(row, "/reason"),
+        cell: |row| match row.reason {
+            Reason::Removed => "removed".to_owned(),
+            Reason::Replaced => "replaced".to_owned(),
+        },
     },
-    Column {
+    ColumnOf {
         heading: "DELETED",
-        cell: |row| calendar(row["deleted"].as_f64()).replace(".000Z", "Z"),
+        cell: |row| moment(row.deleted),
     },
-    Column {
+    ColumnOf {
         heading: "EXPIRES",
-        cell: |row| calendar(row["expires"].as_f64()).replace(".000Z", "Z"),
+        cell: |row| moment(row.expires),
     },
 ];
+
+fn moment(seconds: u64) -> String {
+    calendar(Some(seconds as f64)).replace(".000Z", "Z")
+}
 
 /// Runs `shoal trash`; without a subcommand it lists all entries.
 ///
@@ -142,7 +151,10 @@ pub fn run(
     form: OutputForm,
     command: Option<&TrashCommand>,
 ) -> Result<(), Failure> {
-    let show = |filter| print_list(form, &to_json(&list(client, filter)?), "entries", &COLUMNS);
+    let show = |filter| {
+        let listing = list(client, filter)?;
+        print_rows(form, &to_json(&listing), &listing.entries, &COLUMNS)
+    };
     match command {
         None => show(&Filter::default()),
         Some(TrashCommand::List(filter)) => show(filter),
@@ -176,7 +188,7 @@ fn restore(client: &Client, form: OutputForm, flags: &RestoreFlags) -> Result<()
         path: flags.path.clone(),
     };
     let path = format!("{PATH}/{}/restore", encode(&flags.entry));
-    let done: Restored = parse(client.post(&path, &to_json(&target))?)?;
+    let done: Restored = parse_slow(client.post(&path, &to_json(&target))?)?;
     let index = done.index.map(|index| format!(" instance {index}"));
     let mut text = format!(
         "restored {} into volume {} of {}{} on {}\n",
@@ -252,7 +264,7 @@ fn purge(client: &Client, form: OutputForm, flags: &PurgeFlags) -> Result<(), Fa
             encode(&entry.id),
             encode(&entry.agent_id)
         );
-        parse::<Entry>(client.send("POST", &path, None)?)?;
+        parse_slow::<Entry>(client.send("POST", &path, None)?)?;
         if form == OutputForm::Table {
             print_text(&format!(
                 "purged {} of {}\n",
@@ -272,23 +284,9 @@ fn purge(client: &Client, form: OutputForm, flags: &PurgeFlags) -> Result<(), Fa
 }
 
 /// A slow operation reports its error in the body of a successful response.
-fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    if let Some(error) = document["error"].as_str() {
-        return Err(Failure::new(
-            Exit::Failed,
-            error,
-            text_at(&document, "/hint"),
-        ));
+fn parse_slow<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
+    match parse(document)? {
+        SlowResult::Done(result) => Ok(result),
+        SlowResult::Failed(body) => Err(Failure::new(Exit::Failed, body.error, body.hint)),
     }
-    serde_json::from_value(document).map_err(|error| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot parse the API's answer: {error}"),
-            "",
-        )
-    })
-}
-
-fn to_json(document: &impl Serialize) -> Value {
-    serde_json::to_value(document).expect("the document is plain data")
 }

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 use shoal_client::client::Client;
-use shoal_client::lanes::{Lanes, PATH};
+use shoal_client::lanes::{LaneRow, Lanes, PATH};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::apply::{Applied, Outcome};
@@ -20,8 +20,8 @@ use shoal_spec::translate;
 use crate::definitions::Definition;
 use crate::limits::LANE_POLL;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_list, printable, say, text_at};
-use crate::response::parse;
+use crate::output::{ColumnOf, OutputForm, print_rows, printable, say, text_at};
+use crate::response::{parse, to_json};
 
 /// The commands of lanes, apart from `shoal run --lane`.
 #[derive(Clone, Debug, Subcommand)]
@@ -66,29 +66,29 @@ impl LanesCommand {
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let lanes = fetch(client)?;
-    let columns = [
-        Column {
+    let columns: [ColumnOf<LaneRow>; 5] = [
+        ColumnOf {
             heading: "LANE",
-            cell: |row| text_at(row, "/name"),
+            cell: |row| row.name.clone(),
         },
-        Column {
+        ColumnOf {
             heading: "AGENTS",
-            cell: |row| text_at(row, "/agents"),
+            cell: |row| row.agents.to_string(),
         },
-        Column {
+        ColumnOf {
             heading: "SLOTS",
-            cell: |row| text_at(row, "/slots"),
+            cell: |row| row.slots.to_string(),
         },
-        Column {
+        ColumnOf {
             heading: "BUSY",
-            cell: |row| text_at(row, "/busy"),
+            cell: |row| row.busy.to_string(),
         },
-        Column {
+        ColumnOf {
             heading: "QUEUED",
-            cell: |row| text_at(row, "/queued"),
+            cell: |row| row.queued.to_string(),
         },
     ];
-    print_list(form, &json!(lanes), "lanes", &columns)?;
+    print_rows(form, &to_json(&lanes), &lanes.lanes, &columns)?;
     for warning in &lanes.warnings {
         say(format!("warning: {warning}"));
     }
@@ -197,7 +197,7 @@ fn changes(name: &str, old: &Lane, new: &Lane) -> String {
     if translate::lane(name, old) == translate::lane(name, new) {
         return "none".to_owned();
     }
-    let (old, new) = (json!(old), json!(new));
+    let (old, new) = (to_json(old), to_json(new));
     let tables = [&old, &new].into_iter().filter_map(Value::as_object);
     let keys = tables.flat_map(|table| table.keys().map(String::as_str));
     let keys = std::collections::BTreeSet::from_iter(keys.filter(|key| old[*key] != new[*key]));

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 
-use serde_json::json;
 use shoal_client::client::Client;
 use shoal_client::lanes::{Fate, Line, Run, TaskResult, run_path};
 use shoal_client::limits::CLIENT_EVENT_BYTES;
@@ -14,6 +13,7 @@ use shoal_host::failure::{Exit, Failure};
 use super::{nodes, too_old};
 use crate::flags::RunFlags;
 use crate::output::{OutputForm, say};
+use crate::response::to_json;
 
 /// The exit code of a process that SIGPIPE killed.
 const BROKEN_PIPE: u8 = 128 + 13;
@@ -28,7 +28,7 @@ pub(crate) fn run(
     lane: &str,
     flags: &RunFlags,
 ) -> Result<u8, Failure> {
-    let batch = json!(Run {
+    let batch = to_json(&Run {
         command: flags.command.clone(),
         env: flags.env.iter().cloned().collect(),
         count: Some(flags.count),
@@ -81,7 +81,7 @@ fn next_line(body: &mut impl BufRead) -> io::Result<Line> {
 fn print(form: OutputForm, task: &TaskResult) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match form {
-        OutputForm::Json => writeln!(out, "{}", json!(task))?,
+        OutputForm::Json => writeln!(out, "{}", to_json(task))?,
         OutputForm::Table => {
             out.write_all(&task.stdout.to_bytes())?;
             let _unread = io::stderr().write_all(&task.stderr.to_bytes());

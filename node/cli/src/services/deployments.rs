@@ -1,12 +1,17 @@
 //! `shoal deployments`, `pause` and `resume`, and the progress of a deployment as text.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_spec::site_rollouts::SiteRollout;
+use shoal_v1::common::Empty;
+use shoal_v1::deployments::{Deployment, DeploymentList, PATH, StepProgress};
 
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, print_list, print_text, text_at};
+use crate::output::{ColumnOf, OutputForm, print_json, print_text, table};
+use crate::response::{parse, read, to_json};
 use crate::site_rollouts;
 
 /// How many services of a deployment are listed; it can have thousands.
@@ -28,6 +33,15 @@ pub struct SteerFlags {
     pub name: String,
 }
 
+/// What `shoal deployments -o json` prints.
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    response: Value,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    site_rollouts: Vec<SiteRollout>,
+}
+
 /// `shoal deployments`.
 ///
 /// # Errors
@@ -37,79 +51,66 @@ pub fn deployments(
     form: OutputForm,
     flags: DeploymentsFlags,
 ) -> Result<(), Failure> {
-    let columns = [
-        Column {
+    let columns: [ColumnOf<Deployment>; 5] = [
+        ColumnOf {
             heading: "DEPLOYMENT",
-            cell: |row| text_at(row, "/id"),
+            cell: |row| row.id.clone(),
         },
-        Column {
+        ColumnOf {
             heading: "STATE",
-            cell: |row| text_at(row, "/state"),
+            cell: |row| row.state.clone(),
         },
-        Column {
+        ColumnOf {
             heading: "STEP",
-            cell: |row| format!("{}/{}", text_at(row, "/step"), text_at(row, "/steps")),
+            cell: |row| format!("{}/{}", row.step, row.steps),
         },
-        Column {
+        ColumnOf {
             heading: "SERVICES",
-            cell: |row| {
-                let services = row["services"].as_array().into_iter().flatten();
-                let services = services.filter_map(Value::as_str);
-                few(services.map(str::to_owned).collect(), " ")
-            },
+            cell: |row| few(row.services.clone(), " "),
         },
-        Column {
+        ColumnOf {
             heading: "HOW FAR",
-            cell: |row| how_far(row),
+            cell: how_far,
         },
     ];
-    let mut document = client.get(&format!("/shoal/v1/deployments?ended={}", flags.ended))?;
+    let response = client.get(&format!("{PATH}?ended={}", flags.ended))?;
     let mut rollouts = site_rollouts::list(client)?;
     rollouts.retain(|it| flags.ended || site_rollouts::is_open(it));
-    if !rollouts.is_empty() {
-        document["site_rollouts"] = json!(rollouts);
-    }
-    print_list(form, &document, "deployments", &columns)?;
     match form {
-        OutputForm::Table => print_text(&site_rollouts::summary(&rollouts)),
-        OutputForm::Json => Ok(()),
+        OutputForm::Table => {
+            let list: DeploymentList = read(&response)?;
+            print_text(&table(&list.deployments, &columns))?;
+            print_text(&site_rollouts::summary(&rollouts))
+        }
+        OutputForm::Json => print_json(&to_json(&Listed {
+            response,
+            site_rollouts: rollouts,
+        })),
     }
 }
 
 /// The progress of a deployment as text.
-pub(crate) fn how_far(row: &Value) -> String {
-    let mut parts = Vec::new();
-    if let Some(undone) = row["undoes"].as_str() {
-        parts.push(format!("rolling back: {undone}"));
+pub(crate) fn how_far(deployment: &Deployment) -> String {
+    let rollback = (deployment.undoes.iter()).map(|undone| format!("rolling back: {undone}"));
+    let steps = deployment.under_way.iter().map(step_progress);
+    let parts = rollback.chain(deployment.why.clone()).chain(steps);
+    few(parts.collect(), "; ")
+}
+
+fn step_progress(step: &StepProgress) -> String {
+    let (service, serving, instances) = (&step.service, step.serving, step.instances);
+    let mut text = match (step.action.as_str(), step.old) {
+        ("stop", old) => format!("{service}: {old} left to stop"),
+        (_, 0) => format!("{service}: {serving} of {instances} ready"),
+        (_, old) => format!("{service}: {serving} of {instances} updated, {old} old"),
+    };
+    if step.ending > 0 {
+        text += &format!(", {} stopping", step.ending);
     }
-    if let Some(why) = row["why"].as_str() {
-        parts.push(why.to_owned());
+    if step.stop_at.is_some() {
+        text += ", waiting for `shoal promote`";
     }
-    for one in row["under_way"].as_array().into_iter().flatten() {
-        let number = |key: &str| one[key].as_u64().unwrap_or_default();
-        let service = text_at(one, "/service");
-        let mut text = match (one["action"].as_str(), number("old")) {
-            (Some("stop"), old) => format!("{service}: {old} left to stop"),
-            (_, 0) => format!(
-                "{service}: {} of {} ready",
-                number("serving"),
-                number("instances")
-            ),
-            (_, old) => format!(
-                "{service}: {} of {} updated, {old} old",
-                number("serving"),
-                number("instances")
-            ),
-        };
-        if number("ending") > 0 {
-            text += &format!(", {} stopping", number("ending"));
-        }
-        if one["stop_at"].is_u64() {
-            text += ", waiting for `shoal promote`";
-        }
-        parts.push(text);
-    }
-    few(parts, "; ")
+    text
 }
 
 /// Joins the first parts, and counts the rest.
@@ -133,19 +134,16 @@ pub fn steer(
     flags: &SteerFlags,
 ) -> Result<(), Failure> {
     let name = &flags.name;
-    let document = client.get("/shoal/v1/deployments")?;
-    let mut all = document["deployments"].as_array().into_iter().flatten();
+    let list: DeploymentList = parse(client.get(PATH)?)?;
     let path = format!("/{}", name.trim_matches('/'));
-    let found = all.find(|row| {
-        let mut services = row["services"].as_array().into_iter().flatten();
-        text_at(row, "/id") == *name || services.any(|service| *service == path)
-    });
-    let Some(id) = found.map(|row| text_at(row, "/id")) else {
+    let mut all = list.deployments.into_iter();
+    let found = all.find(|it| it.id == *name || it.services.contains(&path));
+    let Some(Deployment { id, .. }) = found else {
         let why = format!("{name} has no deployment in progress");
         let hint = "`shoal deployments` lists the deployments in progress";
         return Err(Failure::new(Exit::NotFound, why, hint));
     };
-    let done = client.post(&format!("/shoal/v1/deployments/{id}/{verb}"), &json!({}))?;
+    let done = client.post(&format!("{PATH}/{id}/{verb}"), &to_json(&Empty {}))?;
     let line = match verb {
         "pause" => format!("deployment {id} is paused; `shoal resume` continues it\n"),
         _ => format!("deployment {id} is resumed\n"),
@@ -159,19 +157,33 @@ mod tests {
 
     #[test]
     fn progress_names_the_counts() {
-        let row = |one: Value| json!({ "undoes": null, "why": null, "under_way": [one] });
-        let one = json!({ "service": "/a", "action": "replace", "instances": 4, "serving": 1,
-                          "old": 3, "stop_at": 1 });
+        let text = |action: &str, [instances, serving, old, ending]: [u32; 4], stop_at| {
+            let step = StepProgress {
+                service: "/a".to_owned(),
+                action: action.to_owned(),
+                instances,
+                serving,
+                old,
+                ending,
+                stop_at,
+                failures: 0,
+            };
+            how_far(&Deployment {
+                under_way: vec![step],
+                ..Deployment::default()
+            })
+        };
         let expected = "/a: 1 of 4 updated, 3 old, waiting for `shoal promote`";
-        assert_eq!(how_far(&row(one)), expected);
-        let one =
-            json!({ "service": "/a", "action": "scale", "instances": 4, "serving": 1, "old": 0 });
-        assert_eq!(how_far(&row(one)), "/a: 1 of 4 ready");
-        let one = json!({ "service": "/a", "action": "scale", "instances": 1, "serving": 1, "old": 0, "ending": 3 });
-        assert_eq!(how_far(&row(one)), "/a: 1 of 1 ready, 3 stopping");
-        let one = json!({ "service": "/a", "action": "stop", "old": 2 });
-        assert_eq!(how_far(&row(one)), "/a: 2 left to stop");
-        let failed = json!({ "undoes": "x", "why": "y" });
+        assert_eq!(text("replace", [4, 1, 3, 0], Some(1)), expected);
+        assert_eq!(text("scale", [4, 1, 0, 0], None), "/a: 1 of 4 ready");
+        let expected = "/a: 1 of 1 ready, 3 stopping";
+        assert_eq!(text("scale", [1, 1, 0, 3], None), expected);
+        assert_eq!(text("stop", [0, 0, 2, 0], None), "/a: 2 left to stop");
+        let failed = Deployment {
+            undoes: Some("x".to_owned()),
+            why: Some("y".to_owned()),
+            ..Deployment::default()
+        };
         assert_eq!(how_far(&failed), "rolling back: x; y");
         let all: Vec<String> = (0..NAMED + 2).map(|number| number.to_string()).collect();
         assert_eq!(few(all[..NAMED].to_vec(), " "), "0 1 2 3 4 5 6 7 8 9");

@@ -1,6 +1,5 @@
 //! The part of `shoal plan` that asks the master whether the definitions fit.
 
-use serde_json::json;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, stored};
@@ -9,6 +8,7 @@ use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, PlannedService, Shor
 use super::stored::found;
 use crate::output::printable;
 use crate::placement;
+use crate::response::{parse, to_json};
 
 pub(super) fn planned(app: &App) -> PlannedService {
     PlannedService {
@@ -23,8 +23,8 @@ pub(super) fn forecast(
     client: &Client,
     request: &PlanRequest,
 ) -> Result<Option<Forecast>, Failure> {
-    found(client.post(PLAN_PATH, &json!(request)))?
-        .map(crate::response::parse)
+    found(client.post(PLAN_PATH, &to_json(request)))?
+        .map(parse)
         .transpose()
 }
 

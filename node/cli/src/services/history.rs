@@ -8,8 +8,8 @@ use shoal_marathon::{AUTO_ROLLBACK, absolute};
 use shoal_v1::rollouts::{HISTORY_PATH, History, Version};
 
 use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
-use crate::output::{Column, OutputForm, print_list, say, text_at};
-use crate::response::parse;
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, say};
+use crate::response::{parse, to_json};
 
 /// `shoal history`.
 pub(super) fn history(
@@ -17,31 +17,31 @@ pub(super) fn history(
     form: OutputForm,
     flags: &ServiceFlags,
 ) -> Result<(), Failure> {
-    let columns = [
-        Column {
+    let columns: [ColumnOf<Version>; 4] = [
+        ColumnOf {
             heading: "VERSION",
-            cell: |row| text_at(row, "/number"),
+            cell: |row| row.number.to_string(),
         },
-        Column {
+        ColumnOf {
             heading: "TIME",
-            cell: |row| text_at(row, "/version"),
+            cell: |row| row.version.clone(),
         },
-        Column {
+        ColumnOf {
             heading: "STATUS",
-            cell: |row| match (row["current"] == true, row["failure"].is_string()) {
+            cell: |row| match (row.current, row.failure.is_some()) {
                 (true, true) => "current, failed".to_owned(),
                 (true, false) => "current".to_owned(),
                 (false, true) => "failed".to_owned(),
                 (false, false) => String::new(),
             },
         },
-        Column {
+        ColumnOf {
             heading: "REASON",
-            cell: |row| text_at(row, "/failure"),
+            cell: |row| optional(row.failure.as_ref()),
         },
     ];
-    let document = json!(fetch(client, &flags.service)?);
-    print_list(form, &document, "history", &columns)
+    let history = fetch(client, &flags.service)?;
+    print_rows(form, &to_json(&history), &history.history, &columns)
 }
 
 fn fetch(client: &Client, service: &str) -> Result<History, Failure> {

@@ -15,7 +15,7 @@ use crate::definitions::Definition;
 use crate::limits::LISTED_ADDRESSES;
 use crate::list::confirm;
 use crate::output::{OutputForm, print_text, printable, say};
-use crate::response::parse;
+use crate::response::{parse, to_json};
 
 /// Splits definitions into requests. Only one deployment can order services, so native services that depend on each
 /// other share a request. Every other definition has its own, and fails or rolls back alone.
@@ -56,7 +56,7 @@ pub(super) fn submit(
     flags: &ApplyFlags,
     batch: &[&Definition],
 ) -> Result<(), Failure> {
-    let response = client.post(PATH, &json!(request(flags, batch)));
+    let response = client.post(PATH, &to_json(&request(flags, batch)));
     let applied: Applied = parse(response.map_err(|failure| refused(batch, failure))?)?;
     for (name, outcome) in &applied.jobs {
         let unchanged = *outcome == Outcome::Unchanged;

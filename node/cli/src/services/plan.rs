@@ -14,6 +14,7 @@ use shoal_marathon::{
     read_group, replaces_instances, stored, with_defaults,
 };
 use shoal_v1::placement::PlanRequest;
+use shoal_v1::why::{self, Diagnosis};
 
 use super::dependencies::Outlook;
 use super::pods::{self, is_pod};
@@ -21,6 +22,7 @@ use super::stored::{current, found};
 use super::{FileFlags, fit, is_group, path_of};
 use crate::definitions::{Definition, Kind};
 use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
+use crate::response::parse;
 use crate::{jobs, lanes};
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
@@ -301,20 +303,19 @@ struct Kept {
 
 impl Kept {
     fn of(client: &Client, service: &str) -> Result<Kept, Failure> {
-        let document = match client.get(&format!("/shoal/v1/why/{}", encode(service))) {
+        let document = found(client.get(&format!("{}/{}", why::PATH, encode(service))))?;
+        let Some(Diagnosis::Service(service)) = document.map(parse).transpose()? else {
             // It was removed a moment ago.
-            Err(failure) if failure.exit == Exit::NotFound => return Ok(Kept::default()),
-            document => document?,
+            return Ok(Kept::default());
         };
         // A deployment that is in progress reaches the stored definition without another `shoal apply`.
-        if document["deployment"].is_object() {
-            let instances = document["instances"].as_u64().unwrap_or_default();
-            return Ok(Kept { instances, old: 0 });
-        }
-        let count = |key: &str| document["kept"][key].as_u64().unwrap_or_default();
+        let (instances, old) = match service.deployment {
+            Some(_) => (service.instances, 0),
+            None => (service.kept.instances, service.kept.old),
+        };
         Ok(Kept {
-            instances: count("instances"),
-            old: count("old"),
+            instances: instances.into(),
+            old: old.into(),
         })
     }
 }

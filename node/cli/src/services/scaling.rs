@@ -1,17 +1,19 @@
-//! Services that scale themselves, told for people.
+//! The autoscaling of services as text.
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_v1::scaling::{AutoscalingList, AutoscalingStatus, PATH};
 
 use crate::output::{calendar, printable, text_at};
+use crate::response::parse;
 
-/// Puts into each row of apps, under `scaling`, how it scales itself; false if none does.
+/// Adds a summary under `scaling` to each app with autoscaling. Returns whether there is one.
 ///
 /// # Errors
-/// What the API says.
+/// The request fails.
 pub fn join(client: &Client, apps: &mut Value) -> Result<bool, Failure> {
     let rows = apps["apps"].as_array_mut().map(Vec::as_mut_slice);
     let rows = rows.unwrap_or_default();
@@ -19,55 +21,47 @@ pub fn join(client: &Client, apps: &mut Value) -> Result<bool, Failure> {
     if !rows.iter().any(scales) {
         return Ok(false);
     }
-    let document = client.get("/shoal/v1/scaling")?;
-    let known = document["services"].as_array().into_iter().flatten();
-    let known = known.map(|one| (text_at(one, "/service"), brief(one)));
+    let list: AutoscalingList = parse(client.get(PATH)?)?;
+    let known = (list.services.iter()).map(|one| (one.service.clone(), brief(one)));
     let known: BTreeMap<String, String> = known.collect();
     for row in rows {
         if let Some(brief) = known.get(&text_at(row, "/id")) {
-            row["scaling"] = json!(brief);
+            row["scaling"] = brief.as_str().into();
         }
     }
     Ok(true)
 }
 
-/// In a few words.
-fn brief(scaling: &Value) -> String {
-    let at = |pointer: &str| text_at(scaling, pointer);
-    let mut text = format!("{}-{}", at("/min"), at("/max"));
-    if scaling["next"].is_object() {
-        text += &format!(", {} soon", at("/next/instances"));
+/// The range, and the next change.
+fn brief(scaling: &AutoscalingStatus) -> String {
+    let mut text = format!("{}-{}", scaling.min, scaling.max);
+    if let Some(next) = scaling.next {
+        text += &format!(", {} soon", next.instances);
     }
     text
 }
 
-/// In sentences; empty for a service that does not scale itself.
-pub fn tell(scaling: &Value) -> String {
-    let at = |pointer: &str| printable(&text_at(scaling, pointer));
-    if !scaling.is_object() {
-        return String::new();
-    }
-    let mut text = format!("autoscaling from {} to {}\n", at("/min"), at("/max"));
-    for measure in scaling["measures"].as_array().into_iter().flatten() {
-        let of = |pointer: &str| printable(&text_at(measure, pointer));
-        let each = measure["per_instance"].as_f64().unwrap_or_default();
-        let name = match measure["of"].as_str() {
-            Some("query") => format!("{} ({each} each)", of("/query")),
-            _ => format!("{} ({each} % each)", of("/of")),
+/// The range, and a line for each metric and change.
+pub fn describe(scaling: &AutoscalingStatus) -> String {
+    let mut text = format!("autoscaling from {} to {}\n", scaling.min, scaling.max);
+    for metric in &scaling.measures {
+        let each = metric.per_instance;
+        let name = match &metric.query {
+            Some(query) => format!("{} ({each} each)", printable(query)),
+            None => format!("{} ({each} % each)", printable(&metric.of)),
         };
-        text += &match (measure["needs"].as_f64(), measure["unknown"].as_str()) {
+        text += &match (metric.needs, &metric.unknown) {
             (Some(needs), _) => format!("  {name} requires {needs:.1} instances\n"),
             (None, Some(why)) => format!("  {name} is unavailable: {}\n", printable(why)),
             (None, None) => format!("  {name} has not been measured yet\n"),
         };
     }
-    if let Some(seconds) = scaling["next"]["seconds"].as_f64() {
-        let count = at("/next/instances");
+    if let Some(next) = scaling.next {
+        let (count, seconds) = (next.instances, next.seconds);
         text += &format!("  at this load, it scales to {count} in {seconds:.0} s\n");
     }
-    if scaling["changed"].is_object() {
-        let time = calendar(scaling["changed"]["time"].as_f64());
-        let (from, to) = (at("/changed/from"), at("/changed/to"));
+    if let Some(last) = scaling.changed {
+        let (time, from, to) = (calendar(Some(last.time)), last.from, last.to);
         text += &format!("  the last change, at {time}: from {from} to {to}\n");
     }
     text
@@ -75,10 +69,12 @@ pub fn tell(scaling: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn what_a_service_does_is_told() {
+    fn the_text_has_each_metric_and_change() {
         let scaling = json!({
             "service": "/web", "instances": 4, "min": 2, "max": 20, "measured": 1.0,
             "measures": [
@@ -88,13 +84,13 @@ mod tests {
             "next": { "instances": 6, "seconds": 34.2 },
             "changed": { "from": 2, "to": 4, "time": 0.0 },
         });
+        let scaling: AutoscalingStatus = parse(scaling).unwrap();
         assert_eq!(brief(&scaling), "2-20, 6 soon");
         let expected = "autoscaling from 2 to 20\n\
             \x20 cpu (60 % each) requires 5.6 instances\n\
             \x20 sum(x) (5 each) is unavailable: no server\n\
             \x20 at this load, it scales to 6 in 34 s\n\
             \x20 the last change, at 1970-01-01T00:00:00.000Z: from 2 to 4\n";
-        assert_eq!(tell(&scaling), expected);
-        assert_eq!(tell(&Value::Null), "");
+        assert_eq!(describe(&scaling), expected);
     }
 }

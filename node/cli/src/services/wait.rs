@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::deployments::{Deployment, DeploymentList, PATH};
 use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
-use crate::output::{printable, text_at};
+use crate::output::printable;
 use crate::response::parse;
 
 /// The interval between polls.
@@ -52,7 +53,7 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
     let (began, mut succeeded) = (Instant::now(), None::<Instant>);
     let (mut line, mut detector) = (Line::default(), Detector::default());
     let poll = || -> Result<_, Failure> {
-        let row = client.get(&format!("/shoal/v1/deployments/{id}"))?;
+        let row: Deployment = parse(client.get(&format!("{PATH}/{id}"))?)?;
         Ok((row, rollouts(client, Some(id))?.unwrap_or_default()))
     };
     loop {
@@ -70,19 +71,19 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
             polled => polled?,
         };
         let mut progress = printable(&how_far(&row));
-        match row["state"].as_str() {
-            Some("succeeded") => {
+        match row.state.as_str() {
+            "succeeded" => {
                 succeeded.get_or_insert_with(Instant::now);
                 "watching the new instances".clone_into(&mut progress);
             }
-            Some("failed") => return Ok(Some(text_at(&row, "/why"))),
-            Some("paused" | "stopped") => {
+            "failed" => return Ok(Some(row.why.unwrap_or_default())),
+            "paused" | "stopped" => {
                 let why = format!("deployment {id} is paused: {progress}");
                 let hint = "`shoal promote SERVICE` continues it, and `shoal rollback SERVICE` undoes it; \
                             if instances failed, apply a corrected file";
                 return Err(failed(why, hint));
             }
-            Some(_) | None => {}
+            _ => {}
         }
         let since_success = succeeded.map_or(Duration::ZERO, |at| at.elapsed());
         match detector.observe(&rollouts, began.elapsed(), since_success) {
@@ -109,15 +110,14 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
 
 /// The deployment that rolls back one that failed for this reason.
 fn rollback_of(client: &Client, deployment: &str, why: &str) -> Option<String> {
-    let document = client.get("/shoal/v1/deployments?ended=true").ok()?;
-    let all = document["deployments"].as_array()?.iter();
-    let mut later = all.skip_while(|row| row["id"] != deployment);
-    let services = later.next()?["services"].as_array()?;
+    let document = client.get(&format!("{PATH}?ended=true")).ok()?;
+    let all = parse::<DeploymentList>(document).ok()?.deployments;
+    let mut later = all.into_iter().skip_while(|row| row.id != deployment);
+    let services = later.next()?.services;
     let rollback = later.find(|row| {
-        let mut own = row["services"].as_array().into_iter().flatten();
-        row["undoes"] == why && own.all(|service| services.contains(service))
+        row.undoes.as_deref() == Some(why) && row.services.iter().all(|it| services.contains(it))
     });
-    rollback.map(|row| text_at(row, "/id"))
+    rollback.map(|row| row.id)
 }
 
 /// The rollouts of all services or of one deployment; `None` from a master of release 0.1.

@@ -1,81 +1,69 @@
 //! The text of `shoal why` for a service.
 
-use serde_json::Value;
+use shoal_v1::why::{AgentObstacles, RestoreHold, ServiceDiagnosis};
 
-use super::placement_in;
-use crate::output::{calendar, printable, text_at};
+use crate::output::{calendar, printable};
 use crate::placement::{self, counted};
 use crate::services::deployments::how_far;
 use crate::services::scaling;
 
-pub(super) fn describe(document: &Value) -> String {
-    let at = |pointer: &str| printable(&text_at(document, pointer));
-    let count = |key: &str| document[key].as_u64().unwrap_or_default();
+pub(super) fn describe(service: &ServiceDiagnosis) -> String {
     let mut text = format!(
         "{}: {} of {} instances are healthy\n",
-        at("/service"),
-        count("serving"),
-        count("instances")
+        printable(&service.service),
+        service.serving,
+        service.instances
     );
-    for (key, state) in [
-        ("not_serving", "running but not healthy or not ready"),
-        ("starting", "starting"),
-        ("unreachable", "unreachable"),
-        ("waiting", "pending"),
+    for (count, state) in [
+        (service.not_serving, "running but not healthy or not ready"),
+        (service.starting, "starting"),
+        (service.unreachable, "unreachable"),
+        (service.waiting, "pending"),
     ] {
-        if count(key) > 0 {
-            text += &format!("  {} {state}\n", count(key));
+        if count > 0 {
+            text += &format!("  {count} {state}\n");
         }
     }
-    text += &hold(&document["hold"]);
-    if document["given_up"].is_object() {
+    text.extend(service.hold.map(hold));
+    if let Some(given_up) = service.given_up {
         text += &format!(
             "  restarts were given up after {} failures; run `shoal restart`, or `shoal resume` if its deployment is \
              paused\n",
-            at("/given_up/failures")
+            given_up.failures
         );
-    } else if let Some(left) = document["delay_seconds"].as_f64() {
+    } else if let Some(left) = service.delay_seconds {
         text += &format!("  backing off after failures: the next instance starts in {left:.0} s\n");
     }
-    let is_delayed = document["given_up"].is_object() || document["delay_seconds"].is_number();
-    match placement_in(document) {
+    let is_delayed = service.given_up.is_some() || service.delay_seconds.is_some();
+    match &service.placement {
         Some(found) if is_delayed && found.feasible > 0 => {}
-        Some(found) => text += &placement::describe(&found),
-        None if !is_delayed && document["agents"].is_object() => {
-            text += &agent_counts(&document["agents"])
-        }
-        None => {}
+        Some(found) => text += &placement::describe(found),
+        None if is_delayed => {}
+        None => text.extend(service.agents.as_ref().map(agent_counts)),
     }
-    if document["deployment"].is_object() {
-        let (step, steps) = (at("/deployment/step"), at("/deployment/steps"));
-        let progress = printable(&how_far(&document["deployment"]));
+    if let Some(deployment) = &service.deployment {
+        let (step, steps) = (deployment.step, deployment.steps);
+        let progress = printable(&how_far(deployment));
         text += &format!("deployment, step {step} of {steps}: {progress}\n");
     }
-    text += &priority(document);
-    text += &scaling::tell(&document["scaling"]);
-    if document["last_failure"].is_object() {
+    text += &priority(service);
+    text.extend(service.scaling.as_ref().map(scaling::describe));
+    if let Some(failure) = &service.last_failure {
         text += &format!(
             "last failure, at {}: {} on {}: {}\n",
-            calendar(document["last_failure"]["time"].as_f64()),
-            at("/last_failure/state"),
-            at("/last_failure/host"),
-            at("/last_failure/message")
+            calendar(Some(failure.time)),
+            printable(&failure.state),
+            printable(&failure.host),
+            printable(&failure.message)
         );
     }
     text
 }
 
 /// What a master of release 0.1.0 reports: the first reason of each connected agent.
-fn agent_counts(agents: &Value) -> String {
-    let count = |key: &str| agents[key].as_u64().unwrap_or_default();
-    let mut text = format!(
-        "placement: {}\n",
-        counted(
-            count("connected"),
-            "agent is connected",
-            "agents are connected"
-        )
-    );
+fn agent_counts(agents: &AgentObstacles) -> String {
+    let connected = counted(agents.connected, "agent is", "agents are");
+    let mut text = format!("placement: {connected} connected\n");
     for (key, reason) in [
         ("free_enough", "enough free resources"),
         ("quota_limit", "the role's quota is used up"),
@@ -87,48 +75,36 @@ fn agent_counts(agents: &Value) -> String {
         ("ports", "the ports are not free"),
         ("volumes", "the instance's volumes are on another agent"),
     ] {
-        if count(key) > 0 {
-            text += &format!("  {}: {reason}\n", counted(count(key), "agent", "agents"));
+        if let Some(count) = agents.counts.get(key) {
+            text += &format!("  {}: {reason}\n", counted(*count, "agent", "agents"));
         }
     }
     text
 }
 
-/// The hold on all services after a restore, if there is one.
-fn hold(hold: &Value) -> String {
-    let (Some(agents), Some(left)) = (hold["agents"].as_u64(), hold["seconds"].as_f64()) else {
-        return String::new();
-    };
+fn hold(RestoreHold { agents, seconds }: RestoreHold) -> String {
     format!(
         "  on hold after a restore: no instance starts or stops until all known agents have reported \
-         ({agents} missing), for at most {left:.0} s more\n"
+         ({agents} missing), for at most {seconds:.0} s more\n"
     )
 }
 
 /// The service's priority, and its last preemption in either direction.
-fn priority(document: &Value) -> String {
-    let at = |pointer: &str| printable(&text_at(document, pointer));
-    let when = |key: &str| calendar(document[key]["time"].as_f64());
-    let ended = |key: &str| document[key]["ended"].as_u64().unwrap_or_default();
+fn priority(service: &ServiceDiagnosis) -> String {
     let mut text = String::new();
-    if document["priority"].is_i64() {
-        text += &format!("priority: {}\n", at("/priority"));
+    if let Some(priority) = service.priority {
+        text += &format!("priority: {priority}\n");
     }
-    if document["room"].is_object() {
-        let tasks = counted(ended("room"), "task", "tasks");
-        text += &format!(
-            "  it preempted {tasks} on {}, at {}\n",
-            at("/room/host"),
-            when("room")
-        );
+    if let Some(made) = &service.room {
+        let tasks = counted(made.ended, "task", "tasks");
+        let host = printable(made.host.as_deref().unwrap_or_default());
+        let time = calendar(Some(made.time));
+        text += &format!("  it preempted {tasks} on {host}, at {time}\n");
     }
-    if document["gave_room"].is_object() {
-        let instances = counted(ended("gave_room"), "instance was", "instances were");
-        text += &format!(
-            "  {instances} preempted by {}, at {}\n",
-            at("/gave_room/for"),
-            when("gave_room")
-        );
+    if let Some(suffered) = &service.gave_room {
+        let instances = counted(suffered.ended, "instance was", "instances were");
+        let (by, time) = (printable(&suffered.by), calendar(Some(suffered.time)));
+        text += &format!("  {instances} preempted by {by}, at {time}\n");
     }
     text
 }
@@ -136,16 +112,23 @@ fn priority(document: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use shoal_v1::why::Diagnosis;
 
     use super::*;
+    use crate::response::parse;
 
     #[test]
     fn an_old_master_gives_counts_without_figures() {
-        let agents = json!({ "connected": 3, "quota_limit": 2, "mem": 1 });
-        let text =
-            describe(&json!({ "service": "/a", "instances": 1, "waiting": 1, "agents": agents }));
+        let response = json!({
+            "service": "/a", "instances": 1, "kept": { "instances": 1, "old": 0 },
+            "serving": 0, "not_serving": 0, "starting": 0, "unreachable": 0, "waiting": 1,
+            "agents": { "connected": 3, "quota_limit": 2, "mem": 1 },
+        });
+        let Ok(Diagnosis::Service(service)) = parse(response) else {
+            panic!("the response describes a service");
+        };
         let expected = "/a: 0 of 1 instances are healthy\n  1 pending\nplacement: 3 agents are connected\n  \
                         2 agents: the role's quota is used up\n  1 agent: not enough free memory\n";
-        assert_eq!(text, expected);
+        assert_eq!(describe(&service), expected);
     }
 }
