@@ -17,7 +17,9 @@ use crate::why::Diagnosis;
 
 pub(super) fn operations() -> Vec<Operation> {
     let areas = [definitions(), deployments(), discovery(), trash()];
-    areas.into_iter().flatten().collect()
+    let all = areas.into_iter().flatten();
+    all.map(|it| if it.method() == "GET" { it.stale() } else { it })
+        .collect()
 }
 
 fn definitions() -> Vec<Operation> {

@@ -12,8 +12,11 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::get("sites", "List sites")
             .query::<String>("state", "Only the sites in this state, such as `dark`.")
             .paged()
+            .stale()
             .returns::<Sites>(),
-        Operation::get("sites/{site}", "Get a site").returns::<SiteStatus>(),
+        Operation::get("sites/{site}", "Get a site")
+            .stale()
+            .returns::<SiteStatus>(),
         Operation::get("site", "Get the site of this agent").returns::<SiteStatus>(),
         Operation::post("apply-sites", "Deploy a definition to many sites")
             .takes::<ApplySites>()

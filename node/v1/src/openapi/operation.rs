@@ -108,6 +108,11 @@ impl Operation {
         .query::<u32>("limit", "The maximum number of rows. All by default.")
     }
 
+    /// Adds the parameter of a route that can read a master's own copy of the ledger.
+    pub(super) fn stale(self) -> Operation {
+        self.query::<String>("stale", "`ok` reads this master's state without a leader.")
+    }
+
     /// Sets the JSON body of the request.
     pub(super) fn takes<T: JsonSchema>(mut self) -> Operation {
         self.body = Some(SchemaGenerator::subschema_for::<T>);
