@@ -53,7 +53,7 @@ export function JobPage({ name }) {
   return html`
     <${Page} title=${name} parent=${{ title: "Jobs", href: href("jobs") }} summary=${definition?.description}
       status=${current && html`<${JobBadge} state=${current.state} />`}
-      actions=${current && html`<${JobActions} job=${current} definition=${definition} />`}>
+      actions=${current && (specs.data || specs.error) && html`<${JobActions} job=${current} definition=${definition} />`}>
       ${current?.paused && html`<${PausedNotice} />`}
       ${status.data && html`<${Problems} ...${status.data} />`}
       <${Loaded} resource=${history}>${(/** @type {Api<"JobHistory">} */ job) => html`<${Tabs} tabs=${tabs(job)} />`}<//>

@@ -56,7 +56,7 @@ function List() {
   return html`
     <${Card} actions=${controls} flush>
       <${Loaded} resource=${jobs}>${(/** @type {Api<"JobList">} */ data) => html`
-        <${Table} label="Jobs" columns=${columns({ now: data.now ?? 0, reach })} rows=${data.jobs} empty=${empty}
+        <${Table} label="Jobs" columns=${columns({ now: data.now ?? 0, reach }, data.paused)} rows=${data.jobs} empty=${empty}
           rowKey=${(/** @type {Api<"ListedJob">} */ job) => job.name} />
         ${data.total > 0 && html`<${Legend} />`}
         <${Pager} total=${data.total} />
@@ -67,9 +67,10 @@ function List() {
 
 /**
  * @param {import("./timeline.js").Scale} scale
+ * @param {boolean} isPaused
  * @returns {Column<Api<"ListedJob">>[]}
  */
-function columns(scale) {
+function columns(scale, isPaused) {
   return [
     {
       title: "Job",
@@ -85,7 +86,7 @@ function columns(scale) {
       class: "wide job-lanes",
       cell: ({ name, timeline }) => timeline && html`<${Lane} job=${name} timeline=${timeline} scale=${scale} />`,
     },
-    { title: "Next", class: "number job-next", cell: ({ enabled, next, state }) => html`<${Time} at=${enabled && state !== "paused" ? next : null} />` },
+    { title: "Next", class: "number job-next", cell: ({ enabled, next }) => html`<${Time} at=${enabled && !isPaused ? next : null} />` },
     { title: "Failures", class: "number job-failures", cell: ({ errors }) => (errors > 0 ? number(errors) : html`<${None} />`) },
   ];
 }

@@ -47,9 +47,8 @@ function Summary({ run }) {
     ["Duration", durationOf(lengthOf(run))],
     ["Exit", exitOf(run)],
     ["Host", run.host],
-    ["Message", sentence(run.message) || null],
   ];
-  return html`<${Facts} items=${items} />`;
+  return html`<div class="stack"><${Facts} items=${items} />${run.message && html`<p class="prewrap">${sentence(run.message)}</p>`}</div>`;
 }
 
 /** @param {{task: string, output?: Api<"JobRunOutput"> | null}} props `output` is set once the run has finished. */

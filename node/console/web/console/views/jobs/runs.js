@@ -12,7 +12,7 @@ import { runLink } from "./values.js";
 const UNFINISHED_ROWS = 10;
 const FINISHED_ROWS = 100;
 /** @type {Record<string, string | undefined>} */
-const CAUSES = { hand: "manual", parents: "dependency", backfill: "rerun" };
+const CAUSES = { hand: "manual", parents: "dependency", backfill: "rerun or backfill" };
 
 /** @typedef {Api<"JobRun">} Run */
 
@@ -27,6 +27,9 @@ export const lengthOf = ({ started, ended }) => (started === null ? null : Math.
 
 /** @param {number | null} seconds */
 export const durationOf = (seconds) => (seconds === null ? null : duration(Math.max(0, seconds)));
+
+/** @param {Run} run The log to open first, unless that is stdout. */
+const logOf = ({ status, output }) => (output?.stderr?.size && (status === "failed" || !output.stdout?.size) ? "stderr" : null);
 
 /** @param {{job: Api<"JobHistory">, canRerun: boolean}} props */
 export function Runs({ job: { name, runs }, canRerun }) {
@@ -48,7 +51,7 @@ export function Runs({ job: { name, runs }, canRerun }) {
       title: html`<span class="hidden-label">Actions</span>`,
       cell: (run) => html`
         <div class="job-run-actions">
-          ${run.task && html`<a class="button small" href=${runLink(name, run.number)}>Logs</a>`}
+          ${run.task && html`<a class="button small" href=${runLink(name, run.number, logOf(run))}>Logs</a>`}
           ${canRerun && run.ended !== null && html`<${Rerun} name=${name} due=${run.due} />`}
         </div>
       `,

@@ -12,8 +12,9 @@ export const JobBadge = ({ state }) => html`<${Badge} state=${state} tone=${jobT
 /**
  * @param {string} job
  * @param {number} run
+ * @param {string | null} [log]
  */
-export const runLink = (job, run) => link.job(job, { tab: "logs", run });
+export const runLink = (job, run, log) => link.job(job, { tab: "logs", run, log });
 
 /**
  * What starts the runs of a job, as text.
