@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_marathon::absolute;
 
 use crate::model::{Job, Lane, Service};
 
@@ -56,6 +57,36 @@ pub enum Outcome {
     Updated,
     /// It already had an equivalent definition.
     Unchanged,
+}
+
+/// Splits definitions into requests. Only one deployment can order services, so services that depend on each other
+/// share a request. Every other definition has its own, and fails or rolls back alone. `service` returns the absolute
+/// id and the definition of a service.
+pub fn batches<T>(
+    definitions: &[T],
+    service: impl Fn(&T) -> Option<(&str, &Service)>,
+) -> Vec<Vec<&T>> {
+    let needs = |one: &T, other: &T| {
+        let both = service(one).zip(service(other));
+        both.is_some_and(|((_, definition), (other, _))| depends_on(definition, other))
+    };
+    let mut batches: Vec<Vec<&T>> = Vec::new();
+    for one in definitions {
+        let is_related =
+            |batch: &mut Vec<&T>| batch.iter().any(|it| needs(one, it) || needs(it, one));
+        let mut batch: Vec<&T> = batches.extract_if(.., is_related).flatten().collect();
+        batch.push(one);
+        batches.push(batch);
+    }
+    batches
+}
+
+/// Whether a service depends on `other`, or on a group that contains it.
+fn depends_on(service: &Service, other: &str) -> bool {
+    service.depends_on.iter().any(|need| {
+        let rest = other.strip_prefix(&absolute("", need));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    })
 }
 
 /// Refuses an update that adds the first sidecar or removes the last. It would turn an app into a pod or the reverse.

@@ -1,10 +1,9 @@
 //! Submits native definitions through the typed route of `shoal apply`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use shoal_api::extension::Extension;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_marathon::absolute;
 use shoal_spec::apply::{Applied, Apply, Outcome, PATH};
 use shoal_spec::model::{Percent, Share};
 use shoal_spec::read::Spec;
@@ -17,35 +16,11 @@ use crate::list::confirm;
 use crate::output::{OutputForm, print_text, printable, say};
 use crate::response::{parse, to_json};
 
-/// Splits definitions into requests. Only one deployment can order services, so native services that depend on each
-/// other share a request. Every other definition has its own, and fails or rolls back alone.
+/// Splits definitions into requests. Native services that depend on each other share one.
 pub(super) fn batches(definitions: &[Definition]) -> Vec<Vec<&Definition>> {
-    let mut batches: Vec<Vec<&Definition>> = Vec::new();
-    for one in definitions {
-        let is_related = |batch: &mut Vec<&Definition>| {
-            (batch.iter()).any(|other| depends_on(one, other) || depends_on(other, one))
-        };
-        let mut batch: Vec<&Definition> = batches.extract_if(.., is_related).flatten().collect();
-        batch.push(one);
-        batches.push(batch);
-    }
-    batches
-}
-
-/// Whether a native service depends on another, or on a group that contains it.
-fn depends_on(one: &Definition, other: &Definition) -> bool {
-    let is_service = |it: &Definition| matches!(it.native, Some(Spec::Service(_)));
-    if !is_service(one) || !is_service(other) {
-        return false;
-    }
-    let group = one.name.rsplit_once('/').unwrap_or_default().0;
-    let needs = one.document["dependencies"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    needs.filter_map(Value::as_str).any(|need| {
-        let rest = other.name.strip_prefix(&absolute(group, need));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    shoal_spec::apply::batches(definitions, |one| match &one.native {
+        Some(Spec::Service(service)) => Some((&one.name, service)),
+        Some(Spec::Job(_) | Spec::Lane(_)) | None => None,
     })
 }
 
@@ -172,6 +147,8 @@ fn addresses(port: &PublishedPort) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
     use crate::definitions::{VariableFlags, Warnings, load};
 
