@@ -15,8 +15,8 @@ use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint, Page};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{access, audit, authentication, basics, cors, listing, origin, permissions};
-use shoal_serve_edge::{rollouts, sites};
-use shoal_serve_marathon::{apply, chronos, marathon};
+use shoal_serve_edge::{editor, rollouts, sites};
+use shoal_serve_marathon::{apply, chronos, marathon, service};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
     teardown, v0,
@@ -155,6 +155,14 @@ async fn dispatch(
             Some(master) => rollouts::answer(api, caller, master, route, request).await,
             None => no_master(),
         },
+        Endpoint::Service(verb, name) => match master {
+            Some(master) => service::answer(api, caller, master, (verb, &name), request).await,
+            None => no_master(),
+        },
+        Endpoint::Editor(route) => match master {
+            Some(master) => editor::answer(api, caller, master, route, request).await,
+            None => no_master(),
+        },
         Endpoint::Leader if master.is_some() => v1::leader(api),
         Endpoint::Leader => no_master(),
         Endpoint::Apply => match master {
@@ -233,6 +241,8 @@ async fn of_master(
         | Endpoint::Lanes(_)
         | Endpoint::Leader
         | Endpoint::Apply
+        | Endpoint::Service(..)
+        | Endpoint::Editor(_)
         | Endpoint::Ours(_) => unreachable!("every node answers it, or our own API does"),
     }
 }

@@ -20,6 +20,7 @@ pub mod roles;
 pub mod rollouts;
 pub mod runs;
 pub mod scaling;
+pub mod services;
 pub mod session;
 pub mod sites;
 pub mod status;

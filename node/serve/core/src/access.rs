@@ -8,6 +8,7 @@ use shoal_mesos::operator::form::Form;
 
 use crate::route::orders::{Members, TrashRoute};
 use crate::route::security::{SecretRoute, SecurityRoute, TokenRoute};
+use crate::route::services::EditorRoute;
 use crate::route::{AgentVerb, Deployments, Endpoint, Files, KeyringRoute, MachineVerb, Ours, Own};
 
 /// The deed, and what it is done to.
@@ -37,6 +38,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         | Endpoint::Rollouts(_)
         | Endpoint::Chronos(_)
         | Endpoint::Apply
+        | Endpoint::Editor(EditorRoute::Export(_))
         | Endpoint::Operator => read(),
         Endpoint::Reservations(form) => some(match form {
             Form::Reserve => List::ReserveResources,
@@ -46,6 +48,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         }),
         Endpoint::Lanes(route) if route.is_query() => read(),
         Endpoint::Lanes(_) => some(List::RunTasks),
+        Endpoint::Service(..) | Endpoint::Editor(EditorRoute::Plan) => some(List::RunTasks),
         Endpoint::Teardown => some(List::TeardownFrameworks),
         Endpoint::Scheduler => (Action::Call, Object::Something),
         Endpoint::Files(files) => of_files(*files),

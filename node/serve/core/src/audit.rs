@@ -59,7 +59,10 @@ fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool
     );
     let is_write = || method != Method::GET && endpoint.methods().contains(&method.as_str());
     // A plan is sent by POST and changes nothing.
-    let is_query = matches!(endpoint, Endpoint::Ours(Ours::Status(_)));
+    let is_query = matches!(
+        endpoint,
+        Endpoint::Ours(Ours::Status(_)) | Endpoint::Editor(_)
+    );
     !has_calls
         && !is_query
         && (is_sensitive || is_write() || (*endpoint == Endpoint::Logging && query.is_some()))
@@ -214,6 +217,8 @@ mod tests {
             ("POST", "/api/v1/scheduler", None),
             ("POST", "/v2/apps", Some("")),
             ("POST", "/shoal/v1/apply", Some("")),
+            ("POST", "/shoal/v1/plan-toml", None),
+            ("POST", "/shoal/v1/services/a%2Fb/stop", Some("a/b")),
             ("POST", "/v2/apps/shop/web/restart", Some("/shop/web")),
             ("PUT", "/v1/scheduler/job/night%20ly", Some("night ly")),
             ("POST", "/shoal/v1/agents/a1/drain", Some("a1")),

@@ -10,6 +10,7 @@ use crate::route::chronos::Chronos;
 use crate::route::marathon::Marathon;
 use crate::route::orders::{Members, TrashRoute};
 use crate::route::security::{SecretRoute, SecurityRoute, TokenRoute};
+use crate::route::services::EditorRoute;
 use crate::route::{Deployments, Endpoint, Files, Ours, Own};
 
 /// What a request needs.
@@ -56,9 +57,9 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
         },
         Endpoint::Lanes(route) if route.is_query() => VIEW,
         Endpoint::Lanes(_) => DEPLOY,
-        Endpoint::Sites(_) => VIEW,
+        Endpoint::Sites(_) | Endpoint::Editor(EditorRoute::Export(_)) => VIEW,
         Endpoint::Scheduler => DEPLOY_ALL,
-        Endpoint::Apply => DEPLOY,
+        Endpoint::Apply | Endpoint::Service(..) | Endpoint::Editor(EditorRoute::Plan) => DEPLOY,
         Endpoint::Weights | Endpoint::Quota | Endpoint::Maintenance(_) => {
             by_method(VIEW_ALL, ADMIN)
         }

@@ -1,8 +1,9 @@
-//! The `/shoal/v1` routes of sites, lanes and rollouts across sites.
+//! The `/shoal/v1` routes of sites, lanes, rollouts across sites, and definitions as TOML.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod editor;
 pub mod lanes;
 pub mod limits;
 pub mod rollouts;

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+/// Definitions in a file that is sent to `plan-toml`. A file with more is refused.
+pub const EDITOR_DEFINITIONS: usize = 200;
+/// Errors that `plan-toml` reports. The rest appear once these are corrected.
+pub const EDITOR_ERRORS: usize = 50;
 /// How long a batch waits for the first agent to announce its lane. Longer: it is refused. Ours.
 pub const LANE_ANNOUNCED: Duration = Duration::from_secs(5);
 /// How long a master waits for its quorum before it lists the lanes that it has applied. Ours.

@@ -101,7 +101,7 @@ fn invalid(error: &str, detail: String) -> Box<Reply> {
 }
 
 /// Gives a refusal in the form of Marathon or Chronos the body that all errors of `/shoal/v1` have.
-fn in_native_form(refusal: Box<Reply>) -> Box<Reply> {
+pub(crate) fn in_native_form(refusal: Box<Reply>) -> Box<Reply> {
     let ReplyBody::Whole(Some(bytes)) = refusal.body() else {
         return refusal;
     };

@@ -1,4 +1,4 @@
-//! The Marathon and Chronos HTTP APIs, and the native route that shares their commit path.
+//! The Marathon and Chronos HTTP APIs, and the native routes that share their commit path.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -7,3 +7,4 @@ pub mod apply;
 pub mod chronos;
 pub mod limits;
 pub mod marathon;
+pub mod service;

@@ -8,6 +8,6 @@ pub mod dns;
 pub mod keyring;
 pub mod limits;
 pub mod members;
-mod placement;
+pub mod placement;
 pub mod routes;
 pub mod v1;

@@ -91,6 +91,8 @@ pub const NAMED_AGENTS: usize = 5;
 pub const PLAN_ATTEMPTS: usize = 1_000_000;
 /// Pending services and jobs whose placement the cluster's status analyses. The others are listed without a reason.
 pub const STATUS_ANALYSES: usize = 100;
+/// Characters of a command in the list of services. The rest is omitted.
+pub const LISTED_COMMAND_CHARS: usize = 200;
 /// Instances in the status of a service, the unhealthy ones first. The others are only counted.
 pub const STATUS_INSTANCES: usize = 50;
 /// Failures of a service, and ended runs of a job, in its status.

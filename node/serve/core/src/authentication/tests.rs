@@ -235,7 +235,7 @@ async fn each_role_reaches_only_its_routes() {
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let workloads = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
                      tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
-                     site-rollouts/";
+                     site-rollouts/ services plan-toml";
     let workloads: Vec<&str> = workloads.split(' ').collect();
     assert_eq!(besides(&paths.collect(), &workloads), ["/api/v1/scheduler"]);
     for group in ["backup", "audit", "cluster", "keyring", "tokens"] {

@@ -11,6 +11,7 @@ use super::orders::StatusRoute;
 use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
 use super::rollouts::RolloutRoute;
 use super::security::SecurityRoute;
+use super::services::{EditorRoute, ServiceVerb};
 use super::sites::SiteRoute;
 
 /// Which listener a request came in by.
@@ -71,6 +72,10 @@ pub enum Endpoint {
     Chronos((Dialect, Chronos)),
     /// Ours: creates or updates a service or a job from its native definition.
     Apply,
+    /// Ours: an action on the service with this name.
+    Service(ServiceVerb, String),
+    /// Ours: definitions as TOML.
+    Editor(EditorRoute),
     /// Ours: lanes.
     Lanes(LaneRoute),
     /// Ours: members of the gossip.
@@ -390,7 +395,8 @@ impl Endpoint {
             Endpoint::Members(_) => "members",
             Endpoint::Sites(_) => "sites",
             Endpoint::Keyring(_) => "keyring",
-            Endpoint::Rollouts(_) => "deployments",
+            Endpoint::Rollouts(_) | Endpoint::Service(..) => "deployments",
+            Endpoint::Editor(_) => "specs",
             Endpoint::Marathon(_) => "marathon",
             Endpoint::Chronos(_) => "chronos",
             Endpoint::Apply => "apply",
@@ -419,6 +425,7 @@ impl Endpoint {
             | Endpoint::Version
             | Endpoint::Redirect
             | Endpoint::Listing(_)
+            | Endpoint::Editor(EditorRoute::Export(_))
             | Endpoint::Sites(_)
             | Endpoint::Flags
             | Endpoint::System
@@ -442,6 +449,8 @@ impl Endpoint {
             Endpoint::Maintenance(Maintenance::Schedule) => &["GET", "POST"],
             Endpoint::Scheduler
             | Endpoint::Apply
+            | Endpoint::Service(..)
+            | Endpoint::Editor(EditorRoute::Plan)
             | Endpoint::Driver(_)
             | Endpoint::Operator
             | Endpoint::Reservations(_)

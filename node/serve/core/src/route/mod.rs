@@ -11,12 +11,14 @@ pub mod marathon;
 pub mod orders;
 pub mod rollouts;
 pub mod security;
+pub mod services;
 pub mod sites;
 
 use chronos::Chronos;
 use marathon::{Marathon, PATTERNS};
 use orders::{JobVerb, Members, TrashRoute};
 use rollouts::{RolloutRoute, RolloutVerb};
+use services::{EditorRoute, ServiceVerb};
 use shoal_builtin::services::Steer;
 use shoal_mesos::operator::form::Form;
 use sites::SiteRoute;
@@ -326,6 +328,31 @@ const OURS: &[(&str, MakeEndpoint)] = &[
         deploy(Deployments::Steer(Steer::Resume, id))
     }),
     ("rollouts", |_| deploy(Deployments::Rollouts)),
+    ("services", |_| {
+        Endpoint::Ours(Ours::Status(StatusRoute::Services))
+    }),
+    ("services/{service}", |id| {
+        Endpoint::Ours(Ours::Status(StatusRoute::Service(id)))
+    }),
+    ("services/{service}/scale", |id| {
+        Endpoint::Service(ServiceVerb::Scale, id)
+    }),
+    ("services/{service}/restart", |id| {
+        Endpoint::Service(ServiceVerb::Restart, id)
+    }),
+    ("services/{service}/rollback", |id| {
+        Endpoint::Service(ServiceVerb::Rollback, id)
+    }),
+    ("services/{service}/promote", |id| {
+        Endpoint::Service(ServiceVerb::Promote, id)
+    }),
+    ("services/{service}/stop", |id| {
+        Endpoint::Service(ServiceVerb::Stop, id)
+    }),
+    ("specs/{name}/toml", |name| {
+        Endpoint::Editor(EditorRoute::Export(name))
+    }),
+    ("plan-toml", |_| Endpoint::Editor(EditorRoute::Plan)),
     ("apply-sites", |_| Endpoint::Rollouts(RolloutRoute::Apply)),
     ("site-rollouts", |_| Endpoint::Rollouts(RolloutRoute::List)),
     ("site-rollouts/{name}", |name| {

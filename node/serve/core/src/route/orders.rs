@@ -99,6 +99,10 @@ pub enum StatusRoute {
     Summary,
     /// The service or job with this name.
     One(String),
+    /// A page of the services.
+    Services,
+    /// The row of the service with this name.
+    Service(String),
     /// Try the placement of the definitions in the body.
     Plan,
 }

@@ -10,8 +10,10 @@ mod decide;
 pub mod leader;
 mod observe;
 mod permit;
+mod preview;
 mod pull;
 mod record;
 mod routes;
 
+pub(crate) use preview::{dry_run, visible};
 pub use routes::answer;

@@ -236,7 +236,7 @@ impl Call<'_> {
     }
 
     /// What a client sent of an app, over what is there.
-    fn plan(
+    pub(super) fn plan(
         &self,
         view: &View,
         id: &ServiceId,

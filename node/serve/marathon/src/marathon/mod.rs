@@ -3,6 +3,7 @@
 //! What deliberately does not live here: Marathon's JSON (`shoal-marathon`), and what becomes of a service (the
 //! ledger). Source: facts of Marathon.
 
+pub(crate) mod actions;
 mod apps;
 mod change;
 mod events;
@@ -41,6 +42,8 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::marathon::Marathon;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, authorization, listing, responses};
+
+pub use native::preview;
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;

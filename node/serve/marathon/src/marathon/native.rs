@@ -21,7 +21,7 @@ use super::change::Change;
 use super::options::{INDEXES, SKIP_UNCHANGED};
 use super::{Call, locks, refused};
 
-const LOCKED_HINT: &str =
+pub(crate) const LOCKED_HINT: &str =
     "wait until it ends, or cancel it with --force (`\"force\": true` in the request)";
 
 /// Deploys the services that differ from their stored definitions, in one deployment. It supersedes the deployments
@@ -85,6 +85,15 @@ pub(crate) async fn apply(
         deployment: Some(made.deployment.to_string()),
         version: Some(made.version.to_string()),
     })
+}
+
+/// The change that applying one service would make, and its outcome.
+pub fn preview(view: &View, app: &App) -> (ServiceChange, Outcome) {
+    let (services, groups) = (vec![change_of(view, app)], Vec::new());
+    let mut all = Change { services, groups }.keeping_equivalent(view);
+    let change = all.services.remove(0);
+    let outcome = outcome(view, &Apply::default(), &change);
+    (change, outcome)
 }
 
 /// The change to one service. It keeps a stored definition that is equivalent, so that no instance restarts.

@@ -14,13 +14,13 @@ use super::change::Change;
 use super::{Call, Flag, locks, told};
 
 /// Turns on `update.autoRollback` where a definition has no policy of its own.
-const AUTO_ROLLBACK: &str = "autoRollback";
+pub(super) const AUTO_ROLLBACK: &str = "autoRollback";
 /// Creates no version and no deployment if nothing changes.
 pub(super) const SKIP_UNCHANGED: &str = "skipUnchanged";
 /// Acts as `force` if only failing deployments lock the services.
 const REPLACE_FAILING: &str = "replaceFailing";
 /// Acts as `force` if the deployments that lock the services have no work left for other services.
-const SUPERSEDE: &str = "supersede";
+pub(super) const SUPERSEDE: &str = "supersede";
 /// Limits the update of one service to these instance indexes.
 pub(super) const INDEXES: &str = "indexes";
 
@@ -140,9 +140,14 @@ fn is_current(services: &Services, change: &GroupChange) -> bool {
     }
 }
 
+/// Whether the version of a change already existed before the request.
+pub(super) fn is_earlier(made: Deployed, before: &View) -> bool {
+    Some(made.version) <= before.state.services.root_version()
+}
+
 /// Adds `Shoal-Unchanged: true` if the version of the reply already existed before the request.
 pub(super) fn noting_unchanged(mut reply: Reply, made: Deployed, before: &View) -> Reply {
-    if Some(made.version) <= before.state.services.root_version() {
+    if is_earlier(made, before) {
         let value = HeaderValue::from_static("true");
         reply.headers_mut().insert("shoal-unchanged", value);
     }

@@ -202,13 +202,7 @@ impl Call<'_> {
             let (path, error) = ("/instances".to_owned(), "error.path.missing".to_owned());
             refused(&Problem::Types(vec![Detail { path, error }]))
         })?;
-        let scaled = |row: &ServiceRow| -> Result<Wanted, Box<Reply>> {
-            let mut pod = show_pods::definition(&id, &row.spec, row.version);
-            pod.insert("scaling".to_owned(), json!({ "instances": count }));
-            let pod = read_pod(pod, Some(&row.spec))?;
-            Ok(Wanted::Spec(Box::new(pod.spec)))
-        };
-        let made = self.alter_pod(path, scaled).await?;
+        let made = self.alter_pod(path, |row| scaled(&id, row, count)).await?;
         Ok(deployed(StatusCode::OK, made))
     }
 
@@ -269,6 +263,18 @@ impl Call<'_> {
         }
         Ok(shown)
     }
+}
+
+/// The definition of a pod with another number of instances.
+pub(super) fn scaled(
+    id: &ServiceId,
+    row: &ServiceRow,
+    count: &Value,
+) -> Result<Wanted, Box<Reply>> {
+    let mut pod = show_pods::definition(id, &row.spec, row.version);
+    pod.insert("scaling".to_owned(), json!({ "instances": count }));
+    let pod = read_pod(pod, Some(&row.spec))?;
+    Ok(Wanted::Spec(Box::new(pod.spec)))
 }
 
 /// Reads a client's pod, which gets the native-only fields of `old`.

@@ -25,7 +25,7 @@ mod runs;
 mod scaling;
 mod security;
 mod session;
-mod specs;
+pub mod specs;
 mod status;
 mod targets;
 mod task_ports;

@@ -65,7 +65,7 @@ impl Call<'_> {
         Ok(listing(&view, &stored))
     }
 
-    fn visible_service<'v>(
+    pub(super) fn visible_service<'v>(
         &self,
         view: &'v View,
         name: &str,

@@ -72,7 +72,7 @@ impl Call<'_> {
 }
 
 /// The visible services that have this name, or are in the group of this name.
-fn services<'a>(
+pub fn services<'a>(
     view: &'a View,
     sight: &Sight,
     name: Option<&str>,
@@ -89,7 +89,11 @@ fn services<'a>(
 }
 
 /// The visible jobs that have this name.
-fn jobs<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a JobName, &'a JobRow)> {
+pub fn jobs<'a>(
+    view: &'a View,
+    sight: &Sight,
+    name: Option<&str>,
+) -> Vec<(&'a JobName, &'a JobRow)> {
     let name = name.map(|name| name.trim_start_matches('/'));
     let all = view.state.jobs.jobs();
     let named = all.filter(|(own, _)| name.is_none_or(|name| own.as_str() == name));
@@ -97,7 +101,7 @@ fn jobs<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a JobNa
 }
 
 /// The visible lanes that have this name.
-fn lanes<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a str, LaneRecord)> {
+pub fn lanes<'a>(view: &'a View, sight: &Sight, name: Option<&str>) -> Vec<(&'a str, LaneRecord)> {
     let is_visible = |(own, record): &(&str, LaneRecord)| {
         let user = record.spec().and_then(|spec| spec.task.user);
         name.is_none_or(|name| name == *own)

@@ -1,6 +1,7 @@
 //! `/shoal/v1/status` and `/shoal/v1/plan`: what is wrong, and what would not fit.
 
 mod jobs;
+mod list;
 mod nodes;
 mod plan;
 mod services;
@@ -32,6 +33,8 @@ impl Call<'_> {
             StatusRoute::Cluster => self.overview().await,
             StatusRoute::Summary => self.summary().await,
             StatusRoute::One(name) => self.detail(&name).await,
+            StatusRoute::Services => self.list_services().await,
+            StatusRoute::Service(name) => self.show_service(&name).await,
             StatusRoute::Plan => self.plan().await,
         }
     }

@@ -43,6 +43,15 @@ impl<'a> Inspector<'a> {
         summaries.collect()
     }
 
+    /// A function that summarizes one service.
+    pub(super) fn summarizer(&self) -> impl Fn(&ServiceId, &ServiceRow) -> ServiceSummary {
+        let latest = self.latest_deployments();
+        move |id, row| {
+            let deployment = latest.get(&row.number).copied();
+            self.examine(id, row, deployment, &mut Vec::new()).0
+        }
+    }
+
     /// Describes the service with this name, if it is visible, and adds its problems.
     pub(super) fn service(&self, name: &str, problems: &mut Vec<Problem>) -> Option<ServiceStatus> {
         let (id, row) = self.find_service(name)?;

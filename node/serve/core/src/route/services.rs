@@ -1,0 +1,25 @@
+//! The routes that act on one service, and those that read and write definitions as TOML.
+
+/// What an operator does to a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceVerb {
+    /// Changes its number of instances.
+    Scale,
+    /// Replaces all its instances.
+    Restart,
+    /// Restores an earlier version.
+    Rollback,
+    /// Resumes its deployment.
+    Promote,
+    /// Removes it.
+    Stop,
+}
+
+/// A request of an editor of definitions. None of these changes anything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EditorRoute {
+    /// Returns the definitions with this name.
+    Export(String),
+    /// Checks the file in the body, and plans its changes.
+    Plan,
+}

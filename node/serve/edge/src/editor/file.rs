@@ -1,0 +1,118 @@
+//! Reads the text of a file with the reader of `shoal apply`, and turns it into requests.
+//!
+//! The text is the only input: it cannot refer to the master's files or environment.
+
+use std::collections::BTreeMap;
+
+use shoal_document::{Diagnostic, Format, Position};
+use shoal_marathon::absolute;
+use shoal_spec::apply::{Apply, batches};
+use shoal_spec::read::{self, Object, Spec, Variables};
+
+use crate::limits::EDITOR_DEFINITIONS;
+
+/// The definitions of a file, each service under its absolute id.
+pub(super) fn read(text: &str) -> Result<Vec<Object>, Vec<Diagnostic>> {
+    let documents = Format::Toml.parse(text).map_err(|error| vec![error])?;
+    let source = |_: &str| Err("only `shoal apply` can read a file; use `content`".to_owned());
+    let mut errors = Vec::new();
+    let mut objects = read::read(documents, &mut Variables::default(), &source, &mut errors);
+    let mut lines = BTreeMap::new();
+    for object in &mut objects {
+        if matches!(object.spec, Spec::Service(_)) {
+            object.name = absolute("", &object.name);
+        }
+        let (kind, name) = (kind(object), &object.name);
+        if let Some(line) = lines.insert((kind, name.clone()), object.position.line) {
+            let message = format!("{kind} {name} is already defined on line {line}");
+            errors.push(Diagnostic::new(object.position, message));
+        }
+    }
+    if let Some(extra) = objects.get(EDITOR_DEFINITIONS) {
+        let message =
+            format!("the file has more than {EDITOR_DEFINITIONS} definitions; use `shoal apply`");
+        errors.push(Diagnostic::new(extra.position, message));
+    }
+    if objects.is_empty() && errors.is_empty() {
+        let message =
+            "the file defines nothing; add `[service.NAME]`, `[job.NAME]` or `[lane.NAME]`";
+        errors.push(Diagnostic::new(Position { line: 1, column: 1 }, message));
+    }
+    errors.is_empty().then_some(objects).ok_or(errors)
+}
+
+/// The table that a definition is in.
+pub(super) fn kind(object: &Object) -> &'static str {
+    match object.spec {
+        Spec::Service(_) => "service",
+        Spec::Job(_) => "job",
+        Spec::Lane(_) => "lane",
+    }
+}
+
+/// The requests for the definitions without `sites`. Jobs and lanes share the last one.
+pub(super) fn requests(objects: &[Object]) -> Vec<Apply> {
+    let (mut services, mut rest) = (Vec::new(), Apply::default());
+    for object in objects.iter().filter(|object| object.sites.is_none()) {
+        let name = object.name.clone();
+        match object.spec.clone() {
+            Spec::Service(service) => services.push((name, *service)),
+            Spec::Job(job) => _ = rest.job.insert(name, *job),
+            Spec::Lane(lane) => _ = rest.lane.insert(name, *lane),
+        }
+    }
+    let batches = batches(&services, |(name, service)| Some((name, service)));
+    let requests = batches.into_iter().map(|batch| Apply {
+        service: batch.into_iter().cloned().collect(),
+        ..Apply::default()
+    });
+    let has_rest = !rest.job.is_empty() || !rest.lane.is_empty();
+    requests.chain(has_rest.then_some(rest)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_error_has_its_line_and_nothing_is_read_from_the_master() {
+        for (text, line, expected) in [
+            ("\n[service.a", 2, "]"),
+            ("# empty", 1, "defines nothing"),
+            ("[job.a]\ncommand = 'x'\ncron = '* * * * *'", 3, "`cron`"),
+            ("[service.a]\ncommand = '${var.PATH}'", 2, "has no value"),
+            (
+                "[service.a]\ncommand = 'x'\ntemplates.t.source = 'Cargo.toml'",
+                3,
+                "use `content`",
+            ),
+            (
+                "[service.a]\ncommand = 'x'\n[service.'/a']\ncommand = 'y'",
+                3,
+                "service /a is already defined on line 1",
+            ),
+        ] {
+            let error = read(text).unwrap_err().remove(0);
+            assert_eq!(error.position.line, line, "{text}: {error}");
+            assert!(error.message.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn unrelated_services_get_their_own_requests() {
+        let text = "[service]\n\
+                    web = { command = 'x', depends_on = ['db'] }\n\
+                    cache = { command = 'x' }\n\
+                    db = { command = 'x' }\n\
+                    [job]\n\
+                    a = { command = 'x' }\n\
+                    b = { command = 'x' }";
+        let names = |it: &Apply| {
+            let names = it.service.keys().chain(it.job.keys());
+            names.cloned().collect::<Vec<_>>().join(" ")
+        };
+        let requests = requests(&read(text).unwrap());
+        let names: Vec<String> = requests.iter().map(names).collect();
+        assert_eq!(names, ["/cache", "/db /web", "a b"]);
+    }
+}

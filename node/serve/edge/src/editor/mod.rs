@@ -1,0 +1,106 @@
+//! Definitions as TOML, for an editor: `/shoal/v1/specs/{name}/toml` and `/shoal/v1/plan-toml`.
+//!
+//! The routes live in this crate because a definition can have `sites`. They change nothing.
+
+mod export;
+mod file;
+mod plan;
+
+use std::sync::Arc;
+
+use http::{Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde::Serialize;
+use shoal_auth::authorize::Caller;
+use shoal_http::body;
+use shoal_http::bounds::Bounds;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply};
+use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::route::services::EditorRoute;
+use shoal_serve_core::state::Api;
+use shoal_serve_core::{listing, page};
+use shoal_v1::services::TomlPlanRequest;
+
+type Outcome = Result<Reply, Box<Reply>>;
+
+/// Answers a request.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    route: EditorRoute,
+    request: Request<Incoming>,
+) -> Reply {
+    let outcome = match route {
+        EditorRoute::Export(name) => export(api, caller, master, name, request).await,
+        EditorRoute::Plan => plan(api, caller, master, request).await,
+    };
+    outcome.unwrap_or_else(|refusal| *refusal)
+}
+
+async fn export(
+    api: &Api,
+    caller: &Caller,
+    master: &Mailbox,
+    name: String,
+    request: Request<Incoming>,
+) -> Outcome {
+    if request.method() != Method::GET && request.method() != Method::HEAD {
+        return Ok(reply::method_not_allowed("GET"));
+    }
+    let parameters = request.uri().query();
+    let selection = export::Selection::of(name, parameters)?;
+    let is_stale = query(parameters, "stale").as_deref() == Some("ok");
+    let (view, sight) = (view(master, is_stale).await?, api.policy.sight(caller));
+    aside(api, move || selection.export(&view, &sight)).await
+}
+
+async fn plan(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    request: Request<Incoming>,
+) -> Outcome {
+    let (parts, incoming) = request.into_parts();
+    if parts.method != Method::POST {
+        return Ok(reply::method_not_allowed("POST"));
+    }
+    page::refuse_form(&parts.headers)?;
+    let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
+    let bytes = bytes.map_err(|error| reply::problem(error.status(), error.to_string(), "", ""))?;
+    let request: TomlPlanRequest = serde_json::from_slice(&bytes).map_err(|error| {
+        let (error, detail) = ("the request body is invalid", reply::excerpt(&error));
+        reply::problem(StatusCode::BAD_REQUEST, error, detail, "")
+    })?;
+    let (view, own, caller) = (view(master, false).await?, Arc::clone(api), caller.clone());
+    let work = move || Ok(plan::plan(&own, &caller, &view, &request.toml));
+    aside(api, work).await
+}
+
+async fn view(master: &Mailbox, is_stale: bool) -> Result<View, Box<Reply>> {
+    if is_stale
+        && let shoal_master::Answer::State(view) =
+            master.ask(shoal_master::Request::ReadStale).await
+    {
+        return Ok(view);
+    }
+    let view = listing::read(master, "no leader can be reached").await;
+    view.map_err(|why| Box::new(reply::unchanged(why, "")))
+}
+
+/// Computes a response off the threads that serve Raft. It counts as one of the listings in progress.
+async fn aside<T: Serialize>(
+    api: &Api,
+    work: impl FnOnce() -> Result<T, Box<Reply>> + Send + 'static,
+) -> Outcome {
+    let busy = |_| reply::unchanged("too many requests are in progress", "retry in a moment");
+    let held = listing::room(api).await.map_err(busy)?;
+    let respond = move || {
+        let _held = held;
+        work().map(|document| reply::json(StatusCode::OK, &document))
+    };
+    let responded = tokio::task::spawn_blocking(respond).await;
+    responded.map_err(|error| reply::unchanged(error.to_string(), ""))?
+}

@@ -1,0 +1,178 @@
+//! Scales, restarts, rolls back, promotes and removes one app or pod, through the commit path of Marathon's routes.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Map;
+use shoal_api::ServiceId;
+use shoal_api::service::Deployed;
+use shoal_auth::authorize::Caller;
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::{Revision, ServiceChange, ServiceRow, Steer, Wanted};
+use shoal_http::reply::{self, Reply};
+use shoal_marathon::{AUTO_ROLLBACK, resolve, stored};
+use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::authorization;
+use shoal_serve_core::route::services::ServiceVerb;
+use shoal_serve_core::state::Api;
+use shoal_v1::services::{AlterService, RollBackService, ScaleService, ServiceChanged};
+
+use super::change::Change;
+use super::options::{self, SKIP_UNCHANGED, SUPERSEDE};
+use super::{Call, Flag, allowed, locks, pods, sees};
+
+type Changed = Result<ServiceChanged, Box<Reply>>;
+
+/// Carries out an action. A refusal can be in Marathon's form.
+pub(crate) async fn act(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    (verb, name): (ServiceVerb, &str),
+    body: &[u8],
+) -> Changed {
+    let call = Call {
+        api,
+        caller,
+        master,
+        query: None,
+        headers: &HeaderMap::new(),
+        accepts_events: false,
+        accepts_text: false,
+        body: if body.is_empty() { b"{}" } else { body },
+    };
+    call.act(verb, name).await
+}
+
+impl Call<'_> {
+    async fn act(&self, verb: ServiceVerb, name: &str) -> Changed {
+        let id = &resolve("", name).map_err(|_| unknown(name))?;
+        self.check_scope(id.as_str())?;
+        match verb {
+            ServiceVerb::Scale => self.scale(id, self.request()?).await,
+            ServiceVerb::Rollback => self.roll_back(id, self.request()?).await,
+            ServiceVerb::Promote => self.promote(id).await,
+            ServiceVerb::Restart => self.order_whole(id, Wanted::Restart).await,
+            ServiceVerb::Stop => self.order_whole(id, Wanted::Nothing).await,
+        }
+    }
+
+    fn request<T: DeserializeOwned>(&self) -> Result<T, Box<Reply>> {
+        serde_json::from_slice(self.body).map_err(|error| {
+            let (error, detail) = ("the request body is invalid", reply::excerpt(&error));
+            Box::new(reply::problem(StatusCode::BAD_REQUEST, error, detail, ""))
+        })
+    }
+
+    fn visible<'v>(&self, view: &'v View, id: &ServiceId) -> Result<&'v ServiceRow, Box<Reply>> {
+        let row = view.state.services.service(id);
+        let row = row.filter(|row| sees(&self.sight(), id, row));
+        row.ok_or_else(|| unknown(id.as_str()))
+    }
+
+    /// Changes one service. `options` are query parameters of Marathon's routes.
+    async fn change_one(
+        &self,
+        id: &ServiceId,
+        options: &str,
+        wanted: impl Fn(&View, &ServiceRow) -> Result<Wanted, Box<Reply>>,
+    ) -> Changed {
+        let call = Call {
+            query: Some(options),
+            ..*self
+        };
+        let plan = |view: &View| {
+            let row = self.visible(view, id)?;
+            let services = vec![ServiceChange {
+                service: id.clone(),
+                known: Some(row.version),
+                wanted: wanted(view, row)?,
+            }];
+            let groups = Vec::new();
+            Ok(Change { services, groups })
+        };
+        let (made, before) = call.change(call.others(Flag::No), plan).await?;
+        Ok(changed(made, options::is_earlier(made, &before)))
+    }
+
+    async fn order_whole(&self, id: &ServiceId, wanted: Wanted) -> Changed {
+        let AlterService { force } = self.request()?;
+        let options = format!("force={force}");
+        (self.change_one(id, &options, |_, _| Ok(wanted.clone()))).await
+    }
+
+    async fn scale(&self, id: &ServiceId, request: ScaleService) -> Changed {
+        let given = Map::from_iter([("instances".to_owned(), request.instances.into())]);
+        let wanted = |view: &View, row: &ServiceRow| match row.spec.is_pod() {
+            true => pods::scaled(id, row, &given["instances"]),
+            false => Ok(self.plan(view, id, &given, true)?.wanted),
+        };
+        let options = format!("force={}", request.force);
+        self.change_one(id, &options, wanted).await
+    }
+
+    async fn roll_back(&self, id: &ServiceId, request: RollBackService) -> Changed {
+        let view = self.view().await?;
+        let (row, services) = (self.visible(&view, id)?, &view.state.services);
+        let history = services.history(id, view.time);
+        let is_target = |one: &&Revision<'_>| match request.version {
+            Some(number) => one.number == number,
+            None => one.version != row.version && one.failure.is_none(),
+        };
+        let target = history.iter().rfind(is_target).map(|one| one.version);
+        let past = services.versions(id).find(|(at, _)| Some(*at) == target);
+        let (_, past) = past.ok_or_else(|| {
+            let error = match request.version {
+                Some(number) => format!("service {id} has no version {number}"),
+                None => format!("service {id} has no older version that did not fail"),
+            };
+            let hint = format!("`shoal history {id}` lists the versions");
+            reply::problem(StatusCode::NOT_FOUND, error, "", hint)
+        })?;
+        // The target may be older than the service's automatic rollback.
+        let labels = stored(&row.spec).remove("labels").unwrap_or_default();
+        let (guarded, force) = (labels[AUTO_ROLLBACK] == "true", request.force);
+        let options = format!(
+            "{SKIP_UNCHANGED}=true&{SUPERSEDE}=true&{}={guarded}&force={force}",
+            options::AUTO_ROLLBACK
+        );
+        let wanted = Wanted::Kept(Box::new((*past.spec).clone()));
+        (self.change_one(id, &options, |_, _| Ok(wanted.clone()))).await
+    }
+
+    async fn promote(&self, id: &ServiceId) -> Changed {
+        let view = self.view().await?;
+        self.visible(&view, id)?;
+        let (policy, services) = (&self.api.policy, &view.state.services);
+        let (deployment, row) = locks::locking(services, id).next().ok_or_else(|| {
+            let error = format!("service {id} has no deployment in progress");
+            reply::problem(StatusCode::CONFLICT, error, "", "")
+        })?;
+        let permitted = authorization::deployment(policy, self.caller, services, deployment);
+        allowed(permitted)?;
+        let (how, version) = (Steer::Resume, row.version);
+        self.order(ServicesCommand::Steer { deployment, how })
+            .await?;
+        let made = Deployed {
+            deployment,
+            version,
+        };
+        Ok(changed(made, false))
+    }
+}
+
+fn changed(made: Deployed, unchanged: bool) -> ServiceChanged {
+    ServiceChanged {
+        deployment: made.deployment.to_string(),
+        version: made.version.to_string(),
+        unchanged,
+    }
+}
+
+fn unknown(name: &str) -> Box<Reply> {
+    let error = format!("service {name:.200} does not exist");
+    let hint = "`shoal services` lists the services";
+    Box::new(reply::problem(StatusCode::NOT_FOUND, error, "", hint))
+}

@@ -1,0 +1,81 @@
+//! `POST /shoal/v1/services/{service}/VERB`: the actions on one service.
+//!
+//! They live in this crate because they share the authorization and the commit path of Marathon's routes.
+
+use std::sync::Arc;
+
+use http::{Method, Request, StatusCode};
+use hyper::body::Incoming;
+use serde::Deserialize;
+use shoal_auth::authorize::Caller;
+use shoal_http::body;
+use shoal_http::bounds::Bounds;
+use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::page;
+use shoal_serve_core::route::services::ServiceVerb;
+use shoal_serve_core::state::Api;
+
+use crate::marathon::actions;
+use crate::marathon::native::LOCKED_HINT;
+
+/// Answers a request.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    (verb, name): (ServiceVerb, &str),
+    request: Request<Incoming>,
+) -> Reply {
+    let (parts, incoming) = request.into_parts();
+    if parts.method != Method::POST {
+        return reply::method_not_allowed("POST");
+    }
+    let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
+        Ok(bytes) => bytes,
+        Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
+    };
+    if !bytes.is_empty()
+        && let Err(refused) = page::refuse_form(&parts.headers)
+    {
+        return *refused;
+    }
+    match actions::act(api, caller, master, (verb, name), &bytes).await {
+        Ok(changed) => reply::json(StatusCode::OK, &changed),
+        Err(refusal) => *in_native_form(refusal, name),
+    }
+}
+
+/// The parts of Marathon's errors that say more than their `message`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Refusal {
+    deployments: Vec<Lock>,
+    details: Vec<Invalid>,
+}
+
+#[derive(Deserialize)]
+struct Lock {
+    id: String,
+}
+
+#[derive(Deserialize)]
+struct Invalid {
+    errors: Vec<String>,
+}
+
+fn in_native_form(refusal: Box<Reply>, name: &str) -> Box<Reply> {
+    let ReplyBody::Whole(Some(bytes)) = refusal.body() else {
+        return refusal;
+    };
+    let body: Refusal = serde_json::from_slice(bytes).unwrap_or_default();
+    let errors = body.details.into_iter().flat_map(|detail| detail.errors);
+    let detail = errors.collect::<Vec<_>>().join("; ");
+    let (error, hint) = match body.deployments.first() {
+        Some(Lock { id }) => (format!("is locked by deployment {id}"), LOCKED_HINT),
+        None if !detail.is_empty() => ("would be invalid".to_owned(), ""),
+        None => return crate::apply::in_native_form(refusal),
+    };
+    let error = format!("service {name:.200} {error}");
+    Box::new(reply::problem(refusal.status(), error, detail, hint))
+}
