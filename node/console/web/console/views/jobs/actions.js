@@ -29,7 +29,7 @@ export function JobActions({ job: { name, enabled, runs }, definition }) {
     `}
     <${Action} label=${enabled ? "Disable" : "Enable"} needs="POST jobs/{job}/${turn}" done="Job ${name} is ${turn}d"
       run=${() => post(path`jobs/${name}/${turn}`)} />
-    ${can("POST apply") && html`<a class="button" href=${href("deploy", { name })}>Edit</a>`}
+    ${can("POST apply") && html`<a class="button" href=${href("deploy", { name, kind: "job" })}>Edit</a>`}
     <${Action} label="Remove" kind="danger" needs="POST jobs/{job}/remove" confirm="Remove job ${name}?" done="Job ${name} is removed" run=${remove}>
       <p>Its runs are killed and its history is deleted. The jobs that depend on it inherit its parents or its schedule.</p>
     <//>

@@ -26,7 +26,7 @@ export function JobsPage() {
         <p>No new run starts until you resume the jobs, and scheduled times are skipped. Active runs continue.</p>
       <//>
     `}
-    ${can("POST apply") && html`<a class="button primary" href=${href("deploy")}><${Icon} name="plus" />Deploy</a>`}
+    ${can("POST apply") && html`<a class="button primary" href=${href("deploy", { kind: "job" })}><${Icon} name="plus" />Deploy</a>`}
   `;
   const tabs = [
     { id: "timeline", title: "Timeline", content: () => html`<${List} />` },

@@ -1,0 +1,159 @@
+// The page that edits definitions in TOML, shows their plan as the user types, and applies it.
+import { ApiError, get, path, post } from "../../lib/api.js";
+import { plural } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { href, link, navigate, useQuery } from "../../lib/router.js";
+import { can } from "../../lib/session.js";
+import { Action, report } from "../../ui/actions.js";
+import { Card, Empty, ErrorNotice, Loaded, Message, Notice, Page } from "../../ui/layout.js";
+import { useEffect, useId, useRef, useState } from "../../vendor/preact.js";
+import { Editor, reveal } from "./editor.js";
+import { exampleOf } from "./examples.js";
+import { Errors, Plan } from "./plan.js";
+
+const TYPING_MS = 350;
+/** The cluster changes while the page is open, so the plan is requested again. */
+const REPLAN_MS = 5000;
+
+export function Deploy() {
+  const { name, kind } = useQuery();
+  const section = kind === "job" ? "Jobs" : kind === "lane" ? "Lanes" : "Services";
+  const denied = html`<${Card}><${Empty} title="You may not deploy">Sign in with a token that has the role deployer or admin.<//><//>`;
+  return html`
+    <${Page} title=${name ? `Edit ${name}` : "Deploy"} parent=${{ title: section, href: href(section.toLowerCase()) }}
+      summary=${html`Define services, jobs and lanes in the TOML format of <code>shoal apply</code>. Nothing changes until you apply the plan.`}>
+      ${can("POST plan-toml") ? html`<${Source} key="${kind} ${name}" name=${name} kind=${kind} />` : denied}
+    <//>
+  `;
+}
+
+/** @param {{name?: string, kind?: string}} props Loads the text once, so that a change in the cluster never replaces it. */
+function Source({ name, kind }) {
+  const example = { data: { toml: exampleOf(kind), warnings: [], multi_site: null } };
+  const [source, setSource] = useState(/** @type {Resource<Api<"SpecText">>} */ (name ? {} : example));
+  useEffect(() => {
+    if (!name) return;
+    get(path`specs/${name}/toml`, { kind }).then(
+      (data) => setSource({ data: /** @type {Api<"SpecText">} */ (data) }),
+      (thrown) => setSource({ error: ApiError.of(thrown) }),
+    );
+  }, []);
+  const draftKey = `shoal.draft.${kind ?? ""}.${name ?? ""}`;
+  const hasDraft = sessionStorage.getItem(draftKey) !== null;
+  if (!source.data && !(source.error && hasDraft)) return html`<${Loaded} resource=${source} />`;
+  const parent = source.data?.multi_site;
+  return html`
+    ${source.error && html`<${ErrorNotice} error=${source.error} />`}
+    ${parent && html`<${Notice}>This is the definition of ${parent} for all its sites.<//>`}
+    ${source.data?.warnings.map((warning) => html`<${Notice} tone="warning"><${Message} text=${warning} /><//>`)}
+    <${Workspace} original=${source.data?.toml ?? ""} draftKey=${draftKey} />
+  `;
+}
+
+/**
+ * The newest plan, and the text that it is for.
+ * @param {string} text
+ */
+function usePlan(text) {
+  const [result, setResult] = useState(/** @type {Resource<Api<"TomlPlan">> & {text?: string}} */ ({}));
+  useEffect(() => {
+    let [timer, isCurrent] = [0, true];
+    const load = async () => {
+      const loaded = document.hidden && result.text ? null : await post("plan-toml", { toml: text }).then(
+        (data) => ({ data: /** @type {Api<"TomlPlan">} */ (data) }),
+        (thrown) => ({ error: ApiError.of(thrown) }),
+      );
+      if (!isCurrent) return;
+      if (loaded) setResult({ text, ...loaded });
+      timer = window.setTimeout(load, REPLAN_MS);
+    };
+    timer = window.setTimeout(load, result.text === undefined ? 0 : TYPING_MS);
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+    };
+  }, [text]);
+  return result;
+}
+
+/**
+ * Sends the requests of a plan, and returns the URL that shows the result.
+ * @param {Api<"TomlPlan">} plan
+ * @param {boolean} force
+ */
+async function apply({ requests, multi_site: multiSite, changes }, force) {
+  for (const request of requests) await post("apply", { ...request, force });
+  for (const wanted of multiSite) await post("apply-sites", { wanted, force });
+  const changed = changes.filter(({ outcome }) => outcome !== "unchanged");
+  const { kind, name, sites } = changed.find((one) => one.kind === "service") ?? changed[0];
+  const subject = changed.length === 1 ? name : plural(changed.length, "definition");
+  report(kind === "service" || sites ? `Deployment of ${subject} started` : `Saved ${subject}`);
+  if (changed.length > 1 || kind === "lane") return href(`${kind}s`);
+  if (sites) return href(path`site-rollouts/${name.replace(/^\//, "")}`, { kind: kind === "job" ? kind : null });
+  return kind === "job" ? link.job(name) : link.service(name);
+}
+
+/** @param {{original: string, draftKey: string}} props The draft lasts as long as the tab, until it is applied. */
+function Workspace({ original, draftKey }) {
+  const [text, setText] = useState(sessionStorage.getItem(draftKey) ?? original);
+  const [attempt, setAttempt] = useState(/** @type {{isBusy?: boolean, error?: ApiError}} */ ({}));
+  const [area, statusId] = [useRef(/** @type {HTMLTextAreaElement | null} */ (null)), useId()];
+  const plan = usePlan(text);
+  const edit = (/** @type {string} */ next) => {
+    setText(next);
+    setAttempt({ isBusy: attempt.isBusy });
+    if (next === original) sessionStorage.removeItem(draftKey);
+    else sessionStorage.setItem(draftKey, next);
+  };
+  const submit = async (/** @type {boolean} */ force) => {
+    setAttempt({ isBusy: true });
+    try {
+      const url = await apply(/** @type {Api<"TomlPlan">} */ (plan.data), force);
+      if (sessionStorage.getItem(draftKey) === text) sessionStorage.removeItem(draftKey);
+      navigate(url);
+    } catch (thrown) {
+      setAttempt({ error: ApiError.of(thrown) });
+    }
+  };
+  const errors = plan.data?.errors ?? [];
+  const count = plan.data?.changes.filter(({ outcome }) => outcome !== "unchanged").length ?? 0;
+  const isCurrent = plan.text === text;
+  const verdict = errors.length > 0 ? plural(errors.length, "error") : count > 0 ? plural(count, "change") : plan.data && "No changes";
+  const controls = html`
+    <span id=${statusId} class="muted" role="status">${isCurrent ? verdict : "Checking…"}</span>
+    <button class="primary" disabled=${!isCurrent || count === 0 || attempt.isBusy} onClick=${() => submit(false)}>Apply</button>
+  `;
+  const discard = text !== original && html`
+    <${Action} label="Discard draft" small needs="POST plan-toml" confirm="Discard the draft?" kind="danger" run=${async () => edit(original)}>
+      <p>Your edits are lost.</p>
+    <//>
+  `;
+  return html`
+    <div class="halves deploy">
+      <${Card} title="Definition" actions=${discard} flush>
+        <${Editor} text=${text} onInput=${edit} errors=${errors} describedBy=${statusId} area=${area} />
+      <//>
+      <${Card} title="Plan" actions=${controls}>
+        <div class="stack">
+          ${attempt.error && html`<${Refusal} error=${attempt.error} onForce=${() => submit(true)} canForce=${isCurrent && count > 0} />`}
+          <${Errors} errors=${errors} onSelect=${(/** @type {Api<"SpecError">} */ error) => area.current && reveal(area.current, error)} />
+          <${Loaded} resource=${plan}>${(/** @type {Api<"TomlPlan">} */ data) => errors.length === 0 && html`<${Plan} plan=${data} />`}<//>
+        </div>
+      <//>
+    </div>
+  `;
+}
+
+/** @param {{error: ApiError, canForce: boolean, onForce: () => Promise<void>}} props */
+function Refusal({ error, canForce, onForce }) {
+  return html`
+    <${ErrorNotice} error=${error} />
+    ${canForce && error.body.hint?.includes("--force") && html`
+      <div class="row end">
+        <${Action} label="Apply with force" kind="danger" needs="POST apply" confirm="Apply with force?" run=${onForce}>
+          <p>This overrides the refusal, and cancels the deployments in progress for these services.</p>
+        <//>
+      </div>
+    `}
+  `;
+}

@@ -1,0 +1,62 @@
+// What a service runs, and where it is reachable.
+import { mebibytes, number, plural } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { useResource } from "../../lib/live.js";
+import { link } from "../../lib/router.js";
+import { Card } from "../../ui/layout.js";
+import { Table } from "../../ui/table.js";
+import { Facts, Time } from "../../ui/values.js";
+import { Health } from "./list.js";
+
+const LISTED_ADDRESSES = 3;
+
+/** @param {{service: Api<"ServiceStatus">, entry?: Api<"ServiceEntry">}} props */
+export function Summary({ service, entry }) {
+  /** @type {Resource<Api<"AutoscalingList">>} */
+  const all = useResource(entry?.scaling === "autoscaled" ? "scaling" : null);
+  const range = all.data?.services.find((one) => one.service === service.service);
+  const scaling = range ? `Autoscaling, ${range.min} to ${range.max}` : entry?.scaling === "system" && "One instance on each agent";
+  const labels = Object.entries(entry?.labels ?? {}).map(([name, value]) => html`<code>${name}=${value}</code> `);
+  const facts = [
+    ["Healthy instances", html`<${Health} ...${service} />`],
+    ["Scaling", scaling],
+    ["Version", service.version && html`<a href=${link.service(service.service, { tab: "versions" })}>Version ${service.version}</a>`],
+    ["Changed", html`<${Time} at=${service.changed} />`],
+    ["Per instance", entry && `${plural(entry.cpus, "CPU")} · ${mebibytes(entry.memory)}`],
+    ["Site", entry?.site && html`<a href=${link.site(entry.site)}>${entry.site}</a>`],
+    ["Sidecars", entry?.sidecars.join(", ") || null],
+  ];
+  const details = [
+    ["Image", entry?.image && html`<span class="mono">${entry.image}</span>`],
+    ["Command", entry?.command && html`<span class="mono prewrap">${entry.command}</span>`],
+    ["Labels", labels.length > 0 && labels],
+  ];
+  return html`<${Card}><div class="stack service-facts"><${Facts} items=${facts} /><${Facts} items=${details} /></div><//>`;
+}
+
+/** @type {Column<Api<"PublishedPort">>[]} */
+const PORTS = [
+  { title: "Name", cell: ({ name }) => name },
+  { title: "Port", class: "number", cell: ({ port }) => port },
+  {
+    title: "Addresses",
+    class: "wide",
+    cell: ({ addresses, agents, taken }) => {
+      const listed = addresses.slice(0, LISTED_ADDRESSES);
+      return html`
+        ${listed.length > 0 ? html`<span class="mono">${listed.join(", ")}</span>` : "No agent publishes it"}
+        ${agents > listed.length && html`<span class="muted"> and ${number(agents - listed.length)} more</span>`}
+        ${taken.slice(0, LISTED_ADDRESSES).map(({ agent, error }) => html`<div class="warning toned">Not on ${agent}: ${error}</div>`)}
+      `;
+    },
+  },
+  { title: "Backends", class: "number", cell: ({ instances }) => number(instances) },
+];
+
+/** @param {{id: string}} props */
+export function Ports({ id }) {
+  /** @type {Resource<Api<"Published">>} */
+  const published = useResource("published", { q: id.slice(-100) });
+  const ports = published.data?.ports.filter(({ service }) => service === id) ?? [];
+  return ports.length > 0 && html`<${Card} title="Published ports" flush><${Table} label="Published ports" columns=${PORTS} rows=${ports} /><//>`;
+}
