@@ -5,6 +5,7 @@ import { useResource } from "../../lib/live.js";
 import { link, useQuery } from "../../lib/router.js";
 import { Card, Empty, Loaded } from "../../ui/layout.js";
 import { SearchBox } from "../../ui/table.js";
+import { useLayoutEffect, useRef } from "../../vendor/preact.js";
 import { NODE, layOut } from "./layers.js";
 import { jobTone, triggerOf } from "./values.js";
 
@@ -37,14 +38,21 @@ export function Dependencies({ job }) {
 /** @param {{jobs: Api<"JobInfo">[], current?: string}} props */
 function Graph({ jobs, current }) {
   const { slots, width, height } = layOut(jobs);
+  const view = useRef(/** @type {HTMLElement | null} */ (null));
+  // The top left corner of a large graph can be empty, so the view starts at a job.
+  const start = slots.find(({ job }) => job && job.name === current) ?? slots[0];
+  useLayoutEffect(() => {
+    const { clientWidth = 0, clientHeight = 0 } = view.current ?? {};
+    view.current?.scrollTo(start.x + (NODE.width - clientWidth) / 2, start.y - clientHeight / 2);
+  }, [start.job?.name]);
   const edges = slots.flatMap(({ job, from, x, y }) => from.map((source) => {
-    const [start, end] = [source.x + NODE.width, job ? x - ARROW : x];
-    const middle = (start + end) / 2;
-    return `M${start} ${source.y}C${middle} ${source.y} ${middle} ${y} ${end} ${y}${job ? "" : `h${NODE.width}`}`;
+    const [begin, end] = [source.x + NODE.width, job ? x - ARROW : x];
+    const middle = (begin + end) / 2;
+    return `M${begin} ${source.y}C${middle} ${source.y} ${middle} ${y} ${end} ${y}${job ? "" : `h${NODE.width}`}`;
   }));
   const arrows = slots.filter(({ job, from }) => job && from.length > 0).map(({ x, y }) => `M${x} ${y}l${-ARROW} -4v8z`);
   return html`
-    <div class="job-graph" role="group" aria-label="Dependency graph" tabindex="0">
+    <div class="job-graph" role="group" aria-label="Dependency graph" tabindex="0" ref=${view}>
       <svg width=${width} height=${height}>
         <path class="edges" d=${edges.join("")} />
         <path class="arrows" d=${arrows.join("")} />

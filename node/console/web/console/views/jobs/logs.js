@@ -48,7 +48,7 @@ function Summary({ run }) {
     ["Exit", exitOf(run)],
     ["Host", run.host],
   ];
-  return html`<div class="stack"><${Facts} items=${items} />${run.message && html`<p class="prewrap">${sentence(run.message)}</p>`}</div>`;
+  return html`<div class="stack"><${Facts} items=${items} />${run.status !== "succeeded" && run.message && html`<p class="prewrap">${sentence(run.message)}</p>`}</div>`;
 }
 
 /** @param {{task: string, output?: Api<"JobRunOutput"> | null}} props `output` is set once the run has finished. */
