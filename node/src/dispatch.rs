@@ -106,6 +106,11 @@ async fn answer(
     }
 }
 
+async fn metrics(api: &Arc<Api>, caller: &Caller, headers: &http::HeaderMap) -> Reply {
+    let sight = api.policy.sight(caller);
+    basics::metrics(api, headers, move |view| v1::metrics::samples(view, &sight)).await
+}
+
 /// Answers what may be asked.
 async fn dispatch(
     api: &Arc<Api>,
@@ -124,7 +129,7 @@ async fn dispatch(
             reply::method_not_allowed("GET")
         }
         Endpoint::Page(page) => serve_page(api, &page, request.uri().path()),
-        Endpoint::Metrics => basics::node_metrics(api, request.headers()).await,
+        Endpoint::Metrics => metrics(api, caller, request.headers()).await,
         Endpoint::Members(which) => members::answer(api, caller, which, request).await,
         Endpoint::Sites(route) => sites::status(api, caller, route, request).await,
         Endpoint::Scheduler

@@ -433,6 +433,11 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
+        tokio::spawn(shoal_serve_native::v1::watch::run(
+            Arc::clone(&self.api.board),
+            master.clone(),
+            stop.clone(),
+        ));
         if self.config.auto_promote {
             let board = Arc::clone(&self.api.board);
             tokio::spawn(auto_promote::run(board, master.clone(), stop.clone()));

@@ -262,6 +262,7 @@ impl Call<'_> {
             for spec in changes.iter().filter_map(|change| change.wanted.spec()) {
                 size.add(spec).map_err(Unchanged::Other)?;
             }
+            self.may_notify(changes).await.map_err(Unchanged::Other)?;
         }
         self.may_cancel(&command).await.map_err(Unchanged::Other)?;
         match self

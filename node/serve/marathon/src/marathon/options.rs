@@ -7,8 +7,8 @@ use shoal_builtin::Services;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange, Wanted};
 use shoal_http::query::query;
 use shoal_http::reply::Reply;
-use shoal_marathon::{default_to_auto_rollback, parse_indexes};
-use shoal_master::View;
+use shoal_marathon::{Subscription, default_to_auto_rollback, parse_indexes};
+use shoal_master::{Refused, View};
 
 use super::change::Change;
 use super::{Call, Flag, locks, told};
@@ -46,6 +46,17 @@ impl Call<'_> {
                 Wanted::Restart | Wanted::Nothing => {}
             }
         }
+    }
+
+    /// Refuses notification settings at format level 1, where a master of release 0.1 could not read them.
+    pub(super) async fn may_notify(&self, changes: &[ServiceChange]) -> Result<(), Box<Reply>> {
+        let mut specs = changes.iter().filter_map(|change| change.wanted.spec());
+        let has_settings = specs.any(|spec| Subscription::of(spec).is_some());
+        if has_settings && self.view().await?.state.level() == FormatLevel::FIRST {
+            let why = Refused::NeedsLevel(FormatLevel(2)).to_string();
+            return Err(Box::new(told(StatusCode::CONFLICT, &why)));
+        }
+        Ok(())
     }
 
     /// The ranges to which the request limits a change, if it does.

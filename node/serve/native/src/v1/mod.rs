@@ -65,6 +65,7 @@ pub use inside::used_on;
 pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;
+pub use status::{metrics, watch};
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;

@@ -83,7 +83,7 @@ impl Inspector<'_> {
         })
     }
 
-    fn examine_job(
+    pub(super) fn examine_job(
         &self,
         name: &JobName,
         row: &JobRow,

@@ -2,11 +2,13 @@
 
 mod jobs;
 mod list;
+pub mod metrics;
 mod nodes;
 mod plan;
 mod services;
 mod sites;
 mod summary;
+pub mod watch;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -1,10 +1,11 @@
 //! The status of services.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use shoal_api::service::{DeploymentId, ServiceKind};
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
-use shoal_builtin::limits::STABLE_UPTIME;
+use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
 };
@@ -18,12 +19,26 @@ use super::{Inspector, blocker, problem, sites};
 use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_SLOW_ROLLOUT};
 use crate::placement::{Siblings, Workload};
 
-type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
+pub(super) type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
 
 /// Whether instances have failed repeatedly, most recently a moment ago. One without a health check counts as healthy
 /// between its crashes.
 fn is_crashing(row: &ServiceRow, now: shoal_api::Instant) -> bool {
     row.goal.failures > 1 && now.since(row.delay.until) < STABLE_UPTIME
+}
+
+/// Whether a service is crashing, and its backoff has grown over several failures in a row.
+pub(super) fn is_crash_looping(
+    row: &ServiceRow,
+    summary: &ServiceSummary,
+    now: shoal_api::Instant,
+) -> bool {
+    let backoff = row.goal.spec.backoff;
+    let grown = (0..CRASH_LOOP_FAILURES).fold(Duration::ZERO, |wait, _| backoff.after(wait));
+    matches!(summary.state.as_str(), "down" | "degraded")
+        && is_crashing(row, now)
+        && row.goal.failures >= CRASH_LOOP_FAILURES
+        && row.delay.wait >= grown
 }
 
 impl<'a> Inspector<'a> {
@@ -113,7 +128,7 @@ impl<'a> Inspector<'a> {
     }
 
     /// The newest visible deployment of each service, by the service's number.
-    fn latest_deployments(&self) -> BTreeMap<u64, Deployment<'a>> {
+    pub(super) fn latest_deployments(&self) -> BTreeMap<u64, Deployment<'a>> {
         let mut latest = BTreeMap::new();
         for (id, row) in self.view.state.services.all_deployments() {
             if super::super::deployments::is_seen(&self.seen, row) {
@@ -129,7 +144,7 @@ impl<'a> Inspector<'a> {
         latest
     }
 
-    fn examine(
+    pub(super) fn examine(
         &self,
         id: &ServiceId,
         row: &ServiceRow,
