@@ -48,7 +48,7 @@ pub fn render(board: &Board) -> String {
             "keepTime": true,
             "includeVars": true,
         }],
-        "templating": { "list": variables() },
+        "templating": { "list": variables(board) },
         "panels": panels,
     });
     let mut text = serde_json::to_string_pretty(&document).expect("a document can be written");
@@ -57,7 +57,7 @@ pub fn render(board: &Board) -> String {
 }
 
 /// What a user chooses on top of a dashboard.
-fn variables() -> Value {
+fn variables(board: &Board) -> Value {
     let of_label = |name: &str, label: &str, query: &str| {
         json!({
             "name": name,
@@ -74,16 +74,25 @@ fn variables() -> Value {
             "current": { "text": "All", "value": "$__all" },
         })
     };
-    json!([
-        {
+    let mut all = vec![
+        json!({
             "name": "datasource",
             "label": "Data source",
             "type": "datasource",
             "query": "prometheus",
-        },
+        }),
         of_label("job", "Cluster", "label_values(shoal_build_info, job)"),
-        of_label("instance", "Node", "label_values(shoal_build_info{job=~\"$job\"}, instance)"),
-    ])
+        of_label(
+            "instance",
+            "Node",
+            "label_values(shoal_build_info{job=~\"$job\"}, instance)",
+        ),
+    ];
+    all.extend(board.variable.map(|it| {
+        let query = format!("label_values({}{{job=~\"$job\"}}, {})", it.metric, it.label);
+        of_label(it.label, it.title, &query)
+    }));
+    Value::from(all)
 }
 
 fn size(look: Look) -> (u64, u64) {

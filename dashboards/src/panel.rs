@@ -61,6 +61,17 @@ pub struct Row {
     pub panels: Vec<Panel>,
 }
 
+/// A dashboard variable that lists the values of a label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Variable {
+    /// The name of the label, and of the variable.
+    pub label: &'static str,
+    /// Its title.
+    pub title: &'static str,
+    /// The name of a metric that has the label.
+    pub metric: &'static str,
+}
+
 /// A dashboard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Board {
@@ -70,6 +81,8 @@ pub struct Board {
     pub title: &'static str,
     /// One sentence.
     pub about: &'static str,
+    /// A further variable, which chooses among objects.
+    pub variable: Option<Variable>,
     /// From top to bottom.
     pub rows: Vec<Row>,
 }

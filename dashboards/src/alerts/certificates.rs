@@ -7,7 +7,30 @@ use crate::query::select;
 
 /// All of them.
 pub fn alerts() -> Vec<Alert> {
-    vec![expiring(), stale()]
+    vec![expiring(), ca_expiring(), stale()]
+}
+
+fn ca_expiring() -> Alert {
+    let expiry = select(&catalogue::CA_EXPIRY, &[]);
+    let expression = format!("max by (job) ({expiry} > 0) - time() < 90 * 86400");
+    Alert::warning("ShoalCaExpiring", "15m", expression)
+        .says(
+            "The cluster's CA expires in less than 90 days",
+            "The leader rotates the CA after half of its lifetime, so rotation has failed. After it expires, nodes and \
+             clients refuse the cluster's certificates.",
+        )
+        .steps(
+            &["The leader's log, and the clocks of the masters."],
+            &["Run `shoal cluster rotate-ca`."],
+        )
+        .fires(&[
+            (r#"shoal_ca_expiry_timestamp_seconds{job="shoal",instance="m1"}"#, "864000x160"),
+            (r#"shoal_ca_expiry_timestamp_seconds{job="shoal",instance="a"}"#, "864000x160"),
+        ], &[("job", "shoal")])
+        .quiet(&[
+            (r#"shoal_ca_expiry_timestamp_seconds{job="shoal",instance="m1"}"#, "86400000x160"),
+            (r#"shoal_ca_expiry_timestamp_seconds{job="shoal",instance="a"}"#, "0x160"),
+        ])
 }
 
 fn expiring() -> Alert {

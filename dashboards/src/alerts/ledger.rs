@@ -17,7 +17,60 @@ pub fn alerts() -> Vec<Alert> {
         dropped(),
         busy(),
         backup_failing(),
+        backup_old(),
     ]
+}
+
+fn backup_old() -> Alert {
+    let taken = select(&catalogue::BACKUP_TAKEN, &[]);
+    let interval = select(&catalogue::BACKUP_INTERVAL, &[]);
+    Alert::warning(
+        "ShoalBackupOld",
+        "15m",
+        format!("time() - {taken} > 2 * ({interval} > 0)"),
+    )
+    .says(
+        "The newest backup on {{ $labels.instance }} is older than two backup intervals",
+        "A restore from this master's backups would lose every change since then.",
+    )
+    .steps(
+        &["`shoal cluster backups` on that master shows its backups and the last error."],
+        &[
+            "Fix the error. A backup needs a leader, and free space in `backup_dir`.",
+            "Until then, take one with `shoal backup`.",
+        ],
+    )
+    .fires(
+        &[
+            (
+                r#"shoal_backup_last_success_timestamp_seconds{job="shoal",instance="m1"}"#,
+                "60x160",
+            ),
+            (
+                r#"shoal_backup_interval_seconds{job="shoal",instance="m1"}"#,
+                "600x160",
+            ),
+        ],
+        &[("job", "shoal"), ("instance", "m1")],
+    )
+    .quiet(&[
+        (
+            r#"shoal_backup_last_success_timestamp_seconds{job="shoal",instance="m1"}"#,
+            "60x160",
+        ),
+        (
+            r#"shoal_backup_interval_seconds{job="shoal",instance="m1"}"#,
+            "3600x160",
+        ),
+        (
+            r#"shoal_backup_last_success_timestamp_seconds{job="shoal",instance="a"}"#,
+            "0x160",
+        ),
+        (
+            r#"shoal_backup_interval_seconds{job="shoal",instance="a"}"#,
+            "0x160",
+        ),
+    ])
 }
 
 fn backup_failing() -> Alert {

@@ -4,9 +4,11 @@ mod agents;
 mod certificates;
 mod edge;
 mod gossip;
+mod jobs;
 mod ledger;
 mod nodes;
 mod quorum;
+mod services;
 
 use shoal_catalogue as catalogue;
 
@@ -33,6 +35,8 @@ pub fn all() -> Vec<Group> {
         group("shoal-nodes", nodes::alerts()),
         group("shoal-certificates", certificates::alerts()),
         group("shoal-edge", edge::alerts()),
+        group("shoal-services", services::alerts()),
+        group("shoal-jobs", jobs::alerts()),
     ]
 }
 

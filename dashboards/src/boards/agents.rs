@@ -11,6 +11,7 @@ pub fn board() -> Board {
         name: "agents",
         title: "Shoal: agents",
         about: "Agents, their tasks and their machines.",
+        variable: None,
         rows: vec![
             sessions(),
             tasks(),

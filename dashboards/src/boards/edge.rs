@@ -11,6 +11,7 @@ pub fn board() -> Board {
         name: "edge",
         title: "Shoal: sites and lanes",
         about: "Dark sites, standbys and takeovers; the slots and queues of lanes.",
+        variable: None,
         rows: vec![sites(), standbys(), rollouts(), lanes()],
     }
 }

@@ -11,6 +11,7 @@ pub fn board() -> Board {
         name: "gossip",
         title: "Shoal: gossip",
         about: "Membership, failure detection and dropped packets.",
+        variable: None,
         rows: vec![
             members(),
             probes(),

@@ -11,6 +11,7 @@ pub fn board() -> Board {
         name: "masters",
         title: "Shoal: masters",
         about: "The quorum, the ledger, its disks, and traffic between masters.",
+        variable: None,
         rows: vec![
             quorum(),
             replicas(),

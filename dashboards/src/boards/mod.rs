@@ -3,8 +3,10 @@
 mod agents;
 mod edge;
 mod gossip;
+mod jobs;
 mod masters;
 mod overview;
+mod services;
 
 use crate::panel::Board;
 
@@ -12,6 +14,8 @@ use crate::panel::Board;
 pub fn all() -> Vec<Board> {
     vec![
         overview::board(),
+        services::board(),
+        jobs::board(),
         masters::board(),
         gossip::board(),
         agents::board(),

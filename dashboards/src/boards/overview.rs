@@ -11,6 +11,7 @@ pub fn board() -> Board {
         name: "overview",
         title: "Shoal: overview",
         about: "Cluster health, workloads and free resources.",
+        variable: None,
         rows: vec![now(), work(), resources(), requests(), processes()],
     }
 }
