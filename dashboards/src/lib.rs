@@ -11,6 +11,7 @@ pub mod panel;
 pub mod query;
 pub mod rules;
 pub mod runbooks;
+pub mod scrape;
 
 /// Where the runbooks are, unless the user says otherwise.
 pub const RUNBOOKS: &str = "http://127.0.0.1:5050/runbooks";

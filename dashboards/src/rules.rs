@@ -9,7 +9,7 @@ use crate::alerts::Group;
 const LOOK: &str = "40m";
 
 /// A text as YAML: JSON's strings are strings of YAML too.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a text can be written")
 }
 

@@ -138,8 +138,8 @@ impl Cluster {
                 "--agents",
                 &agents.to_string(),
             ])
-            .args(flags)
-            .args(tls_switch::is_on().then_some("--tls"))
+            .args(flags.iter().filter(|flag| **flag != "--tls"))
+            .args((tls_switch::is_on() || flags.contains(&"--tls")).then_some("--tls"))
             .args(["--http", &api, "--resources", &resources, "--data"])
             .arg(folder.path().join("data"))
             .env_remove("SHOAL_ADDR")
@@ -180,8 +180,9 @@ impl Cluster {
         }
         let said = self.told.lock().expect("the reader does not panic").usable;
         check(said, || self.log("dev.log"))?;
-        if tls_switch::is_on() {
-            tls_switch::register(&self.data(), &self.api);
+        match self.data().join("admin.toml").exists() {
+            true => tls_switch::register(&self.data(), &self.api),
+            false => tls_switch::forget(&self.api),
         }
         let lines = self.nodes().len();
         check(lines == nodes, || {

@@ -1,5 +1,5 @@
-//! What `shoal dashboards` writes, judged by Prometheus itself: its rules are valid and proven, and on
-//! a running cluster every panel shows something and nothing fires.
+//! What `shoal dashboards` writes, judged by Prometheus itself: its rules are valid and proven, and with its
+//! `prometheus.yml` on a TLS cluster every panel shows something, and only a broken service raises an alert.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,7 @@ const OF_THE_MACHINE: [&str; 7] = [
     "ShoalDataDiskAlmostFull",
 ];
 
-/// Work that gives the panels of sites and lanes their data.
+/// Work that gives the panels of services, jobs, sites and lanes their data.
 const EDGE: &str = r#"
 [service.till]
 command = "sleep 300"
@@ -32,12 +32,17 @@ standby = 1
 
 [lane.quick]
 slots = 1
+
+[job.tick]
+command = "true"
+schedule = "R/2020-01-01T00:00:00Z/PT3S"
 "#;
 
 fn write_files(folder: &Path) {
     let output = Command::new(machine::shoal())
         .args(["dashboards", "--dir"])
         .arg(folder)
+        .args(["--addr", "127.0.0.1:5050"])
         .output()
         .expect("shoal can be run");
     assert!(output.status.success(), "{}", said(&output));
@@ -59,6 +64,7 @@ fn promtool_accepts_and_proves_the_rules() {
         output.expect("promtool can be run")
     };
     for arguments in [
+        ["check", "config", "prometheus.yml"],
         ["check", "rules", "shoal.rules.yml"],
         ["test", "rules", "shoal.rules.test.yml"],
     ] {
@@ -82,9 +88,11 @@ fn every_panel_shows_data_and_nothing_fires() {
         return shoal_testkit::skip_missing_tool(why);
     }
     let _alone = Turn::exclusive();
-    let cluster = Cluster::start_by(3, 2, &["--sites=1"], &[]);
+    let cluster = Cluster::start_by(3, 2, &["--sites=1", "--tls"], &[]);
     let files = cluster.scratch("files");
-    write_files(&files);
+    cluster.run(&["dashboards", "--dir", &files.to_string_lossy()]);
+    let token = cluster.run(&["token", "create", "prometheus", "--role", "metrics"]);
+    fs::write(files.join("prometheus/shoal.token"), token).expect("a file can be written");
     let prometheus = Prometheus::start(&cluster, &files);
     let before = cluster.run(&["run", "--count", "20", "--", "true"]);
     assert_eq!(before, "", "`true` says nothing");
@@ -120,16 +128,41 @@ fn every_panel_shows_data_and_nothing_fires() {
         let used = values(&prometheus.ask("sum(shoal_task_memory_bytes) > 0"));
         check(used.len() == 1, || format!("{used:?}"))
     });
-    let evaluated = prometheus.ask("count(count by (rule_group) (prometheus_rule_group_rules))");
-    assert_eq!(values(&evaluated), [7.0], "the rules are loaded");
+    until("each node is scraped once", seconds(20), || {
+        let up = values(&prometheus.ask("up"));
+        check(up == [1.0; 8], || format!("{up:?}"))
+    });
     let fired = "count by (alertname) (count_over_time(ALERTS{alertstate=\"firing\"}[10m]))";
     assert_eq!(names(&prometheus.ask(fired)), Vec::<String>::new());
     until("no alert is pending", seconds(30), || {
         let names = names(&prometheus.ask("ALERTS"));
         check(names.is_empty(), || format!("these are: {names:?}"))
     });
+    a_broken_service_raises_one_alert(&cluster, &prometheus);
     prometheus.end();
     cluster.end();
+}
+
+fn a_broken_service_raises_one_alert(cluster: &Cluster, prometheus: &Prometheus) {
+    let file = cluster.scratch("broken.toml");
+    fs::write(&file, "[service.broken]\ncommand = \"exit 1\"").expect("a file can be written");
+    cluster.run(&["apply", &file.to_string_lossy()]);
+    let expect = |what: &str, query: &str, count: usize| {
+        until(what, seconds(30), || {
+            let found = values(&prometheus.ask(query));
+            check(found.len() == count, || format!("{found:?}"))
+        });
+    };
+    let alert = r#"ALERTS{alertname="ShoalServiceDown",service="/broken"}"#;
+    expect("the alert is pending", alert, 1);
+    let restarts = r#"shoal_service_restarts_total{service="/broken"} > 0"#;
+    expect("each master counts the restarts", restarts, 3);
+    cluster.run(&["stop", "broken"]);
+    expect(
+        "its series are gone",
+        r#"{__name__=~"shoal_.*",service="/broken"}"#,
+        0,
+    );
 }
 
 /// The title and the query of every panel of every dashboard, for all clusters and nodes.
@@ -145,6 +178,8 @@ fn panel_queries(folder: &Path) -> Vec<(String, String)> {
                 let query = target["expr"].as_str().expect("a target has a query");
                 let query = query
                     .replace("$__rate_interval", "20s")
+                    .replace("$service", ".*")
+                    .replace("$job_name", ".*")
                     .replace("$job", ".*")
                     .replace("$instance", ".*");
                 assert!(
@@ -183,17 +218,10 @@ struct Prometheus {
 
 impl Prometheus {
     fn start(cluster: &Cluster, files: &Path) -> Prometheus {
-        let targets: Vec<String> = cluster.nodes().into_iter().map(|node| node.http).collect();
-        let rules = files.join("prometheus/shoal.rules.yml");
         let address = format!("127.0.0.1:{}", machine::free_port());
-        let config = format!(
-            "global: {{scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}}\n\
-             rule_files: [{}]\n\
-             scrape_configs:\n  - job_name: shoal\n    static_configs: [{{targets: {targets:?}}}]\n\
-             \x20 - job_name: prometheus\n    static_configs: [{{targets: [\"{address}\"]}}]\n",
-            rules.display()
-        );
-        let path = cluster.scratch("prometheus.yml");
+        let path = files.join("prometheus/prometheus.yml");
+        let config = fs::read_to_string(&path).expect("the configuration is there");
+        let config = config.replace("_interval: 15s", "_interval: 1s");
         fs::write(&path, config).expect("a configuration can be written");
         let log = cluster.scratch("prometheus.log");
         let child = Command::new("prometheus")

@@ -36,6 +36,12 @@ pub fn register(directory: &Path, api: &str) {
     TOKENS.lock().expect("no holder panics").insert(port, token);
 }
 
+/// Makes [`crate::http`] use plain HTTP for a port that a TLS cluster may have had before.
+pub fn forget(api: &str) {
+    let port = port_of(api).expect("an address has a port");
+    TOKENS.lock().expect("no holder panics").remove(&port);
+}
+
 /// The admin token for an API address, if its cluster uses TLS.
 pub fn token(address: &str) -> Option<String> {
     let tokens = TOKENS.lock().expect("no holder panics");
@@ -57,10 +63,10 @@ pub fn provision(directory: &Path, data: &Path, arguments: &[String], api: &str)
     saved.expect("a context can be written");
 }
 
-/// Points a command at these addresses. With the switch on, it uses TLS and the context in the cluster's directory.
+/// Points a command at these addresses. For a TLS cluster, it uses the context in the cluster's directory.
 pub fn connect(command: &mut Command, directory: &Path, addresses: &str) {
     command.env("SHOAL_ADDR", addresses);
-    if is_on() {
+    if is_on() || addresses.split(',').any(|address| token(address).is_some()) {
         let urls = format!("https://{}", addresses.replace(',', ",https://"));
         command.env("SHOAL_ADDR", urls);
         command.env("SHOAL_CONTEXT", directory.join("admin.toml"));

@@ -105,7 +105,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Cluster { command } => return cluster::run(&client, form, command),
         Command::Config { command } => return config::run(form, command),
         Command::Context { command } => context::run(target, &typed, form, command),
-        Command::Dashboards(flags) => dashboards::write(flags),
+        Command::Dashboards(flags) => dashboards::write(&client()?, flags),
         Command::Members(command) => members::run(&target::member(target, command)?, form, command),
         Command::Leader => list::leader(&client()?, form),
         Command::Tasks(flags) => list::tasks(&client()?, form, flags),

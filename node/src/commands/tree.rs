@@ -274,7 +274,7 @@ pub enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Write Grafana dashboards, Prometheus alert rules and runbooks.
+    /// Write Grafana dashboards, a prometheus.yml, alert rules and runbooks.
     Dashboards(DashboardsFlags),
     /// Diagnose this node; takes the flags of `shoal node`.
     Doctor(Box<NodeFlags>),
