@@ -112,14 +112,18 @@ pub async fn caller<Body: Sync>(
         None => Rejected::Missing,
     };
     api.authenticator.count(why);
+    Err(Box::new(challenge(why, request)))
+}
+
+fn challenge<Body>(why: Rejected, request: &Request<Body>) -> Reply {
     let mut reply = refusal(why, request.uri().path());
     // A Basic challenge would open the browser's password dialog in front of the console's sign-in form.
-    if let Some(challenge) = reply.headers_mut().get_mut(WWW_AUTHENTICATE)
+    if let Some(value) = reply.headers_mut().get_mut(WWW_AUTHENTICATE)
         && origin::is_script(request.headers())
     {
-        *challenge = HeaderValue::from_static("Bearer realm=\"shoal\"");
+        *value = HeaderValue::from_static("Bearer realm=\"shoal\"");
     }
-    Err(Box::new(reply))
+    reply
 }
 
 /// Whether a request needs no API token: its endpoint is public, or the agent verifies its executor's token.
