@@ -77,8 +77,6 @@ function Properties({ agent, registered, master_name: master }) {
   const attributes = agent.attributes.map(({ name, value }) => html`<li><code>${name}: ${value}</code></li>`);
   const wide = [
     ["Id", mono(agent.id)],
-    ["Resources", mono(agent.resources)],
-    ["Revocable", mono(agent.lends)],
     ["Attributes", attributes.length > 0 && html`<ul class="attributes">${attributes}</ul>`],
   ];
   return html`
@@ -94,6 +92,10 @@ function Properties({ agent, registered, master_name: master }) {
           ["Registered", html`<${Time} at=${registered} />`],
         ]} />
         <div class="wide-facts"><${Facts} items=${wide} /></div>
+        <details class="agent-resources">
+          <summary>All resources and reservations</summary>
+          <pre class="prewrap">${agent.resources.replaceAll("; ", "\n")}</pre>
+        </details>
       </div>
     <//>
   `;

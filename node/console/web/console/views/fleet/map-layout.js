@@ -7,15 +7,15 @@
 
 /** The first size that has room for all agents applies. `caption` is the height of an agent's name. */
 const SIZES = [
-  { agents: 60, width: 88, height: 40, gap: 8, caption: 20 },
-  { agents: 600, width: 22, height: 22, gap: 3, caption: 0 },
-  { agents: 3000, width: 12, height: 12, gap: 2, caption: 0 },
-  { agents: Infinity, width: 7, height: 7, gap: 1, caption: 0 },
+  { agents: 60, width: 72, height: 40, gap: 8, caption: 20 },
+  { agents: 400, width: 22, height: 22, gap: 3, caption: 0 },
+  { agents: 1500, width: 12, height: 12, gap: 2, caption: 0 },
+  { agents: 4000, width: 8, height: 8, gap: 1, caption: 0 },
+  { agents: Infinity, width: 5, height: 5, gap: 1, caption: 0 },
 ];
 /** With more sites, only the tooltip names them. */
 const NAMED_SITES = 60;
 const NAMED_FRAME = { padding: 10, header: 26, gap: 10, minimum: 140 };
-const BARE_FRAME = { padding: 2, header: 0, gap: 2, minimum: 0 };
 
 /**
  * Fills rows from left to right with one box for each site.
@@ -27,7 +27,7 @@ export function layOut(sites, available) {
   const count = sites.reduce((sum, { agents }) => sum + agents.length, 0);
   const size = SIZES.find(({ agents }) => count <= agents) ?? SIZES[0];
   const namesSites = sites.length <= NAMED_SITES && sites.some(({ name }) => name !== null);
-  const frame = namesSites ? NAMED_FRAME : BARE_FRAME;
+  const frame = namesSites ? NAMED_FRAME : { padding: size.gap, header: 0, gap: size.gap + 1, minimum: 0 };
   const [stepX, stepY] = [size.width + size.gap, size.height + size.caption + size.gap];
   const border = 2 * frame.padding - size.gap;
   const fitting = Math.max(1, Math.floor((available - border) / stepX));

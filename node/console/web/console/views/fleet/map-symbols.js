@@ -74,12 +74,12 @@ export function Shapes({ symbol: { fill, mark }, boxes }) {
   if (boxes.length === 0) return null;
   const isStandby = mark === "ring" || mark === "dot";
   const marks = mark && boxes.map(({ x, y, width, height }) => {
-    const radius = Math.min(isStandby ? 4 : 7, height / (isStandby ? 5 : 4) + 0.5);
+    const radius = Math.min(isStandby ? 4 : 7, height / (isStandby ? 5 : 4));
     const inset = isStandby && height >= 20 ? height / 4 : null;
     return MARKS[mark](x + width - (inset ?? width / 2), y + (inset ?? height / 2), radius);
   }).join("");
   return html`
     ${fill && html`<path class="map-cell ${fill}" d=${boxes.map(outline).join("")} />`}
-    ${marks && html`<path class="map-halo" d=${marks} /><path class="map-mark ${mark}" d=${marks} />`}
+    ${marks && html`<path class="map-halo ${mark}" d=${marks} /><path class="map-mark ${mark}" d=${marks} />`}
   `;
 }

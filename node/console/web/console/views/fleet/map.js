@@ -19,9 +19,9 @@ const TOOLTIP_WIDTH = 220;
 /** @param {{sites: Api<"MapSite">[]}} props */
 export function FleetMap({ sites }) {
   const symbols = useQuery().color === "gossip" ? BY_GOSSIP : BY_LOAD;
-  const options = [["", "Color by load"], ["gossip", "Color by gossip state"]];
+  const options = [["", "Colour by load"], ["gossip", "Colour by gossip state"]];
   return html`
-    <${Card} title="Map" actions=${html`<${Filter} label="Color of the map" name="color" options=${options} />`}>
+    <${Card} title="Map" actions=${html`<${Filter} label="Colour of the map" name="color" options=${options} />`}>
       <div class="stack">
         <${Surface} sites=${sites} symbols=${symbols} />
         <${Legend} sites=${sites} symbols=${symbols} />
@@ -49,7 +49,7 @@ function Surface({ sites, symbols }) {
   };
   const open = (/** @type {MouseEvent} */ event) => {
     const agent = cellAt(layout, ...position(event))?.agent;
-    if (agent) navigate(link.agent(agent.id ?? agent.name));
+    if (agent && !(event.target instanceof HTMLAnchorElement)) navigate(link.agent(agent.id ?? agent.name));
   };
   const hovered = pointer && cellAt(layout, ...pointer);
   return html`
@@ -64,10 +64,10 @@ function Surface({ sites, symbols }) {
 /** @param {{layout: Layout, symbols: MapSymbol[]}} props */
 function Picture({ layout: { cells, groups, height, namesAgents, namesSites }, symbols }) {
   const frames = (/** @type {boolean} */ isDark) => groups.filter(({ site }) => Boolean(site.dark) === isDark).map(outline).join("");
-  const isSmall = cells[0]?.height < 20;
+  const size = cells[0]?.height ?? 0;
   return html`
-    <svg class=${isSmall ? "small" : ""} height=${height} role="img" aria-label="Map of ${plural(cells.length, "agent")}. The table below lists them.">
-      ${groups.some(({ site }) => site.name !== null) && html`<path class="map-site" d=${frames(false)} />`}
+    <svg class=${size < 10 ? "tiny" : size < 30 ? "small" : ""} height=${height} role="img" aria-label="Map of ${plural(cells.length, "agent")}. The table below lists them.">
+      ${namesSites && html`<path class="map-site" d=${frames(false)} />`}
       <path class="map-site dark" d=${frames(true)} />
       ${symbols.map((symbol) => html`<${Shapes} symbol=${symbol} boxes=${cells.filter(({ agent }) => symbol.has(agent))} />`)}
     </svg>

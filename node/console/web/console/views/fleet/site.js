@@ -1,13 +1,15 @@
 // One site: its agents, services, standbys and jobs, and what the loss of an agent would leave uncovered.
 import { path } from "../../lib/api.js";
-import { duration, plural } from "../../lib/format.js";
+import { duration, number, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
-import { href, link } from "../../lib/router.js";
+import { href, link, useQuery } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Notice, Page } from "../../ui/layout.js";
-import { Table } from "../../ui/table.js";
+import { Pager, Table, pageOf } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
+
+const FIRST_ROWS = 20;
 
 /** @type {(services: Api<"SiteService">[], state: string) => number} */
 const count = (services, state) => services.flatMap(({ tasks }) => tasks).filter((task) => task.state === state).length;
@@ -83,7 +85,7 @@ export function Site({ name }) {
 /** @param {Api<"SiteStatus">} site */
 function Details(site) {
   const { name, state, members, services, jobs } = site;
-  const tasks = services.flatMap((service) => service.tasks);
+  const [tasks, { page }] = [services.flatMap((service) => service.tasks), useQuery()];
   const noServices = html`<${Empty} title="No services"><p>A service belongs to this site if its definition has <code>site = "${name}"</code>.</p><//>`;
   return html`
     <${Coverage} ...${site} />
@@ -91,16 +93,30 @@ function Details(site) {
       <${Table} label="Services" columns=${serviceColumns(state === "dark")} rows=${services} empty=${noServices} />
     <//>
     ${tasks.length > 0 && html`
-      <${Card} title="Instances and standbys" flush><${Table} label="Instances and standbys" columns=${TASKS} rows=${tasks} /><//>
+      <${Card} title="Instances and standbys" flush>
+        <${Table} label="Instances and standbys" columns=${TASKS} rows=${pageOf(tasks, page)} />
+        <${Pager} total=${tasks.length} />
+      <//>
     `}
     <div class="halves">
       ${members.length > 0 && html`
-        <${Card} title="Agents" flush actions=${can("GET agents") && html`<a href=${href("agents", { site: name })}>Show their load</a>`}>
-          <${Table} label="Agents" columns=${MEMBERS} rows=${members} />
+        <${Card} title="Agents" flush actions=${can("GET agents") && html`<a href=${href("agents", { site: name })}>Open in the list of agents</a>`}>
+          <${FirstRows} label="Agents" columns=${MEMBERS} rows=${members} />
         <//>
       `}
       ${jobs.length > 0 && html`<${Card} title="Jobs" flush><${Table} label="Jobs" columns=${JOBS} rows=${jobs} /><//>`}
     </div>
+  `;
+}
+
+/**
+ * @template Row
+ * @param {{label: string, columns: Column<Row>[], rows: Row[]}} props
+ */
+function FirstRows({ label, columns, rows }) {
+  return html`
+    <${Table} label=${label} columns=${columns} rows=${rows.slice(0, FIRST_ROWS)} />
+    ${rows.length > FIRST_ROWS && html`<p class="pager muted"><code>shoal site status</code> lists the other ${number(rows.length - FIRST_ROWS)}.</p>`}
   `;
 }
 
@@ -121,7 +137,9 @@ function Coverage({ state, services, uncovered }) {
       <${Notice} tone="bad">${serviceLink(service)} lacks ${service.instances - healthy(service)} of ${plural(service.instances, "healthy instance")}<//>
     `)}
     ${uncovered.length > 0 && html`
-      <${Card} title="Not covered while the masters are unreachable" flush><${Table} label="Uncovered losses" columns=${UNCOVERED} rows=${uncovered} /><//>
+      <${Card} title="Losses that the site cannot cover without the masters" flush>
+        <${FirstRows} label="Uncovered losses" columns=${UNCOVERED} rows=${uncovered} />
+      <//>
     `}
     ${services.length > 0 && short.length + uncovered.length === 0 && html`
       <${Notice} tone="good" title="Every service is covered against the loss of any one agent" />
