@@ -35,7 +35,12 @@ pub fn handle(
     shoal_audit::request::track(line, from.ip(), audit::object_of, responding)
 }
 
-async fn respond(api: Arc<Api>, door: Door, from: SocketAddr, request: Request<Incoming>) -> Reply {
+async fn respond(
+    api: Arc<Api>,
+    door: Door,
+    from: SocketAddr,
+    mut request: Request<Incoming>,
+) -> Reply {
     let started = Instant::now();
     let endpoint = route::route(door, request.uri().path());
     let label = endpoint.as_ref().map_or("none", Endpoint::label);
@@ -49,6 +54,7 @@ async fn respond(api: Arc<Api>, door: Door, from: SocketAddr, request: Request<I
     {
         return cors::preflight(origin);
     }
+    shoal_serve_core::websocket::adopt_token(endpoint.as_ref(), request.headers_mut());
     let caller = match origin::check(&api, endpoint.as_ref(), &request) {
         Ok(()) => authentication::caller(&api, door, endpoint.as_ref(), from, &request).await,
         Err(refusal) => Err(refusal),

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_client::secrets::RunSecret;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::runs::{CreatedRun, NewRun, ProcessExit, RunProgress, RunSlot, RunVariable};
+use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunVariable};
+use shoal_v1::tasks::TaskExit;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -464,8 +465,8 @@ fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
     for task in tasks {
         let end = task.ended.as_ref().expect("a copied task has ended");
         let one = end.exit.flatten().and_then(|exit| match exit {
-            ProcessExit::Code(code) => Some(code),
-            ProcessExit::Signal(signal) => signal.checked_add(128),
+            TaskExit::Code(code) => Some(code),
+            TaskExit::Signal(signal) => signal.checked_add(128),
         });
         let wanted = wanted.filter(|_| end.state == "TASK_KILLED");
         let one = one.or(wanted).unwrap_or_else(|| {
@@ -487,7 +488,7 @@ fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
 mod tests {
     use super::*;
 
-    fn ended(state: &str, exit: Option<ProcessExit>) -> Follow {
+    fn ended(state: &str, exit: Option<TaskExit>) -> Follow {
         let end = RunSlot {
             state: state.to_owned(),
             exit: Some(exit),
@@ -504,7 +505,7 @@ mod tests {
     #[test]
     fn codes_and_signals_come_through() {
         let code = |state, exit, wanted| exit_code(&[ended(state, exit)], wanted);
-        let (exited, signalled) = (ProcessExit::Code, ProcessExit::Signal);
+        let (exited, signalled) = (TaskExit::Code, TaskExit::Signal);
         assert_eq!(code("TASK_FAILED", Some(exited(3)), None), 3);
         assert_eq!(code("TASK_KILLED", Some(signalled(9)), Some(130)), 137);
         assert_eq!(code("TASK_LOST", None, Some(130)), 125);

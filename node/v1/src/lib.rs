@@ -25,6 +25,7 @@ pub mod session;
 pub mod sites;
 pub mod status;
 pub mod targets;
+pub mod tasks;
 pub mod tokens;
 pub mod traefik;
 pub mod upgrade;

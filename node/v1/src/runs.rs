@@ -2,8 +2,9 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use shoal_api::task::Exit;
 use shoal_client::secrets::RunSecret;
+
+use crate::tasks::TaskExit;
 
 /// The body of `POST /shoal/v1/runs`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -102,30 +103,11 @@ pub struct RunSlot {
     pub agent_name: Option<Option<String>>,
     /// How its process ended. Absent until the task has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exit: Option<Option<ProcessExit>>,
+    pub exit: Option<Option<TaskExit>>,
     /// The message of its terminal state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// When it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<f64>,
-}
-
-/// How a process ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ProcessExit {
-    /// It exited with this code.
-    Code(u8),
-    /// This signal ended it.
-    Signal(u8),
-}
-
-impl From<Exit> for ProcessExit {
-    fn from(exit: Exit) -> ProcessExit {
-        match exit {
-            Exit::Code(code) => ProcessExit::Code(code),
-            Exit::Signal(signal) => ProcessExit::Signal(signal),
-        }
-    }
 }

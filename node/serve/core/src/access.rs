@@ -130,7 +130,9 @@ fn of_master(ours: &Ours) -> Wanted {
         Ours::Trash(TrashRoute::List | TrashRoute::Preview) => read(),
         Ours::Trash(TrashRoute::Archive(_)) => some(List::AccessSandboxes),
         Ours::Trash(TrashRoute::Restore(_) | TrashRoute::Purge(_)) => some(List::RunTasks),
-        Ours::TaskExec(_) | Ours::TaskPortForward(_) => some(List::EnterTasks),
+        Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => {
+            some(List::EnterTasks)
+        }
         Ours::Usage | Ours::TaskUsage(_) => some(List::ViewContainers),
         Ours::AgentMetrics(_) => path("/metrics/snapshot"),
         Ours::RoleWeight(_) => some(List::UpdateWeights),

@@ -31,12 +31,17 @@ pub fn begin<Body>(caller: &Caller, endpoint: &Endpoint, request: &Request<Body>
 #[derive(Clone, Copy, Debug)]
 pub struct Rejected;
 
+/// Marks a WebSocket handshake that succeeds only to deliver a refusal with this status.
+#[derive(Clone, Copy, Debug)]
+pub struct RefusedWith(pub StatusCode);
+
 /// Notes the result of a request.
 pub fn finish(reply: &Reply) {
     if reply.extensions().get::<Rejected>().is_some() {
         request::deny("the subscription was rejected");
     }
-    request::finish(reply.status());
+    let refused = reply.extensions().get::<RefusedWith>();
+    request::finish(refused.map_or(reply.status(), |refused| refused.0));
 }
 
 fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool {
@@ -53,6 +58,7 @@ fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool
         Endpoint::Keyring(KeyringRoute::List)
             | Endpoint::Ours(
                 Ours::Backup
+                    | Ours::TaskTerminal(_)
                     | Ours::Trash(TrashRoute::Archive(_))
                     | Ours::Security(SecurityRoute::Secrets(SecretRoute::Get(_)))
             )
@@ -225,6 +231,7 @@ mod tests {
             ("GET", "/shoal/v1/secrets/shop%2Fdb", Some("shop/db")),
             ("GET", "/shoal/v1/secrets", None),
             ("GET", "/shoal/v1/backup", Some("")),
+            ("GET", "/shoal/v1/tasks/t1/terminal", Some("t1")),
         ] {
             let endpoint = route::route(Door::Node, path).unwrap();
             let is_audited = is_audited(&endpoint, &method.parse().unwrap(), None);

@@ -71,11 +71,11 @@ fn realm(endpoint: &Endpoint, method: &Method) -> Option<Realm> {
         | Endpoint::Driver(_)
         | Endpoint::Own(Own::Executor) => None,
         Endpoint::Scheduler => Some(Realm::Frameworks),
-        // A backup is everything that a cluster knows.
+        // A backup is everything that a cluster knows, and a terminal runs commands.
         Endpoint::Operator
         | Endpoint::Own(Own::Operator)
         | Endpoint::Logging
-        | Endpoint::Ours(Ours::Backup) => Some(Realm::ReadWrite),
+        | Endpoint::Ours(Ours::Backup | Ours::TaskTerminal(_)) => Some(Realm::ReadWrite),
         _ if method == Method::GET || method == Method::HEAD => Some(Realm::ReadOnly),
         _ => Some(Realm::ReadWrite),
     }

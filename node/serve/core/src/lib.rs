@@ -33,3 +33,4 @@ pub mod route;
 pub mod state;
 pub mod streams;
 pub mod visibility;
+pub mod websocket;

@@ -158,7 +158,10 @@ fn is_link<Body>(endpoint: &Endpoint, request: &Request<Body>) -> bool {
 /// Whether a GET changes something, starts a backup, or returns a script that any page can run.
 fn has_effect(endpoint: &Endpoint, parameters: Option<&str>) -> bool {
     query(parameters, "jsonp").is_some()
-        || *endpoint == Endpoint::Ours(Ours::Backup)
+        || matches!(
+            endpoint,
+            Endpoint::Ours(Ours::Backup | Ours::TaskTerminal(_))
+        )
         || (*endpoint == Endpoint::Logging && parameters.is_some())
 }
 

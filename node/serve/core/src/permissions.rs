@@ -187,6 +187,7 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::Quorum
         | Ours::Upgrade => VIEW_ALL,
         Ours::TaskExec(_)
+        | Ours::TaskTerminal(_)
         | Ours::TaskPortForward(_)
         | Ours::TaskKill(_)
         | Ours::JobOrder(..)

@@ -125,6 +125,12 @@ pub const API_TOKENS: usize = 1000;
 pub const TOKEN_NAME_BYTES: usize = 64;
 /// How long the connection of `shoal exec` may take to close after its token lapses. Longer: it is dropped.
 pub const TOKEN_CLOSE: Duration = Duration::from_secs(1);
+/// Agents that `/shoal/v1/usage` contacts for a filter. More: only counted. Ours: the console polls it.
+pub const USAGE_AGENTS: usize = 64;
+/// Bytes of a refusal that a terminal forwards to its client. More: only its status.
+pub const TERMINAL_REFUSAL_BYTES: usize = 16 * 1024;
+/// How long a terminal's client may take to receive the last message and to close. Longer: it is disconnected.
+pub const TERMINAL_CLOSE: Duration = Duration::from_secs(5);
 /// Ended tasks in the resolution of a name. More: the oldest are left out. Ours.
 pub const RESOLVED_ENDED_TASKS: usize = 100;
 /// Candidates that the error for an ambiguous or unknown name lists. More: left out. Ours.

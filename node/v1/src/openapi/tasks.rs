@@ -1,7 +1,87 @@
 //! The operations on tasks.
 
+use shoal_client::exec::Wanted;
+use shoal_client::port_forward::PortForward;
+use shoal_client::resolve::{Names, Resolved};
+
 use super::Operation;
+use crate::common::Empty;
+use crate::tasks::{KillTask, SandboxListing, TaskList, TerminalControl, TerminalEnd, UsageList};
+
+const BYTES: &str = "application/octet-stream";
+const NAME: &str = "A service, `SERVICE:INDEX`, a job, a task id or a prefix of one.";
+const AGENT: &str = "Only the tasks on the agent with this id or name.";
+const PATH: &str = "A path relative to the sandbox.";
+
+/// A message of a terminal, in either direction.
+#[derive(schemars::JsonSchema, serde::Serialize)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum TerminalMessage {
+    Control(TerminalControl),
+    End(TerminalEnd),
+}
+
+/// Adds the parameter that selects among tasks with the same id.
+fn of_task(operation: Operation) -> Operation {
+    let description = "The id of the task's framework, if several have a task with this id.";
+    operation.query::<String>("framework", description)
+}
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![]
+    let mut operations = vec![
+        Operation::get("tasks", "List tasks")
+            .query::<bool>("all", "Include the tasks that have ended.")
+            .query::<String>("state", "Such as `running`, `TASK_FAILED` or `waiting`.")
+            .query::<String>("name", NAME)
+            .query::<String>("agent", AGENT)
+            .query::<String>("framework", "The id or the name of a framework.")
+            .query::<String>("order", "`newest` sorts by start time, descending.")
+            .paged()
+            .returns::<TaskList>(),
+        Operation::get("tasks/{task}", "Get the tasks with an id").returns::<TaskList>(),
+        Operation::get("usage", "Measure the resource usage of running tasks")
+            .query::<String>("name", NAME)
+            .query::<String>("agent", AGENT)
+            .returns::<UsageList>(),
+        Operation::get("resolve", "Find the service, job or task with a name")
+            .requires::<String>("name", NAME)
+            .returns::<Resolved>(),
+        Operation::get("names", "List the names of services and jobs").returns::<Names>(),
+    ];
+    operations.extend(on_one_task().into_iter().map(of_task));
+    operations
+}
+
+fn on_one_task() -> Vec<Operation> {
+    vec![
+        Operation::post("tasks/{task}/kill", "Kill a task")
+            .takes::<KillTask>()
+            .returns::<Empty>(),
+        Operation::get("tasks/{task}/logs", "Read a part of a task's log")
+            .query::<String>("file", "`stdout`, the default, or `stderr`.")
+            .query::<u64>("offset", "The first byte.")
+            .query::<u64>("length", "The maximum number of bytes, up to 512 KiB.")
+            .query::<f64>("since", "Start with the output of this many seconds ago.")
+            .responds_raw(200, BYTES),
+        Operation::get("tasks/{task}/files", "List a directory of a task's sandbox")
+            .query::<String>("path", PATH)
+            .returns::<SandboxListing>(),
+        Operation::get("tasks/{task}/file", "Download a file of a task's sandbox")
+            .requires::<String>("path", PATH)
+            .responds_raw(200, BYTES),
+        Operation::get("tasks/{task}/usage", "Measure a task's resource usage")
+            .returns::<UsageList>(),
+        Operation::post("tasks/{task}/exec", "Run a command in a task")
+            .takes::<Wanted>()
+            .responds_raw(101, ""),
+        Operation::get("tasks/{task}/terminal", "Run a command over a WebSocket")
+            .query::<Vec<String>>("command", "The program and its arguments. `sh` by default.")
+            .query::<u16>("columns", "The terminal's width. 80 by default.")
+            .query::<u16>("rows", "The terminal's height. 24 by default.")
+            .responds::<TerminalMessage>(101, "application/json"),
+        Operation::post("tasks/{task}/port-forward", "Connect to a port of a task")
+            .takes::<PortForward>()
+            .responds_raw(101, ""),
+    ]
 }

@@ -230,6 +230,7 @@ async fn each_role_reaches_only_its_routes() {
     assert_eq!(besides(&viewer, &["GET "]), queries);
 
     let added = &deployer - &viewer;
+    assert!(added.contains("GET /shoal/v1/tasks/task/terminal"));
     let paths = added
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));

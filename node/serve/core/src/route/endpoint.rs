@@ -241,6 +241,8 @@ pub enum Ours {
     Usage,
     /// Run a command in a task.
     TaskExec(String),
+    /// Run a command in a task, over a WebSocket.
+    TaskTerminal(String),
     /// Connect to a port of a task.
     TaskPortForward(String),
     /// The service, job or task that a name refers to.
@@ -486,7 +488,7 @@ impl Ours {
             Ours::TaskLogs(_) => "logs",
             Ours::TaskFiles(_) | Ours::TaskFile(_) => "files",
             Ours::TaskUsage(_) | Ours::Usage => "usage",
-            Ours::TaskExec(_) | Ours::TaskPortForward(_) => "exec",
+            Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => "exec",
             Ours::TaskKill(_) | Ours::RunKill(_) => "kill",
             Ours::Runs | Ours::Run(_) => "runs",
             Ours::Jobs
@@ -558,6 +560,7 @@ impl Ours {
             | Ours::TaskLogs(_)
             | Ours::TaskFiles(_)
             | Ours::TaskFile(_)
+            | Ours::TaskTerminal(_)
             | Ours::TaskUsage(_)
             | Ours::Usage
             | Ours::Run(_)

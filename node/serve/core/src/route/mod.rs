@@ -273,6 +273,9 @@ const OURS: &[(&str, MakeEndpoint)] = &[
         Endpoint::Ours(Ours::TaskUsage(id))
     }),
     ("tasks/{task}/exec", |id| Endpoint::Ours(Ours::TaskExec(id))),
+    ("tasks/{task}/terminal", |id| {
+        Endpoint::Ours(Ours::TaskTerminal(id))
+    }),
     ("tasks/{task}/port-forward", |id| {
         Endpoint::Ours(Ours::TaskPortForward(id))
     }),

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::Uri;
-use serde_json::Value;
 use shoal_api::scaling::{Measure, Measured, Scaling};
 use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, TaskState};
 use shoal_builtin::ServicesCommand;
@@ -18,6 +17,7 @@ use shoal_host::stop::Stop;
 use shoal_master::{Answer, Request, View, services_framework};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
+use shoal_v1::tasks::MeasuredUsage;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -28,7 +28,7 @@ use crate::limits::{
 use crate::v1::used_on;
 
 /// What the processes of tasks use, as their agents said, by framework and task.
-type Used = BTreeMap<(String, String), Value>;
+type Used = BTreeMap<(String, String), MeasuredUsage>;
 
 /// What an instance uses.
 #[derive(Clone, Copy, Debug)]
@@ -151,20 +151,17 @@ impl Scaler {
         let of_one = |(id, placed): (InstanceId, &Placed)| {
             let tasks = placed.tasks(id, service).into_iter();
             let said = tasks.map(|task| used.get(&(framework.clone(), task.to_string())));
-            let said: Vec<&Value> = said.collect::<Option<_>>()?;
-            let sum = |name: &str| -> Option<f64> {
-                let all = said.iter().map(|one| one[name].as_f64());
-                all.sum()
-            };
-            let seconds = sum("cpu_seconds")?;
+            let said: Vec<&MeasuredUsage> = said.collect::<Option<_>>()?;
+            let sum = |of: fn(&MeasuredUsage) -> f64| said.iter().copied().map(of).sum::<f64>();
+            let seconds = sum(|one| one.cpu_seconds);
             let before = self.worked.get(&id);
             worked.insert(id, (seconds, now));
             let passed = before.map(|(_, at)| (now - *at).as_secs_f64());
             let cpus = match (before, passed) {
                 (Some((before, _)), Some(passed)) if passed > 0.0 => (seconds - before) / passed,
-                (_, _) => sum("cpus")?,
+                (_, _) => sum(|one| one.cpus),
             };
-            let megabytes = sum("memory_bytes")? / f64::from(1 << 20);
+            let megabytes = sum(|one| one.memory_bytes as f64) / f64::from(1 << 20);
             let cpus = cpus.max(0.0);
             Some(Use { cpus, megabytes })
         };

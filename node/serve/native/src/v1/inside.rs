@@ -1,7 +1,5 @@
-//! What only a task's agent knows, asked of it for whoever calls any master: the files of a sandbox, what tasks use,
-//! and commands in tasks.
+//! The routes that a master relays to a task's agent: the files of its sandbox, commands and forwarded ports.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,9 +8,10 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use shoal_api::task::Assignment;
-use shoal_api::{AgentId, Amount, ContainerId, Timestamp};
+use shoal_api::{AgentId, ContainerId, Timestamp};
 use shoal_auth::authorize::{Caller, List, Object, Sight, user_of};
 use shoal_client::exec;
 use shoal_client::port_forward::{self, PortForward};
@@ -28,12 +27,12 @@ use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinSet;
+use shoal_v1::tasks::SandboxListing;
+use tokio::sync::mpsc;
 
 use super::task_ports::ports_of;
 use super::tasks::{Meant, Which};
-use super::{Call, Outcome, listing};
+use super::{Call, Outcome};
 use crate::limits;
 
 /// Agents that are asked at one time for what their tasks use.
@@ -75,6 +74,13 @@ fn path_in(task: &Assignment, path: &str) -> String {
 
 /// All of an answer that is JSON, or the agent's refusal as it is.
 pub(super) async fn document(response: Response<Incoming>) -> Result<Value, Box<Reply>> {
+    parsed(response).await
+}
+
+/// An agent's JSON response as its type, or the agent's refusal unchanged.
+pub(super) async fn parsed<T: DeserializeOwned>(
+    response: Response<Incoming>,
+) -> Result<T, Box<Reply>> {
     let status = response.status();
     let broken = || {
         let why = "the agent's response was interrupted";
@@ -143,7 +149,7 @@ impl Call<'_> {
             .await?;
         let path = self.parameter("path").unwrap_or_default();
         let request = question("/files", &[("path", &path_in(&task, &path))]);
-        let answer = document(self.ask_agent(task.agent, request).await?).await?;
+        let answer: SandboxListing = parsed(self.ask_agent(task.agent, request).await?).await?;
         Ok(reply::json(StatusCode::OK, &answer))
     }
 
@@ -180,133 +186,6 @@ impl Call<'_> {
             .await?;
         Ok(document(response).await?["offset"].as_u64().unwrap_or(0))
     }
-
-    /// What tasks use: all that run and that the caller sees, or one.
-    pub(super) async fn usage(&self, task: Option<&str>) -> Outcome {
-        let (view, wanted) = match task {
-            Some(task) => {
-                let (view, task) = self
-                    .launched(task, Which::Running, List::ViewContainers)
-                    .await?;
-                (view, vec![task])
-            }
-            None => {
-                let view = self.view().await?;
-                let sight = self.sight();
-                let all = seen_by(&view, &sight);
-                (view, all)
-            }
-        };
-        let mut missing: BTreeSet<AgentId> = wanted.iter().map(|task| task.agent).collect();
-        let found = used_on(self.api, self.master, &view, &mut missing).await;
-        let rows = wanted.iter().filter_map(|one| {
-            let key = &one.key;
-            let name = (
-                key.framework.as_str().to_owned(),
-                key.task.as_str().to_owned(),
-            );
-            let mut row = found.get(&name)?.clone();
-            let agent = view.state.offers.agent(one.agent);
-            row["task"] = match task {
-                Some(task) => json!(task),
-                None => json!(key.task.executor().as_str()),
-            };
-            row["agent"] = json!(one.agent.to_string());
-            row["agent_name"] = json!(agent.map(|row| row.info.name.as_str()));
-            row["has"] = has(&view, one);
-            Some(row)
-        });
-        let rows: Vec<Value> = rows.collect();
-        if let (Some(task), [], true) = (task, &rows[..], missing.is_empty()) {
-            let why = format!("task {task} is not running");
-            let hint = "`shoal explain` shows how it ended";
-            return Err(Box::new(reply::problem(
-                StatusCode::CONFLICT,
-                why,
-                "",
-                hint,
-            )));
-        }
-        let missing: Vec<String> = missing.iter().map(AgentId::to_string).collect();
-        Ok(listing(
-            &view,
-            &json!({ "tasks": rows, "missing": missing }),
-        ))
-    }
-}
-
-/// What the tasks of some agents use, by framework and task. Only who does not say is left of them.
-pub async fn used_on(
-    api: &Arc<Api>,
-    master: &Mailbox,
-    view: &View,
-    agents: &mut BTreeSet<AgentId>,
-) -> BTreeMap<(String, String), Value> {
-    let turns = Arc::new(Semaphore::new(ASKED_AT_ONCE));
-    let mut asked = JoinSet::new();
-    // Others would be waited for in vain.
-    let is_there = |agent: &AgentId| {
-        let row = view.state.offers.agent(*agent);
-        row.is_some_and(|row| row.is_connected())
-    };
-    for agent in agents.iter().copied().filter(is_there) {
-        let (api, master, turns) = (Arc::clone(api), master.clone(), Arc::clone(&turns));
-        asked.spawn(async move {
-            let _turn = turns.acquire().await;
-            let question = question("/usage", &[]);
-            let answer = api.tunnels.ask(&master, agent, question).await.ok();
-            let answer = match answer {
-                Some(answer) => document(answer).await.ok(),
-                None => None,
-            };
-            (agent, answer)
-        });
-    }
-    let mut found = BTreeMap::new();
-    while let Some(done) = asked.join_next().await {
-        let Ok((agent, Some(mut answer))) = done else {
-            continue;
-        };
-        let Some(Value::Array(rows)) = answer.get_mut("tasks").map(Value::take) else {
-            continue;
-        };
-        agents.remove(&agent);
-        for row in rows {
-            let text = |name: &str| row[name].as_str().unwrap_or_default().to_owned();
-            found.insert((text("framework"), text("task")), row);
-        }
-    }
-    found
-}
-
-/// All tasks that have not ended and whose use a caller may see; those that an executor of their framework runs are
-/// seen by that.
-fn seen_by(view: &View, sight: &Sight) -> Vec<Assignment> {
-    let seen = Seen::new(&view.state, sight);
-    let offers = &view.state.offers;
-    let all = offers.tasks().chain(offers.executors());
-    let all = all.filter(|task| task.row.holds());
-    let all = all.map(|task| &*task.row.assignment);
-    let all =
-        all.filter(|task| seen.assigned(task) && sight.sees(List::ViewContainers, user_of(task)));
-    all.cloned().collect()
-}
-
-/// What the processes of a task may use: those of an executor what its tasks have, too.
-fn has(view: &View, task: &Assignment) -> Value {
-    let mut all = vec![&task.spec.resources];
-    if task.key.task.is_executor() {
-        let others = view.state.offers.tasks_of_agent(task.agent);
-        let others = others.filter(|other| other.row.holds());
-        let others = others.map(|other| &*other.row.assignment);
-        let own = others.filter(|other| other.process() == task.key);
-        all.extend(own.map(|own| &own.spec.resources));
-    }
-    let sum = |name| {
-        let amounts = all.iter().map(|resources| resources.scalar(name).0);
-        Amount(amounts.sum()).as_f64()
-    };
-    json!({ "cpus": sum("cpus"), "mem": sum("mem"), "disk": sum("disk") })
 }
 
 /// An agent's answer as the caller's: its status, what it is, and the body as it comes.
@@ -413,7 +292,7 @@ pub async fn run(
 
 impl Call<'_> {
     /// Starts the session on the agent, whose response upgrades to the connection.
-    async fn begin(
+    pub(super) async fn begin(
         &self,
         session: Session,
         id: &str,

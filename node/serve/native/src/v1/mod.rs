@@ -10,7 +10,6 @@ mod events;
 mod frameworks;
 mod inside;
 mod jobs;
-mod lists;
 pub mod logs;
 mod maintenance;
 mod names;
@@ -28,12 +27,15 @@ mod session;
 pub mod specs;
 mod status;
 mod targets;
+mod task_list;
 mod task_ports;
 mod tasks;
+mod terminal;
 mod timeline;
 mod traefik;
 mod trash;
 mod upgrade;
+mod usage;
 mod volumes;
 mod why;
 mod why_service;
@@ -61,11 +63,11 @@ use shoal_serve_core::{audit, page};
 use shoal_v1::common::Empty;
 
 use inside::Session;
-pub use inside::used_on;
 pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;
 pub use status::{metrics, watch};
+pub use usage::used_on;
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;
@@ -83,6 +85,9 @@ pub async fn answer(
     }
     if let Ours::TaskPortForward(task) = &ours {
         return inside::run(api, caller, master, (Session::PortForward, task), request).await;
+    }
+    if let Ours::TaskTerminal(task) = &ours {
+        return terminal::open(api, caller, master, task, request).await;
     }
     let (parts, incoming) = request.into_parts();
     let read = parts.method == Method::GET || parts.method == Method::HEAD;
@@ -149,7 +154,9 @@ impl Call<'_> {
             Ours::TaskFile(task) => self.task_file(&task).await,
             Ours::Usage => self.usage(None).await,
             Ours::TaskUsage(task) => self.usage(Some(&task)).await,
-            Ours::TaskExec(_) | Ours::TaskPortForward(_) => unreachable!("answered above"),
+            Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => {
+                unreachable!("answered above")
+            }
             Ours::Resolve => self.resolve_name().await,
             Ours::Names => self.list_names().await,
             Ours::Timeline(task) => self.timeline(&task).await,

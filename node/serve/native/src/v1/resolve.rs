@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
-use serde_json::json;
 use shoal_api::job::{JobName, JobRunId};
 use shoal_api::task::Assignment;
 use shoal_api::{FrameworkId, InstanceId, ServiceId, TaskId, TaskState};
@@ -35,12 +34,12 @@ impl Call<'_> {
             surplus -= usize::from(is_dropped);
             !is_dropped
         });
-        Ok(listing(&view, &json!(resolved)))
+        Ok(listing(&view, &resolved))
     }
 
     pub(super) async fn list_names(&self) -> Outcome {
         let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| json!(names(&view.state, &sight)))
+        self.written(view, move |view| names(&view.state, &sight))
             .await
     }
 }

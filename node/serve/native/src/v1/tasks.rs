@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use shoal_api::task::Assignment;
 use shoal_api::{FrameworkId, RunId, SlotState, TaskId};
 use shoal_auth::authorize::{List, Object, Sight, user_of};
@@ -13,45 +11,39 @@ use shoal_auth::workload::Workload;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, Request, State, jobs_framework, runs_framework};
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::tasks::{KillTask, TaskList, TaskSummary};
 
-use super::{Call, Outcome, allowed, done, listing, lists, logs, refusal, runs, unexpected};
-
-/// The body of a request to end a task.
-#[derive(Debug, Deserialize)]
-struct Kill {
-    #[serde(default)]
-    grace: Option<f64>,
-}
+use super::{Call, Outcome, allowed, done, listing, logs, refusal, runs, task_list, unexpected};
 
 fn bad(error: impl Into<String>, hint: &str) -> Box<Reply> {
     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", hint))
 }
 
 /// All tasks of that id that the caller sees, as rows; the ones that have not ended first.
-fn find(state: &State, sight: &Sight, task: &TaskId) -> Vec<Value> {
+fn find(state: &State, sight: &Sight, task: &TaskId) -> Vec<TaskSummary> {
     let offers = &state.offers;
     let seen = Seen::new(state, sight);
     let mut found = Vec::new();
     for (id, _) in offers.frameworks() {
         let live = offers.find_task(id, task);
         if let Some(live) = live.filter(|live| seen.assigned(&live.row.assignment)) {
-            found.push(lists::task(state, live.key, live.row));
+            found.push(task_list::task(state, live.key, live.row));
         }
     }
     for ended in offers.completed_tasks().rev() {
         let key = &ended.assignment.key;
         let framework = key.framework.as_str();
-        let newer = found.iter().any(|row| row["framework"] == framework);
+        let newer = found.iter().any(|row| row.framework == framework);
         if key.task == *task && !newer && seen.assigned(&ended.assignment) {
-            found.push(lists::completed(state, ended));
+            found.push(task_list::completed(state, ended));
         }
     }
     found
 }
 
 /// Those that have not ended, if there are any.
-fn running_first(mut rows: Vec<Value>) -> Vec<Value> {
-    let runs = |row: &Value| row["terminal"] == false;
+fn running_first(mut rows: Vec<TaskSummary>) -> Vec<TaskSummary> {
+    let runs = |row: &TaskSummary| !row.terminal;
     if rows.iter().any(runs) {
         rows.retain(runs);
     }
@@ -101,15 +93,12 @@ impl Call<'_> {
                 None => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
             },
             [one] => {
-                let framework = one["framework"].as_str().unwrap_or_default();
-                let framework = FrameworkId::new(framework).expect("a listed id is valid");
+                let framework = FrameworkId::new(&one.framework).expect("a listed id is valid");
                 Ok(Meant::Task(framework, task))
             }
             several => {
-                let frameworks: Vec<&str> = several
-                    .iter()
-                    .filter_map(|row| row["framework"].as_str())
-                    .collect();
+                let frameworks: Vec<&str> =
+                    several.iter().map(|row| row.framework.as_str()).collect();
                 Err(Box::new(reply::problem(
                     StatusCode::CONFLICT,
                     format!("{} frameworks have a task {task}", several.len()),
@@ -150,15 +139,15 @@ impl Call<'_> {
     pub(super) async fn task(&self, task: &str) -> Outcome {
         let task = TaskId::new(task).map_err(|error| bad(error.to_string(), ""))?;
         let view = self.view().await?;
-        let rows = find(&view.state, &self.sight(), &task);
-        match rows.is_empty() {
-            true => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
-            false => Ok(listing(&view, &json!({ "tasks": rows }))),
+        let tasks = find(&view.state, &self.sight(), &task);
+        match tasks.len() {
+            0 => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
+            total => Ok(listing(&view, &TaskList { tasks, total })),
         }
     }
 
     pub(super) async fn task_kill(&self, task: &str) -> Outcome {
-        let kill: Kill = self.json()?;
+        let kill: KillTask = self.json()?;
         let grace = match kill.grace {
             Some(seconds) => Some(
                 Duration::try_from_secs_f64(seconds)
@@ -278,8 +267,11 @@ mod tests {
 
     #[test]
     fn a_task_that_runs_goes_before_those_that_ended() {
-        let row =
-            |framework: &str, ended: bool| json!({ "framework": framework, "terminal": ended });
+        let row = |framework: &str, terminal: bool| TaskSummary {
+            framework: framework.to_owned(),
+            terminal,
+            ..TaskSummary::default()
+        };
         let (old, new) = (row("a", true), row("b", false));
         let found = running_first(vec![old.clone(), new.clone()]);
         assert_eq!((found.len(), &found[0]), (1, &new));

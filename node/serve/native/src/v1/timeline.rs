@@ -12,7 +12,6 @@ use shoal_offers::{CompletedTask, Report, TaskRow};
 use shoal_serve_core::visibility::Seen;
 
 use super::events::object;
-use super::lists::{self, exit};
 use super::{Call, Outcome, refusal};
 
 /// One event with its place.
@@ -178,8 +177,8 @@ impl Story<'_> {
             entry
         }));
         let task = match &self.found {
-            Found::Live(key, row) => lists::task(state, key, row),
-            Found::Ended(ended) => lists::completed(state, ended),
+            Found::Live(key, row) => json!(super::task_list::task(state, key, row)),
+            Found::Ended(ended) => json!(super::task_list::completed(state, ended)),
             Found::Slot(slot) => {
                 let row = state.runs.slot(*slot);
                 row.map_or(Value::Null, |row| {
@@ -387,7 +386,7 @@ fn of_report(report: &Report) -> Value {
         "message": &*report.message,
         "reported": report.timestamp.as_seconds(),
         "update": report.id.to_string(),
-        "exit": report.exit.map_or(Value::Null, exit),
+        "exit": report.exit.map(shoal_v1::tasks::TaskExit::from),
         "known_by": "row",
     })
 }

@@ -12,8 +12,6 @@ use shoal_builtin::services::{Heard, News, Part, Story as DeploymentStory};
 use shoal_master::{Event, KilledBy, Ordered, Position, Reported, What};
 use shoal_offers::{DisconnectCause, Operated, RemovalCause, RescindCause};
 
-use crate::v1::lists;
-
 /// One event as JSON; every kind has `id`, `index`, `time` and `type`.
 pub fn object(at: Position, event: &Event) -> Value {
     let mut object = Map::new();
@@ -197,7 +195,7 @@ fn status(task: &TaskKey, state: TaskState, report: Option<&Reported>) -> Value 
         "message": report.map_or("", |report| &report.message),
         "reported": report.map(|report| report.timestamp.as_seconds()),
         "update": report.map(|report| report.update.to_string()),
-        "exit": report.and_then(|report| report.exit).map_or(Value::Null, lists::exit),
+        "exit": report.and_then(|report| report.exit).map(shoal_v1::tasks::TaskExit::from),
     })
 }
 
