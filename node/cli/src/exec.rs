@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal as _};
 
 use bytes::Bytes;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
-use serde_json::json;
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::{self, Frame, Frames, Outcome, PROTOCOL, Size};
 use shoal_host::failure::{Exit, Failure};
@@ -15,6 +14,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::inside_flags::ExecFlags;
 use crate::limits;
 use crate::names::{self, Need};
+use crate::response::to_json;
 use crate::run::as_run;
 use crate::tasks::task_path;
 
@@ -62,12 +62,12 @@ fn size() -> Size {
 /// # Errors
 /// [`Exit::RunFailed`] if the command could not be run, or its end is not known.
 pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
-    let terminal = flags.tty.then(|| {
-        let Size { columns, rows } = size();
-        let kind = std::env::var("TERM").unwrap_or_default();
-        json!({ "kind": kind, "columns": columns, "rows": rows })
+    let terminal = flags.tty.then(|| exec::Terminal {
+        kind: std::env::var("TERM").unwrap_or_default(),
+        size: size(),
     });
-    let wanted = json!({ "command": flags.command, "terminal": terminal });
+    let command = flags.command.clone();
+    let wanted = to_json(&exec::Wanted { command, terminal });
     let stream = names::with_task(client, &flags.target, Need::Running, |task| {
         let path = task_path(task).replacen('?', "/exec?", 1);
         client.upgrade(&path, &wanted, PROTOCOL)

@@ -4,14 +4,15 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::tasks::{SandboxFile, SandboxFileKind, SandboxListing};
 
 use crate::inside_flags::FsCommand;
 use crate::names::{self, Need};
-use crate::output::{Column, OutputForm, calendar, print_list, print_text, text_at};
+use crate::output::{ColumnOf, OutputForm, calendar, print_rows, print_text};
+use crate::response::{parse, read};
 use crate::tasks::task_path;
 
 /// Folders in folders that are copied. More: refused, as a task may nest them without end.
@@ -71,40 +72,30 @@ impl Write for Output {
 }
 
 fn list(client: &Client, form: OutputForm, path: &str) -> Result<(), Failure> {
+    let column = |heading, cell| ColumnOf::<SandboxFile> { heading, cell };
     let columns = [
-        Column {
-            heading: "MODE",
-            cell: |row| text_at(row, "/mode"),
-        },
-        Column {
-            heading: "USER",
-            cell: |row| text_at(row, "/user"),
-        },
-        Column {
-            heading: "SIZE",
-            cell: |row| text_at(row, "/size"),
-        },
-        Column {
-            heading: "MODIFIED",
-            cell: |row| calendar(row["modified"].as_f64()).replace(".000Z", "Z"),
-        },
-        Column {
-            heading: "NAME",
-            cell: |row| text_at(row, "/name"),
-        },
+        column("MODE", |file| file.mode.clone()),
+        column("USER", |file| file.user.clone()),
+        column("SIZE", |file| file.size.to_string()),
+        column("MODIFIED", |file| {
+            calendar(Some(file.modified as f64)).replace(".000Z", "Z")
+        }),
+        column("NAME", |file| file.name.clone()),
     ];
-    print_list(form, &client.get(path)?, "entries", &columns)
+    let document = client.get(path)?;
+    let listing: SandboxListing = read(&document)?;
+    print_rows(form, &document, &listing.entries, &columns)
 }
 
 /// Copies a file, or a folder with all that is in it; says how much.
 fn get(client: &Client, task: &str, path: &str, to: &Path) -> Result<String, Failure> {
-    let document = client.get(&at(task, "files", path))?;
-    if document["kind"] != "folder" {
+    let listing: SandboxListing = parse(client.get(&at(task, "files", path))?)?;
+    if listing.kind != SandboxFileKind::Folder {
         let bytes = copy(client, task, path, to)?;
         return Ok(format!("{bytes} bytes"));
     }
     let mut sum = Sum::default();
-    copy_folder(client, task, path, to, &document, 0, &mut sum)?;
+    copy_folder(client, task, path, to, &listing, 0, &mut sum)?;
     let Sum { files, left_out } = sum;
     let files = format!("{files} file{}", if files == 1 { "" } else { "s" });
     Ok(match left_out {
@@ -124,7 +115,7 @@ fn copy_folder(
     task: &str,
     path: &str,
     to: &Path,
-    document: &Value,
+    listing: &SandboxListing,
     depth: usize,
     sum: &mut Sum,
 ) -> Result<(), Failure> {
@@ -137,22 +128,23 @@ fn copy_folder(
         ));
     }
     fs::create_dir(to).map_err(|error| unwritable(to, &error))?;
-    for entry in document["entries"].as_array().into_iter().flatten() {
-        let Some(name) = entry["name"].as_str().filter(|name| is_name(name)) else {
+    for entry in &listing.entries {
+        let name = &entry.name;
+        if !is_name(name) {
             sum.left_out += 1;
             continue;
-        };
+        }
         let (path, to) = (format!("{path}/{name}"), to.join(name));
-        match entry["kind"].as_str() {
-            Some("file") => {
+        match entry.kind {
+            SandboxFileKind::File => {
                 copy(client, task, &path, &to)?;
                 sum.files += 1;
             }
-            Some("folder") => {
-                let below = client.get(&at(task, "files", &path))?;
+            SandboxFileKind::Folder => {
+                let below = parse(client.get(&at(task, "files", &path))?)?;
                 copy_folder(client, task, &path, &to, &below, depth + 1, sum)?;
             }
-            Some(_) | None => sum.left_out += 1,
+            SandboxFileKind::Link | SandboxFileKind::Other => sum.left_out += 1,
         }
     }
     Ok(())

@@ -58,6 +58,7 @@ mod site_rollouts;
 pub mod status;
 pub mod style;
 pub mod task_commands;
+pub mod task_list;
 pub mod tasks;
 pub mod tokens;
 pub mod top;

@@ -4,7 +4,6 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 
-use serde_json::json;
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::port_forward::{PROTOCOL, PortForward, describe};
 use shoal_host::failure::{Exit, Failure};
@@ -14,6 +13,7 @@ use crate::inside_flags::{PortForwardFlags, PortSpec};
 use crate::limits;
 use crate::names::{self, Kind, Need, Resolved};
 use crate::output::{print_text, say};
+use crate::response::to_json;
 use crate::tasks::task_path;
 
 /// `shoal port-forward`. It runs until a signal stops the process.
@@ -128,7 +128,8 @@ struct Forwarder {
 impl Forwarder {
     fn connect(&self) -> Result<Upgraded, Failure> {
         let path = task_path(&self.current_task()?).replacen('?', "/port-forward?", 1);
-        self.client.upgrade(&path, &json!(self.request), PROTOCOL)
+        self.client
+            .upgrade(&path, &to_json(&self.request), PROTOCOL)
     }
 
     /// The first task while it runs, and its replacement afterwards.

@@ -7,12 +7,13 @@ use clap::Args;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::drain::{MoveStatus, REBALANCE_PATH, RebalancePlan, RebalanceRequest};
+use shoal_v1::tasks::TaskList;
 
 use crate::drain::{is_unsupported, migrations, unsupported};
 use crate::flags::seconds;
 use crate::limits;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, print_text, say, table, text_at};
+use crate::output::{ColumnOf, OutputForm, print_text, say, table};
 use crate::response::{parse, to_json};
 
 /// `shoal rebalance`.
@@ -106,10 +107,10 @@ fn wait(client: &Client, plan: &RebalancePlan, timeout: Option<Duration>) -> Res
 
 /// Fails if an instance of the plan still runs and is not being stopped.
 fn check_moved(client: &Client, plan: &RebalancePlan) -> Result<(), Failure> {
-    let document = client.get("/shoal/v1/tasks")?;
-    let tasks = document["tasks"].as_array().into_iter().flatten();
-    let kept = tasks.filter(|task| task["killed"] == false && task["terminal"] == false);
-    let kept: Vec<String> = kept.map(|task| text_at(task, "/id")).collect();
+    let TaskList { tasks, .. } = parse(client.get("/shoal/v1/tasks")?)?;
+    let kept = tasks.into_iter().filter(|task| !task.terminal);
+    let kept = kept.filter(|task| task.active.is_some_and(|active| !active.killed));
+    let kept: Vec<String> = kept.map(|task| task.id).collect();
     let moves = plan.moves.iter();
     let given_up = moves.filter(|one| kept.iter().any(|task| task.starts_with(&one.instance)));
     match given_up.count() {

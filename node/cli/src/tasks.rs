@@ -4,16 +4,17 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::time::Duration;
 
-use serde_json::json;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
+use shoal_v1::tasks::KillTask;
 
 use crate::flags::KillFlags;
 use crate::limits;
 use crate::list::confirm;
 use crate::log_position::{Advance, LogPosition};
 use crate::output::OutputForm;
+use crate::response::to_json;
 
 /// The API path of `TASK` or `FRAMEWORK/TASK`, with an open query.
 pub(super) fn task_path(task: &str) -> String {
@@ -43,11 +44,8 @@ fn logs_path(task: &str, file: &str, begin: &str) -> String {
 /// Any error of the API.
 pub fn kill(client: &Client, form: OutputForm, flags: &KillFlags) -> Result<(), Failure> {
     let path = task_path(&flags.task).replacen('?', "/kill?", 1);
-    let body = match flags.grace {
-        Some(grace) => json!({ "grace": grace.as_secs_f64() }),
-        None => json!({}),
-    };
-    let document = client.post(&path, &body)?;
+    let grace = flags.grace.map(|grace| grace.as_secs_f64());
+    let document = client.post(&path, &to_json(&KillTask { grace }))?;
     confirm(form, &document, &format!("stopping {}\n", flags.task))
 }
 

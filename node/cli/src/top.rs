@@ -2,13 +2,14 @@
 
 use std::io::{self, IsTerminal as _};
 
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::tasks::{TaskUsage, UsageList};
 
 use crate::inside_flags::{SortBy, StatsFlags, TopFlags};
 use crate::names::{self, Need};
-use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
+use crate::output::{ColumnOf, OutputForm, print_json, print_text, say, table};
+use crate::response::parse;
 use crate::tasks::task_path;
 
 /// To the top left of an empty screen. Source: ECMA-48.
@@ -31,40 +32,13 @@ pub(crate) fn size(bytes: Option<f64>) -> String {
     }
 }
 
-fn memory(row: &Value) -> f64 {
-    row["memory_bytes"].as_f64().unwrap_or(0.0)
+fn memory(row: &TaskUsage) -> String {
+    size(Some(row.measured.memory_bytes as f64))
 }
 
-fn cpus(row: &Value) -> f64 {
-    row["cpus"].as_f64().unwrap_or(0.0)
+fn allocated_memory(row: &TaskUsage) -> String {
+    size(Some(row.has.mem * 1_048_576.0))
 }
-
-const COLUMNS: [Column; 6] = [
-    Column {
-        heading: "TASK",
-        cell: |row| text_at(row, "/task"),
-    },
-    Column {
-        heading: "CPUS",
-        cell: |row| format!("{:.2}", cpus(row)),
-    },
-    Column {
-        heading: "OF",
-        cell: |row| text_at(row, "/has/cpus"),
-    },
-    Column {
-        heading: "MEM",
-        cell: |row| size(row["memory_bytes"].as_f64()),
-    },
-    Column {
-        heading: "OF",
-        cell: |row| size(row["has"]["mem"].as_f64().map(|mem| mem * 1_048_576.0)),
-    },
-    Column {
-        heading: "AGENT",
-        cell: |row| text_at(row, "/agent_name"),
-    },
-];
 
 /// `shoal stats`.
 ///
@@ -77,29 +51,28 @@ pub fn stats(client: &Client, form: OutputForm, flags: &StatsFlags) -> Result<()
     if form == OutputForm::Json {
         return print_json(&document);
     }
-    let Some(row) = document["tasks"].get(0) else {
+    let list: UsageList = parse(document)?;
+    let Some(row) = list.tasks.first() else {
         let why = format!("the agent of {} is not responding", flags.target.name);
         let hint = "check its status with `shoal agents`";
         return Err(Failure::new(Exit::Failed, why, hint));
     };
-    let bytes = |name: &str| size(row[name].as_f64());
-    let seconds = |name: &str| row[name].as_f64().map(|seconds| format!("{seconds:.2} s"));
-    let held = size(row["has"]["mem"].as_f64().map(|mem| mem * 1_048_576.0));
+    let bytes = |bytes: Option<u64>| size(bytes.map(|bytes| bytes as f64));
+    let seconds = |seconds: f64| format!("{seconds:.2} s");
+    let used = &row.measured;
+    let throttled = used.throttled_seconds.map(seconds);
     let lines = [
-        ("agent", text_at(row, "/agent_name")),
-        ("process", text_at(row, "/pid")),
+        ("agent", row.agent_name.clone().unwrap_or_default()),
+        ("process", used.pid.to_string()),
+        ("cpus", format!("{:.2} of {:?}", used.cpus, row.has.cpus)),
+        ("cpu time", seconds(used.cpu_seconds)),
+        ("throttled", throttled.unwrap_or_default()),
         (
-            "cpus",
-            format!("{:.2} of {}", cpus(row), text_at(row, "/has/cpus")),
+            "memory",
+            format!("{} of {}", memory(row), allocated_memory(row)),
         ),
-        ("cpu time", seconds("cpu_seconds").unwrap_or_default()),
-        (
-            "throttled",
-            seconds("throttled_seconds").unwrap_or_default(),
-        ),
-        ("memory", format!("{} of {held}", bytes("memory_bytes"))),
-        ("cache", bytes("cache_bytes")),
-        ("swap", bytes("swap_bytes")),
+        ("cache", bytes(used.cache_bytes)),
+        ("swap", bytes(used.swap_bytes)),
     ];
     // What the agent cannot measure is not shown.
     let known = lines.iter().filter(|(_, value)| !value.is_empty());
@@ -113,12 +86,13 @@ pub fn stats(client: &Client, form: OutputForm, flags: &StatsFlags) -> Result<()
 /// The first request fails. A later failure is printed, and the request is repeated.
 pub fn top(client: &Client, form: OutputForm, flags: &TopFlags) -> Result<(), Failure> {
     let live = io::stdout().is_terminal() && !flags.once && form == OutputForm::Table;
-    let mut document = client.get("/shoal/v1/usage")?;
+    let document = client.get("/shoal/v1/usage")?;
     if form == OutputForm::Json {
         return print_json(&document);
     }
+    let mut list = parse(document)?;
     loop {
-        let text = shown(&mut document, flags.sort);
+        let text = shown(&mut list, flags.sort);
         if !live {
             return print_text(&text);
         }
@@ -127,29 +101,32 @@ pub fn top(client: &Client, form: OutputForm, flags: &TopFlags) -> Result<(), Fa
         let fitting: Vec<&str> = fitting.collect();
         print_text(&format!("{CLEAR}{}\n", fitting.join("\n")))?;
         std::thread::sleep(flags.every);
-        match client.get("/shoal/v1/usage") {
-            Ok(next) => document = next,
+        match client.get("/shoal/v1/usage").and_then(parse) {
+            Ok(next) => list = next,
             Err(failure) => say(format_args!("shoal: {failure}")),
         }
     }
 }
 
-fn shown(document: &mut Value, by: SortBy) -> String {
-    let mut rows = match document["tasks"].take() {
-        Value::Array(rows) => rows,
-        _ => Vec::new(),
+fn shown(list: &mut UsageList, by: SortBy) -> String {
+    let key = |row: &TaskUsage| match by {
+        SortBy::Cpu => row.measured.cpus,
+        SortBy::Mem => row.measured.memory_bytes as f64,
     };
-    let key = match by {
-        SortBy::Cpu => cpus,
-        SortBy::Mem => memory,
-    };
-    rows.sort_by(|one, other| key(other).total_cmp(&key(one)));
-    let missing = document["missing"].as_array().map_or(0, Vec::len);
-    let mut text = table(&rows, &COLUMNS);
-    if missing > 0 {
-        text += &format!("agents not responding: {missing}\n");
+    (list.tasks).sort_by(|one, other| key(other).total_cmp(&key(one)));
+    let column = |heading, cell| ColumnOf::<TaskUsage> { heading, cell };
+    let columns = [
+        column("TASK", |row| row.measured.task.clone()),
+        column("CPUS", |row| format!("{:.2}", row.measured.cpus)),
+        column("OF", |row| format!("{:?}", row.has.cpus)),
+        column("MEM", memory),
+        column("OF", allocated_memory),
+        column("AGENT", |row| row.agent_name.clone().unwrap_or_default()),
+    ];
+    let mut text = table(&list.tasks, &columns);
+    if !list.missing.is_empty() {
+        text += &format!("agents not responding: {}\n", list.missing.len());
     }
-    document["tasks"] = Value::Array(rows);
     text
 }
 
@@ -163,10 +140,11 @@ mod tests {
     fn who_uses_most_comes_first() {
         let row = |task: &str, cpus: f64, mem: u64| {
             json!({"task": task, "cpus": cpus, "memory_bytes": mem, "agent_name": "a",
-                "has": {"cpus": 1.0, "mem": 32.0}})
+                "framework": "f", "agent": "S0", "pid": 1, "cpu_seconds": 1.0,
+                "has": {"cpus": 1.0, "mem": 32.0, "disk": 0.0}})
         };
-        let mut document =
-            json!({ "tasks": [row("a", 0.1, 3 << 20), row("b", 0.5, 100)], "missing": ["x"] });
+        let rows = [row("a", 0.1, 3 << 20), row("b", 0.5, 100)];
+        let mut document = parse(json!({ "tasks": rows, "missing": ["x"] })).unwrap();
         let text = shown(&mut document, SortBy::Cpu);
         let lines: Vec<&str> = text.lines().collect();
         assert!(

@@ -108,7 +108,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Dashboards(flags) => dashboards::write(&client()?, flags),
         Command::Members(command) => members::run(&target::member(target, command)?, form, command),
         Command::Leader => list::leader(&client()?, form),
-        Command::Tasks(flags) => list::tasks(&client()?, form, flags),
+        Command::Tasks(flags) => shoal_cli::task_list::tasks(&client()?, form, flags),
         Command::Offers(flags) => frameworks::offers(&client()?, form, flags),
         Command::Agents(flags) => agents::agents(&client()?, form, flags),
         Command::Drain(flags) => shoal_cli::drain::run(&client()?, form, flags),
