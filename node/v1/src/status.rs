@@ -146,6 +146,9 @@ pub struct ServiceStatus {
 pub struct InstanceStatus {
     /// The instance id.
     pub id: String,
+    /// The ids of its tasks that have not ended. An instance with sidecars has several.
+    #[serde(default)]
+    pub tasks: Vec<String>,
     /// Its index; absent at format level 1.
     pub index: Option<u32>,
     /// `healthy`, `unhealthy`, `starting`, `stopping` or `unreachable`.

@@ -314,8 +314,10 @@ impl<'a> Inspector<'a> {
             () => "starting",
         };
         let agent = state.offers.agent(placed.agent);
+        let tasks = placed.tasks(id, service);
         Some(InstanceStatus {
             id: id.name(service),
+            tasks: tasks.iter().map(ToString::to_string).collect(),
             index: state.services.index_of(id),
             state: word.to_owned(),
             agent: agent.map_or_else(
