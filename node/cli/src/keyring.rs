@@ -6,11 +6,13 @@ use serde_json::{Value, json};
 use shoal_auth::key_text;
 use shoal_client::target::Target;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::keyring::{ClusterKeyring, GossipKeyId, KeyUsage, NewGossipKey};
 
 use crate::flags::KeyringCommand;
 use crate::limits::KEY_FILE_BYTES;
 use crate::members::some_of;
-use crate::output::{Column, OutputForm, print_json, print_list, print_text, text_at};
+use crate::output::{ColumnOf, OutputForm, print_json, print_rows, print_text};
+use crate::response::{read, to_json};
 
 /// `shoal keyring`.
 ///
@@ -25,14 +27,16 @@ pub fn run(
         let document = target.client()?.post(path, body)?;
         show(form, &document)
     };
+    let key_id = |id: &String| to_json(&GossipKeyId { id: id.clone() });
     match command {
         KeyringCommand::Generate => generate(form).map(|()| ExitCode::SUCCESS),
         KeyringCommand::List => show(form, &target.client()?.get("/shoal/v1/keyring")?),
-        KeyringCommand::Install => {
-            post("/shoal/v1/keyring/install", &json!({ "key": read_key()? }))
-        }
-        KeyringCommand::Use { id } => post("/shoal/v1/keyring/use", &json!({ "id": id })),
-        KeyringCommand::Remove { id } => post("/shoal/v1/keyring/remove", &json!({ "id": id })),
+        KeyringCommand::Install => post(
+            "/shoal/v1/keyring/install",
+            &to_json(&NewGossipKey { key: read_key()? }),
+        ),
+        KeyringCommand::Use { id } => post("/shoal/v1/keyring/use", &key_id(id)),
+        KeyringCommand::Remove { id } => post("/shoal/v1/keyring/remove", &key_id(id)),
     }
 }
 
@@ -63,38 +67,29 @@ fn read_key() -> Result<String, Failure> {
 
 /// Shows what the members say; the code is 1 unless all did what was asked.
 fn show(form: OutputForm, document: &Value) -> Result<ExitCode, Failure> {
-    let of = |row: &Value, pointer: &str| text_at(row, pointer);
-    let columns = [
-        Column {
-            heading: "ID",
-            cell: |row| text_at(row, "/id"),
-        },
-        Column {
-            heading: "MEMBERS",
-            cell: |row| text_at(row, "/members"),
-        },
-        Column {
-            heading: "PRIMARY OF",
-            cell: |row| text_at(row, "/primary"),
-        },
+    let columns: [ColumnOf<KeyUsage>; 3] = [
+        ColumnOf::new("ID", |row| row.id.clone()),
+        ColumnOf::new("MEMBERS", |row| row.members.to_string()),
+        ColumnOf::new("PRIMARY OF", |row| row.primary.to_string()),
     ];
-    print_list(form, document, "keys", &columns)?;
-    if document["complete"] == true {
+    let keyring: ClusterKeyring = read(document)?;
+    print_rows(form, document, &keyring.keys, &columns)?;
+    if keyring.complete {
         return Ok(ExitCode::SUCCESS);
     }
     let mut why = Vec::new();
-    for row in document["failed"].as_array().into_iter().flatten() {
-        why.push(format!("{}: {}", of(row, "/name"), of(row, "/error")));
+    for row in &keyring.failed {
+        why.push(format!("{}: {}", row.member.name, row.error));
     }
-    for row in document["silent"].as_array().into_iter().flatten() {
-        why.push(format!("{}: no response", of(row, "/name")));
+    for row in &keyring.silent {
+        why.push(format!("{}: no response", row.name));
     }
     Err(Failure::new(
         Exit::Failed,
         format!(
             "{} of {} members did not apply the change: {}",
             why.len(),
-            of(document, "/members"),
+            keyring.members,
             some_of(&why)
         ),
         "run the command again; the other members keep the change",

@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
+use shoal_v1::common::Empty;
+use shoal_v1::maintenance::{
+    MachineMaintenance, MaintenanceChanged, MaintenanceList, NewMaintenanceWindow,
+};
 
 use crate::flags::seconds;
 use crate::list::confirm;
-use crate::output::{Column, OutputForm, calendar, print_list, text_at};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows};
+use crate::response::{read, to_json};
 
 /// `shoal maintenance`.
 #[derive(Clone, Debug, Subcommand)]
@@ -57,89 +62,54 @@ pub fn run(
     form: OutputForm,
     command: Option<&MaintenanceCommand>,
 ) -> Result<(), Failure> {
+    let order = |machine: &str, verb: &str, body: &Value, line: &dyn Fn(&str, usize) -> String| {
+        let path = format!("/shoal/v1/maintenance/{}/{verb}", encode(machine));
+        let document = client.post(&path, body)?;
+        let MaintenanceChanged { machine, tasks } = read(&document)?;
+        confirm(form, &document, &line(machine.as_str(), tasks))
+    };
+    let empty = to_json(&Empty {});
     match command {
         None | Some(MaintenanceCommand::List) => list(client, form),
         Some(MaintenanceCommand::Schedule(flags)) => {
-            let start = clock::calendar().as_seconds() + flags.after.as_secs_f64();
+            let start = Some(clock::calendar().as_seconds() + flags.after.as_secs_f64());
             let duration = flags.duration.map(|duration| duration.as_secs_f64());
-            let body = json!({ "start": start, "duration": duration });
-            let document = order(client, &flags.machine, "schedule", &body)?;
-            let line = format!(
-                "machine {} is scheduled for maintenance from {}\n",
-                machine(&document),
-                calendar(Some(start))
-            );
-            confirm(form, &document, &line)
+            let body = to_json(&NewMaintenanceWindow { start, duration });
+            let start = calendar(start);
+            order(&flags.machine, "schedule", &body, &|machine, _| {
+                format!("machine {machine} is scheduled for maintenance from {start}\n")
+            })
         }
         Some(MaintenanceCommand::Cancel(flags)) => {
-            let document = order(client, &flags.machine, "cancel", &json!({}))?;
-            let line = format!(
-                "cancelled the maintenance of machine {}\n",
-                machine(&document)
-            );
-            confirm(form, &document, &line)
+            order(&flags.machine, "cancel", &empty, &|machine, _| {
+                format!("cancelled the maintenance of machine {machine}\n")
+            })
         }
         Some(MaintenanceCommand::Down(flags)) => {
-            let document = order(client, &flags.machine, "down", &json!({}))?;
-            let (machine, tasks) = (machine(&document), text_at(&document, "/tasks"));
-            let line = format!("machine {machine} is down, with {tasks} tasks\n");
-            confirm(form, &document, &line)
+            order(&flags.machine, "down", &empty, &|machine, tasks| {
+                format!("machine {machine} is down, with {tasks} tasks\n")
+            })
         }
         Some(MaintenanceCommand::Up(flags)) => {
-            let document = order(client, &flags.machine, "up", &json!({}))?;
-            let line = format!(
-                "machine {} is up: its agents can register again\n",
-                machine(&document)
-            );
-            confirm(form, &document, &line)
+            order(&flags.machine, "up", &empty, &|machine, _| {
+                format!("machine {machine} is up: its agents can register again\n")
+            })
         }
     }
-}
-
-fn order(client: &Client, machine: &str, verb: &str, body: &Value) -> Result<Value, Failure> {
-    let path = format!("/shoal/v1/maintenance/{}/{verb}", encode(machine));
-    client.post(&path, body)
-}
-
-/// How a machine is called: by its hostname, or else its address.
-fn machine(row: &Value) -> String {
-    let hostname = text_at(row, "/hostname");
-    if hostname.is_empty() {
-        return text_at(row, "/ip");
-    }
-    hostname
 }
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
-    let columns = [
-        Column {
-            heading: "MACHINE",
-            cell: machine,
-        },
-        Column {
-            heading: "MODE",
-            cell: |row| text_at(row, "/mode"),
-        },
-        Column {
-            heading: "FROM",
-            cell: |row| calendar(row["start"].as_f64()),
-        },
-        Column {
-            heading: "SECONDS",
-            cell: |row| {
-                let seconds = row["duration"].as_f64();
-                seconds.map_or_else(String::new, |seconds| seconds.to_string())
-            },
-        },
-        Column {
-            heading: "AGENTS",
-            cell: |row| {
-                let agents = row["agents"].as_array().into_iter().flatten();
-                let names: Vec<String> = agents.map(|agent| text_at(agent, "/name")).collect();
-                names.join(" ")
-            },
-        },
+    let columns: [ColumnOf<MachineMaintenance>; 5] = [
+        ColumnOf::new("MACHINE", |row| row.machine.as_str().to_owned()),
+        ColumnOf::new("MODE", |row| row.mode.clone()),
+        ColumnOf::new("FROM", |row| calendar(Some(row.start))),
+        ColumnOf::new("SECONDS", |row| optional(row.duration)),
+        ColumnOf::new("AGENTS", |row| {
+            let names = row.agents.iter().map(|agent| agent.name.as_str());
+            names.collect::<Vec<_>>().join(" ")
+        }),
     ];
     let document = client.get("/shoal/v1/maintenance")?;
-    print_list(form, &document, "machines", &columns)
+    let list: MaintenanceList = read(&document)?;
+    print_rows(form, &document, &list.machines, &columns)
 }

@@ -4,7 +4,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde_json::Value;
 use shoal_api::ClusterId;
 use shoal_api::agent::HostPort;
 use shoal_cli::response::read;
@@ -15,6 +14,7 @@ use shoal_disk::DataDirectory;
 use shoal_gossip_shell::tags;
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::members::{ListedMember, LocalMember, MemberList};
 use shoal_v1::quorum::{Leader, Quorum};
 
 use super::data::Running;
@@ -36,14 +36,16 @@ pub fn look(
     let asked = client.each(DOCTOR_ANSWER);
     let mut failures = Vec::new();
     let answer = asked.iter().find_map(|client| {
-        let answer = client.get("/shoal/v1/members");
+        let answer = client
+            .get("/shoal/v1/members")
+            .and_then(|document| read::<MemberList>(&document));
         Some((client, answer.map_err(|it| failures.push(it)).ok()?))
     });
     let Some((client, answer)) = answer else {
         findings.push(unanswered(&client, running, failures));
         return Ok(());
     };
-    let members = members(&answer);
+    let members = members(answer.members);
     if running.is_some() {
         findings.push(ok("api", format!("{} answers", config.http.advertise)));
     }
@@ -111,23 +113,20 @@ struct Member {
     gossip: Option<SocketAddr>,
 }
 
-fn members(document: &Value) -> Vec<Member> {
-    let rows = document["members"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let member = |row: &Value| Member {
-        name: text(&row["name"]),
-        id: text(&row["id"]),
-        status: text(&row["status"]),
-        master: text(&row["tags"]["roles"])
-            .split(',')
-            .any(|role| role == "master"),
-        disk_full: row["tags"][tags::DISK_FULL].is_string(),
-        http: parse_host_port(&text(&row["tags"]["http"])).ok(),
-        gossip: text(&row["addr"]).parse().ok(),
+fn members(rows: Vec<ListedMember>) -> Vec<Member> {
+    let member = |ListedMember { member, .. }| {
+        let tag = |key: &str| member.tags.get(key).map_or("", String::as_str);
+        Member {
+            master: tag("roles").split(',').any(|role| role == "master"),
+            disk_full: member.tags.contains_key(tags::DISK_FULL),
+            http: parse_host_port(tag("http")).ok(),
+            gossip: member.addr.parse().ok(),
+            name: member.name.unwrap_or_default(),
+            id: member.id,
+            status: member.status,
+        }
     };
-    rows.iter().map(member).collect()
+    rows.into_iter().map(member).collect()
 }
 
 impl Member {
@@ -142,8 +141,8 @@ impl Member {
 
 /// Who keeps the running node out by having its name. The node does not see it among its members.
 fn name_taken_by(client: &Client) -> Option<String> {
-    let told = client.get("/shoal/v1/members/self").ok()?;
-    told["name_taken_by"].as_str().map(str::to_owned)
+    let document = client.get("/shoal/v1/members/self").ok()?;
+    read::<LocalMember>(&document).ok()?.name_taken_by
 }
 
 fn names(
@@ -405,7 +404,7 @@ fn offset(client: &Client, http: &HostPort) -> Option<Offset> {
     let answer = client.get("/shoal/v1/members?status=leaving").ok()?;
     let after = now();
     Some(Offset {
-        seconds: answer["time"].as_f64()? - before.midpoint(after),
+        seconds: read::<MemberList>(&answer).ok()?.time - before.midpoint(after),
         doubt: (after - before) / 2.0,
     })
 }
@@ -438,11 +437,11 @@ mod tests {
 
     #[test]
     fn a_twin_is_told() {
-        let document = json!({"members": [
-            {"name": "n", "id": "1", "status": "alive", "tags": {"roles": "master,agent", "http": "a:1"}},
-            {"name": "n", "id": "2", "status": "failed", "tags": {}},
-        ]});
-        let members = members(&document);
+        let document = json!([
+            {"name": "n", "addr": "", "generation": 1, "id": "1", "status": "alive", "tags": {"roles": "master,agent", "http": "a:1"}},
+            {"name": "n", "addr": "", "generation": 1, "id": "2", "status": "failed", "tags": {}},
+        ]);
+        let members = members(read(&document).unwrap());
         assert!(members[0].master && members[0].http.is_some() && !members[1].master);
         let flags = shoal_config::settings::flags::NodeFlags::of(&["--config=", "--name", "n"]);
         let config = NodeConfig::of(shoal_config::load(&flags).unwrap().settings).unwrap();

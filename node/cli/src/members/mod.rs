@@ -2,17 +2,26 @@
 
 mod stream;
 
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::common::Empty;
+use shoal_v1::members::{
+    ChangeTags, JoinMembers, JoinResult, ListedMember, LocalMember, MemberInfo, MemberList,
+    NewQuery, NewUserEvent, ProbeMembers, QueryResult, Reachability, RemoveMember, RoundTrip,
+};
 
 use crate::list::confirm;
 use crate::members_flags::{
     EventFlags, ForceLeaveFlags, JoinFlags, MembersCommand, MembersFlags, QueryFlags, RttFlags,
     TagsFlags, WaitFlags,
 };
-use crate::output::{Column, OutputForm, print_json, print_list, print_text, printable, text_at};
+use crate::output::{
+    ColumnOf, OutputForm, optional, print_json, print_rows, print_text, printable,
+};
+use crate::response::{read, to_json};
 use stream::monitor;
 
 /// Silent members that are named in an error.
@@ -54,53 +63,52 @@ fn members(client: &Client, form: OutputForm, flags: &MembersFlags) -> Result<()
     if !conditions.is_empty() {
         path = format!("{path}?{}", conditions.join("&"));
     }
-    let mut columns = vec![
-        column("NAME", name_of),
-        column("ADDR", |row| text_at(row, "/addr")),
-        column("STATUS", |row| text_at(row, "/status")),
-        column("ROLES", |row| text_at(row, "/tags/roles")),
-        column("GENERATION", |row| text_at(row, "/generation")),
-        column("ID", |row| text_at(row, "/id")),
+    let mut columns: Vec<ColumnOf<ListedMember>> = vec![
+        ColumnOf::new("NAME", name_of),
+        ColumnOf::new("ADDR", |row| row.member.addr.clone()),
+        ColumnOf::new("STATUS", |row| row.member.status.clone()),
+        ColumnOf::new("ROLES", |row| optional(row.member.tags.get("roles"))),
+        ColumnOf::new("GENERATION", |row| row.member.generation.to_string()),
+        ColumnOf::new("ID", |row| row.member.id.clone()),
     ];
     if flags.detailed {
-        columns.push(column("TAGS", tags_of));
+        columns.push(ColumnOf::new("TAGS", |row| tags_of(&row.member)));
     }
-    print_list(form, &client.get(&path)?, "members", &columns)
-}
-
-fn column(heading: &'static str, cell: fn(&Value) -> String) -> Column {
-    Column { heading, cell }
+    let document = client.get(&path)?;
+    let list: MemberList = read(&document)?;
+    print_rows(form, &document, &list.members, &columns)
 }
 
 /// A member's name, and whether another one keeps it.
-fn name_of(row: &Value) -> String {
-    let name = text_at(row, "/name");
-    match row["name_taken_by"].is_string() {
-        true => format!("{name} (taken)"),
-        false => name,
+fn name_of(row: &ListedMember) -> String {
+    let name = optional(row.member.name.as_ref());
+    match row.name_taken_by {
+        Some(_) => format!("{name} (taken)"),
+        None => name,
     }
 }
 
-fn tags_of(row: &Value) -> String {
-    let tags = row["tags"].as_object().into_iter().flatten();
-    let tags = tags.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
+fn tags_of(member: &MemberInfo) -> String {
+    let tags = member
+        .tags
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"));
     tags.collect::<Vec<_>>().join(",")
 }
 
 /// `shoal join`.
 fn join(client: &Client, form: OutputForm, flags: &JoinFlags) -> Result<(), Failure> {
-    let body = json!({ "addresses": flags.addresses });
+    let addresses = flags.addresses.clone();
+    let body = to_json(&JoinMembers { addresses });
     let document = client.post("/shoal/v1/members/join", &body)?;
-    let silent = document["silent"].as_array().into_iter().flatten();
-    let silent: Vec<&str> = silent.filter_map(Value::as_str).collect();
-    let silent = silent.join(", ");
-    let contacted = text_at(&document, "/contacted");
+    let joined: JoinResult = read(&document)?;
+    let (contacted, silent) = (joined.contacted, joined.silent.join(", "));
     let mut line = format!("{contacted} of {} responded\n", flags.addresses.len());
     if !silent.is_empty() {
         line += &format!("no response from {silent}; the node keeps retrying\n");
     }
     confirm(form, &document, &line)?;
-    if contacted == "0" {
+    if contacted == 0 {
         return Err(Failure::new(
             Exit::Failed,
             format!("no join address responded: {silent}"),
@@ -108,13 +116,10 @@ fn join(client: &Client, form: OutputForm, flags: &JoinFlags) -> Result<(), Fail
              have the same `cluster` and gossip key",
         ));
     }
-    if document["name_taken_by"].is_string() {
+    if let Some(holder) = joined.name_taken_by {
         return Err(Failure::new(
             Exit::Failed,
-            format!(
-                "another live node, {}, has this node's name",
-                text_at(&document, "/name_taken_by")
-            ),
+            format!("another live node, {holder}, has this node's name"),
             "restart this node with a different --name",
         ));
     }
@@ -123,7 +128,7 @@ fn join(client: &Client, form: OutputForm, flags: &JoinFlags) -> Result<(), Fail
 
 /// `shoal leave`.
 fn leave(client: &Client, form: OutputForm) -> Result<(), Failure> {
-    let document = client.post("/shoal/v1/members/leave", &json!({}))?;
+    let document = client.post("/shoal/v1/members/leave", &to_json(&Empty {}))?;
     confirm(
         form,
         &document,
@@ -133,7 +138,10 @@ fn leave(client: &Client, form: OutputForm) -> Result<(), Failure> {
 
 /// `shoal force-leave`.
 fn force_leave(client: &Client, form: OutputForm, flags: &ForceLeaveFlags) -> Result<(), Failure> {
-    let body = json!({ "member": flags.member, "prune": flags.prune });
+    let body = to_json(&RemoveMember {
+        member: flags.member.clone(),
+        prune: flags.prune,
+    });
     let document = client.post("/shoal/v1/members/remove", &body)?;
     let how = match flags.prune {
         true => "is removed from the list",
@@ -148,35 +156,27 @@ fn force_leave(client: &Client, form: OutputForm, flags: &ForceLeaveFlags) -> Re
 
 /// `shoal tags`.
 fn tags(client: &Client, form: OutputForm, flags: &TagsFlags) -> Result<(), Failure> {
-    let set: serde_json::Map<String, Value> = (flags.set.iter())
-        .map(|(key, value)| (key.clone(), Value::from(value.as_str())))
-        .collect();
-    let document = match set.is_empty() && flags.delete.is_empty() {
-        true => client.get("/shoal/v1/members/self")?,
-        false => {
-            let body = json!({ "set": set, "delete": flags.delete });
-            client.post("/shoal/v1/members/tags", &body)?
-        }
+    let change = ChangeTags {
+        set: flags.set.iter().cloned().collect(),
+        delete: flags.delete.clone(),
     };
-    match form {
-        OutputForm::Json => print_json(&document),
-        OutputForm::Table => {
-            let tags = document["tags"].as_object().into_iter().flatten();
-            let lines = tags.map(|(key, value)| {
-                let value = value.as_str().unwrap_or_default();
-                format!("{}={}\n", printable(key), printable(value))
-            });
-            print_text(&lines.collect::<String>())
-        }
-    }
+    let document = match change == ChangeTags::default() {
+        true => client.get("/shoal/v1/members/self")?,
+        false => client.post("/shoal/v1/members/tags", &to_json(&change))?,
+    };
+    let tags = read::<LocalMember>(&document)?.member.tags;
+    let line =
+        |(key, value): (&String, &String)| format!("{}={}\n", printable(key), printable(value));
+    confirm(form, &document, &tags.iter().map(line).collect::<String>())
 }
 
 /// `shoal event`.
 fn event(client: &Client, form: OutputForm, flags: &EventFlags) -> Result<(), Failure> {
-    let body = json!({
-        "name": flags.name,
-        "payload": flags.payload,
-        "coalesce": flags.coalesce,
+    let body = to_json(&NewUserEvent {
+        name: flags.name.clone(),
+        payload: Some(flags.payload.clone()),
+        payload_base64: None,
+        coalesce: flags.coalesce,
     });
     let document = client.post("/shoal/v1/members/event", &body)?;
     confirm(
@@ -188,71 +188,52 @@ fn event(client: &Client, form: OutputForm, flags: &EventFlags) -> Result<(), Fa
 
 /// `shoal query`. Its end is that of no answer if nobody answered.
 fn query(client: &Client, form: OutputForm, flags: &QueryFlags) -> Result<(), Failure> {
-    let tags: serde_json::Map<String, Value> = (flags.tag.iter())
-        .map(|(key, value)| (key.clone(), Value::from(value.as_str())))
-        .collect();
+    let tags: BTreeMap<String, String> = flags.tag.iter().cloned().collect();
     if tags.len() < flags.tag.len() {
         let why = "--tag names the same tag twice";
         let hint = "combine the values in one pattern: --tag 'zone=b|c'";
         return Err(Failure::new(Exit::Usage, why, hint));
     }
-    let mut body = json!({
-        "name": flags.name,
-        "payload": flags.payload,
-        "nodes": flags.node,
-        "tags": tags,
-        "relay": flags.relay,
+    let body = to_json(&NewQuery {
+        name: flags.name.clone(),
+        payload: Some(flags.payload.clone()),
+        payload_base64: None,
+        nodes: flags.node.clone(),
+        tags,
+        timeout_seconds: flags.timeout.map(|timeout| timeout.as_secs_f64()),
+        relay: flags.relay,
     });
-    if let Some(timeout) = flags.timeout {
-        body["timeout_seconds"] = timeout.as_secs_f64().into();
-    }
     let document = client.post("/shoal/v1/members/query", &body)?;
-    if form == OutputForm::Json {
-        return print_json(&document);
+    let QueryResult {
+        asked,
+        acks,
+        answers,
+    } = read(&document)?;
+    let mut text = String::new();
+    let (responses, acks) = (answers.len(), acks.len());
+    for answer in answers {
+        let payload = optional(answer.payload.payload.or(answer.payload.payload_base64));
+        let lines = payload.trim_end_matches('\n').lines().map(printable);
+        let lines = lines.collect::<Vec<_>>().join("\n    ");
+        text += &format!("{}: {lines}\n", printable(&answer.name));
     }
-    let none = Vec::new();
-    let answers = document["answers"].as_array().unwrap_or(&none);
-    let lines = answers.iter().map(|answer| {
-        let payload = answer["payload"]
-            .as_str()
-            .or(answer["payload_base64"].as_str());
-        let payload = payload.unwrap_or_default().trim_end_matches('\n');
-        let name = printable(&text_at(answer, "/name"));
-        let lines = payload.lines().map(printable).collect::<Vec<_>>();
-        format!("{name}: {}\n", lines.join("\n    "))
-    });
-    let text: String = lines.collect();
-    let acks = document["acks"].as_array().map_or(0, Vec::len);
-    print_text(&format!(
-        "{text}{} responses, {acks} of {} members acknowledged\n",
-        answers.len(),
-        text_at(&document, "/asked")
-    ))
+    text += &format!("{responses} responses, {acks} of {asked} members acknowledged\n");
+    confirm(form, &document, &text)
 }
 
 /// `shoal reachability`.
 fn reachability(client: &Client, form: OutputForm, flags: &WaitFlags) -> Result<(), Failure> {
-    let mut body = json!({});
-    if let Some(timeout) = flags.timeout {
-        body["timeout_seconds"] = timeout.as_secs_f64().into();
-    }
+    let timeout_seconds = flags.timeout.map(|timeout| timeout.as_secs_f64());
+    let body = to_json(&ProbeMembers { timeout_seconds });
     let document = client.post("/shoal/v1/members/reachability", &body)?;
-    let none = Vec::new();
-    let silent = document["silent"].as_array().unwrap_or(&none);
-    let names: Vec<String> = (silent.iter())
-        .map(|row| {
-            format!(
-                "{} ({})",
-                printable(&text_at(row, "/name")),
-                text_at(row, "/addr")
-            )
-        })
-        .collect();
-    let acks = document["acks"].as_array().map_or(0, Vec::len);
-    let line = format!(
-        "{acks} of {} members responded\n",
-        text_at(&document, "/asked")
-    );
+    let Reachability {
+        asked,
+        acks,
+        silent,
+    } = read(&document)?;
+    let describe = |row: MemberInfo| format!("{} ({})", printable(&optional(row.name)), row.addr);
+    let names: Vec<String> = silent.into_iter().map(describe).collect();
+    let line = format!("{} of {asked} members responded\n", acks.len());
     confirm(form, &document, &line)?;
     match names.is_empty() {
         true => Ok(()),
@@ -281,12 +262,12 @@ fn rtt(client: &Client, form: OutputForm, flags: &RttFlags) -> Result<(), Failur
         path += &format!("&to={}", encode(to));
     }
     let document = client.get(&path)?;
-    let trip = document["rtt_seconds"].as_f64().unwrap_or_default();
+    let trip: RoundTrip = read(&document)?;
     let line = format!(
         "{} to {}: {:.3} ms\n",
-        printable(&text_at(&document, "/from")),
-        printable(&text_at(&document, "/to")),
-        trip * 1000.0
+        printable(&optional(trip.from)),
+        printable(&optional(trip.to)),
+        trip.rtt_seconds * 1000.0
     );
     confirm(form, &document, &line)
 }
@@ -297,29 +278,27 @@ fn info(client: &Client, form: OutputForm) -> Result<(), Failure> {
     if form == OutputForm::Json {
         return print_json(&document);
     }
+    let own: LocalMember = read(&document)?;
+    let tags = tags_of(&own.member);
     let mut lines = String::new();
-    for (label, pointer) in [
-        ("name", "/name"),
-        ("id", "/id"),
-        ("addr", "/addr"),
-        ("status", "/status"),
-        ("generation", "/generation"),
-        ("version", "/version"),
-        ("joined", "/joined"),
-        ("event clock", "/event_time"),
-        ("query clock", "/query_time"),
-        ("queued broadcasts", "/queued/broadcasts"),
-    ] {
-        lines += &format!("{label:<18}{}\n", printable(&text_at(&document, pointer)));
+    let mut add = |label: &str, value: &str| lines += &format!("{label:<18}{}\n", printable(value));
+    add("name", &optional(own.member.name));
+    add("id", &own.member.id);
+    add("addr", &own.member.addr);
+    add("status", &own.member.status);
+    add("generation", &own.member.generation.to_string());
+    add("version", &own.version);
+    add("joined", &own.joined.to_string());
+    add("event clock", &own.event_time.to_string());
+    add("query clock", &own.query_time.to_string());
+    add("queued broadcasts", &own.queued.broadcasts.to_string());
+    if let Some(holder) = &own.name_taken_by {
+        add("name conflict", holder);
     }
-    if document["name_taken_by"].is_string() {
-        let holder = printable(&text_at(&document, "/name_taken_by"));
-        lines += &format!("{:<18}{holder}\n", "name conflict");
+    for (status, count) in own.members {
+        add(&format!("members {status}"), &count.to_string());
     }
-    for (status, count) in document["members"].as_object().into_iter().flatten() {
-        lines += &format!("{:<18}{count}\n", format!("members {status}"));
-    }
-    lines += &format!("{:<18}{}\n", "tags", printable(&tags_of(&document)));
+    add("tags", &tags);
     print_text(&lines)
 }
 
@@ -337,8 +316,10 @@ mod tests {
 
     #[test]
     fn a_name_that_another_keeps_is_marked() {
-        assert_eq!(name_of(&json!({ "name": "db" })), "db");
-        let taken = json!({ "name": "db", "name_taken_by": "0a" });
-        assert_eq!(name_of(&taken), "db (taken)");
+        let mut row = ListedMember::default();
+        row.member.name = Some("db".to_owned());
+        assert_eq!(name_of(&row), "db");
+        row.name_taken_by = Some("0a".to_owned());
+        assert_eq!(name_of(&row), "db (taken)");
     }
 }

@@ -1,12 +1,12 @@
 //! `shoal monitor`: what happens among the members and what the node logs, line by line.
 
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::member_events::{GossipDetails, GossipEvent};
 
 use crate::members_flags::MonitorFlags;
-use crate::output::{OutputForm, calendar, print_line, printable, text_at};
+use crate::output::{OutputForm, calendar, optional, print_line, printable};
 
 /// Prints until the node ends, or the reader goes away.
 ///
@@ -36,45 +36,58 @@ pub fn monitor(client: &Client, form: OutputForm, flags: &MonitorFlags) -> Resul
 }
 
 fn line(kind: &str, data: &str) -> String {
-    let event: Value = serde_json::from_str(data).unwrap_or_default();
-    if kind == "log" {
-        return log_line(&event);
-    }
-    let mut line = format!("{} {kind}", calendar(event["time"].as_f64()));
-    for (key, pointer) in [
-        ("name", "/member/name"),
-        ("addr", "/member/addr"),
-        ("id", "/member/id"),
-        ("name", "/name"),
-        ("ltime", "/ltime"),
-        ("payload", "/payload"),
-        ("payload_base64", "/payload_base64"),
-        ("count", "/count"),
-        ("of", "/of"),
-    ] {
-        let text = text_at(&event, pointer);
-        if !text.is_empty() {
-            line += &format!(" {key}={}", printable(&text));
+    let Ok(GossipEvent { time, details }) = serde_json::from_str(data) else {
+        return format!(" {kind}");
+    };
+    let mut line = format!("{} {kind}", calendar(time));
+    let fields = match details {
+        GossipDetails::MemberJoin { member }
+        | GossipDetails::MemberAlive { member }
+        | GossipDetails::MemberSuspect { member }
+        | GossipDetails::MemberLeaving { member }
+        | GossipDetails::MemberLeave { member }
+        | GossipDetails::MemberFailed { member }
+        | GossipDetails::MemberUpdate { member } => vec![
+            ("name", optional(member.name)),
+            ("addr", member.addr),
+            ("id", member.id),
+        ],
+        GossipDetails::MemberReap { member } => vec![("id", member.id)],
+        GossipDetails::User {
+            name,
+            ltime,
+            payload,
+            ..
         }
-    }
-    line
-}
-
-/// A line of the log, as the node writes it.
-fn log_line(event: &Value) -> String {
-    let mut line = format!(
-        "{} log {:>5} {}: {}",
-        calendar(event["time"].as_f64()),
-        text_at(event, "/level").to_uppercase(),
-        printable(&text_at(event, "/target")),
-        printable(&text_at(event, "/message"))
-    );
-    for (name, value) in event["fields"].as_object().into_iter().flatten() {
-        let value = match value {
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        line += &format!(" {}={}", printable(name), printable(&value));
+        | GossipDetails::Query {
+            name,
+            ltime,
+            payload,
+            ..
+        } => vec![
+            ("name", name),
+            ("ltime", ltime.to_string()),
+            ("payload", optional(payload.payload)),
+            ("payload_base64", optional(payload.payload_base64)),
+        ],
+        GossipDetails::Missed { count, of } => vec![("count", count.to_string()), ("of", of)],
+        GossipDetails::Log {
+            level,
+            target,
+            message,
+            fields,
+        } => {
+            let (target, message) = (printable(&target), printable(&message));
+            line += &format!(" {:>5} {target}: {message}", level.to_uppercase());
+            for (name, value) in fields {
+                line += &format!(" {}={}", printable(&name), printable(&value.to_string()));
+            }
+            return line;
+        }
+        GossipDetails::Unknown => Vec::new(),
+    };
+    for (key, text) in fields.iter().filter(|(_, text)| !text.is_empty()) {
+        line += &format!(" {key}={}", printable(text));
     }
     line
 }
@@ -95,11 +108,13 @@ mod tests {
 
     #[test]
     fn a_line_is_safe_for_a_terminal() {
-        let data = r#"{"ltime":7,"name":"deploy","payload":"a\u001bb","time":1.5,"type":"user"}"#;
+        let data = r#"{"ltime":7,"name":"deploy","coalesce":false,"payload":"a\u001bb","time":1.5,"type":"user"}"#;
         assert_eq!(
             line("user", data),
             "1970-01-01T00:00:01.500Z user name=deploy ltime=7 payload=a?b"
         );
         assert_eq!(line("x", "nonsense"), " x");
+        let novel = r#"{"type":"novel","time":1.5,"more":1}"#;
+        assert_eq!(line("novel", novel), "1970-01-01T00:00:01.500Z novel");
     }
 }

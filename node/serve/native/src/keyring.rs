@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use shoal_api::member::Member;
 use shoal_auth::key_text;
 use shoal_gossip_shell::keyring::cluster::{Answers, AskError, ask};
 use shoal_gossip_shell::keyring::{Change, ChangeError, Keys};
@@ -16,15 +15,10 @@ use shoal_membership::KeyId;
 use shoal_serve_core::page;
 use shoal_serve_core::route::KeyringRoute;
 use shoal_serve_core::state::Api;
-
-/// What a change names. Without `Debug`, as it may hold a key.
-#[derive(Deserialize)]
-struct Named {
-    /// A key in base64, to install.
-    key: Option<String>,
-    /// The id of a key, to use or remove.
-    id: Option<String>,
-}
+use shoal_v1::keyring::{
+    ClusterKeyring, GossipKeyId, KeyUsage, KeyringFailure, KeyringMember, LocalKey, LocalKeyring,
+    NewGossipKey,
+};
 
 /// Answers a request to the keyring.
 pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) -> Reply {
@@ -63,12 +57,16 @@ pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) 
 }
 
 /// What this node alone has.
-fn own(keys: &Keys) -> Value {
-    let secrecy = keys.secrecy();
-    let rows: Vec<Value> = (keys.ids().iter().enumerate())
-        .map(|(at, id)| json!({ "id": id, "primary": at == 0 }))
-        .collect();
-    json!({ "encryption": key_text::policy(secrecy.policy()), "keys": rows })
+fn own(keys: &Keys) -> LocalKeyring {
+    let ids = keys.ids().into_iter().enumerate();
+    let rows = ids.map(|(at, id)| LocalKey {
+        id,
+        primary: at == 0,
+    });
+    LocalKeyring {
+        encryption: key_text::policy(keys.secrecy().policy()).to_owned(),
+        keys: rows.collect(),
+    }
 }
 
 async fn change(route: KeyringRoute, request: Request<Incoming>) -> Result<Change, Box<Reply>> {
@@ -80,19 +78,18 @@ async fn change(route: KeyringRoute, request: Request<Incoming>) -> Result<Chang
         page::refuse_form(&parts.headers)?;
     }
     // What serde_json says may repeat what it read.
-    let named: Named = serde_json::from_slice(&bytes)
-        .map_err(|_| bad("the body must be a JSON object with \"key\" or \"id\"".to_owned()))?;
-    let id = |named: &Named| -> Result<KeyId, Box<Reply>> {
-        let id = named.id.as_deref().unwrap_or_default();
-        key_text::parse_id(id).map_err(bad)
+    let invalid = |_| bad("the body must be a JSON object with \"key\" or \"id\"".to_owned());
+    let id = || -> Result<KeyId, Box<Reply>> {
+        let GossipKeyId { id } = serde_json::from_slice(&bytes).map_err(invalid)?;
+        key_text::parse_id(&id).map_err(bad)
     };
     match route {
         KeyringRoute::Install => {
-            let key = named.key.as_deref().unwrap_or_default();
-            key_text::parse(key).map(Change::Install).map_err(bad)
+            let NewGossipKey { key } = serde_json::from_slice(&bytes).map_err(invalid)?;
+            key_text::parse(&key).map(Change::Install).map_err(bad)
         }
-        KeyringRoute::Use => id(&named).map(Change::Use),
-        KeyringRoute::Remove | KeyringRoute::List => id(&named).map(Change::Remove),
+        KeyringRoute::Use => id().map(Change::Use),
+        KeyringRoute::Remove | KeyringRoute::List => id().map(Change::Remove),
     }
 }
 
@@ -161,7 +158,7 @@ fn refusal(answers: &Answers, change: &Change) -> Option<Reply> {
     })
 }
 
-fn name(member: &shoal_api::member::Member) -> String {
+fn name(member: &Member) -> String {
     match &member.name {
         Some(name) => name.to_string(),
         None => member.id.to_string(),
@@ -173,23 +170,31 @@ fn listed(answers: Result<Answers, AskError>) -> Reply {
         Ok(answers) => answers,
         Err(error) => return unasked(error),
     };
-    let keys: Vec<Value> = (answers.keys().into_iter())
-        .map(|(id, (members, primary))| json!({ "id": id, "members": members, "primary": primary }))
-        .collect();
-    let failed: Vec<Value> = (answers.failed())
-        .map(|(member, error)| json!({ "id": member.id.to_string(), "name": name(member), "error": error }))
-        .collect();
-    let silent: Vec<Value> = (answers.silent())
-        .map(|member| json!({ "id": member.id.to_string(), "name": name(member) }))
-        .collect();
-    let document = json!({
-        "members": answers.members.len(),
-        "answered": answers.members.len() - silent.len(),
-        "complete": answers.is_complete(),
-        "failed": failed,
-        "silent": silent,
-        "keys": keys,
+    let describe = |member: &Member| KeyringMember {
+        id: member.id.to_string(),
+        name: name(member),
+    };
+    let keys = answers
+        .keys()
+        .into_iter()
+        .map(|(id, (members, primary))| KeyUsage {
+            id: id.to_owned(),
+            members,
+            primary,
+        });
+    let failed = answers.failed().map(|(member, error)| KeyringFailure {
+        member: describe(member),
+        error: error.to_owned(),
     });
+    let silent: Vec<KeyringMember> = answers.silent().map(describe).collect();
+    let document = ClusterKeyring {
+        members: answers.members.len(),
+        answered: answers.members.len() - silent.len(),
+        complete: answers.is_complete(),
+        failed: failed.collect(),
+        silent,
+        keys: keys.collect(),
+    };
     reply::json(StatusCode::OK, &document)
 }
 

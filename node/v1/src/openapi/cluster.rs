@@ -1,8 +1,9 @@
-//! The operations on masters, roles, upgrades and backups.
+//! The operations on masters, roles, maintenance, upgrades and backups.
 
 use super::Operation;
 use crate::backups::ScheduledBackups;
 use crate::common::Empty;
+use crate::maintenance::{MaintenanceChanged, MaintenanceList, NewMaintenanceWindow};
 use crate::quorum::{Leader, Quorum, QuorumChange, QuorumChanged};
 use crate::roles::{NewQuota, NewWeight, RoleList};
 use crate::upgrade::UpgradeStatus;
@@ -13,6 +14,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .takes::<QuorumChange>()
             .returns::<QuorumChanged>()
     };
+    let maintain = |route, summary| Operation::post(route, summary).returns::<MaintenanceChanged>();
     vec![
         Operation::get("leader", "Get the leading master").returns::<Leader>(),
         Operation::get("quorum", "List the masters")
@@ -30,6 +32,13 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("roles/{role}/quota", "Set or remove a role's quota")
             .takes::<NewQuota>()
             .returns::<Empty>(),
+        Operation::get("maintenance", "List the machines in maintenance")
+            .returns::<MaintenanceList>(),
+        maintain("maintenance/{machine}/schedule", "Schedule maintenance")
+            .takes::<NewMaintenanceWindow>(),
+        maintain("maintenance/{machine}/cancel", "Cancel maintenance"),
+        maintain("maintenance/{machine}/down", "Start maintenance"),
+        maintain("maintenance/{machine}/up", "End maintenance"),
         Operation::get("upgrade", "Get the progress of an upgrade").returns::<UpgradeStatus>(),
         Operation::post("upgrade/finalize", "Raise the format level").returns::<UpgradeStatus>(),
         Operation::get("backup", "Download a backup of the ledger")

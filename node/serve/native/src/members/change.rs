@@ -1,44 +1,16 @@
 //! What changes the list of members, or tells them something.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::json;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_gossip_shell::gossip::{Removal, TagChange};
 use shoal_http::reply::{self, Reply};
 use shoal_membership::{EventBody, EventName};
+use shoal_v1::common::Empty;
+use shoal_v1::members::{ChangeTags, NewUserEvent, RemoveMember};
 
 use super::{Call, Outcome, bad, ended, payload};
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Remove {
-    member: String,
-    #[serde(default)]
-    prune: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Tags {
-    #[serde(default)]
-    set: BTreeMap<String, String>,
-    #[serde(default)]
-    delete: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Event {
-    name: String,
-    payload: Option<String>,
-    payload_base64: Option<String>,
-    #[serde(default)]
-    coalesce: bool,
-}
 
 impl Call<'_> {
     /// The node leaves in good order, and its process ends.
@@ -47,12 +19,12 @@ impl Call<'_> {
             Some(leave) => leave.stop(),
             None => return Err(ended(&shoal_gossip_shell::gossip::Ended)),
         }
-        Ok(reply::json(StatusCode::ACCEPTED, &json!({})))
+        Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
     }
 
     /// Takes a member that failed off the list.
     pub async fn remove(&self) -> Outcome {
-        let Remove { member, prune } = self.json()?;
+        let RemoveMember { member, prune } = self.json()?;
         let found = find(&self.gossip.members(), &member)?;
         let removable = match (found.status, prune) {
             (MemberStatus::Failed, _) | (MemberStatus::Left, true) => true,
@@ -83,7 +55,7 @@ impl Call<'_> {
 
     /// Changes the tags that an operator gave this node.
     pub async fn tags(&self) -> Outcome {
-        let Tags { set, delete } = self.json()?;
+        let ChangeTags { set, delete } = self.json()?;
         let change = TagChange {
             set: (set.into_iter())
                 .map(|(key, value)| (Arc::from(key), Arc::from(value)))
@@ -99,14 +71,14 @@ impl Call<'_> {
 
     /// Tells everyone an event.
     pub async fn event(&self) -> Outcome {
-        let event: Event = self.json()?;
+        let event: NewUserEvent = self.json()?;
         let name = event_name(&event.name)?;
         let payload = payload(event.payload, event.payload_base64)?;
         let body = EventBody::new(name, payload, event.coalesce)
             .map_err(|error| bad(format!("cannot send the event: {error}"), ""))?;
         let told = self.gossip.tell(body).await;
         told.map_err(|error| ended(&error))?;
-        Ok(reply::json(StatusCode::ACCEPTED, &json!({})))
+        Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
     }
 }
 

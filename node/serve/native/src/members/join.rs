@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::json;
 use shoal_api::HostPort;
 use shoal_host::address::parse_host_port;
 use shoal_http::reply;
+use shoal_v1::members::{JoinMembers, JoinResult};
 use tokio::net::lookup_host;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -17,17 +16,11 @@ use tokio::time::{Instant, timeout_at};
 use super::{Call, Outcome, bad, ended};
 use crate::limits;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Join {
-    addresses: Vec<String>,
-}
-
 impl Call<'_> {
     /// Joins through any of the addresses, now and from time to time until it works. Tells who answered
     /// within a moment.
     pub async fn join(&self) -> Outcome {
-        let Join { addresses } = self.json()?;
+        let JoinMembers { addresses } = self.json()?;
         if addresses.is_empty() {
             return Err(bad("at least one join address is required", ""));
         }
@@ -60,11 +53,14 @@ impl Call<'_> {
             }
         }
         let picture = self.gossip.picture().await.map_err(|error| ended(&error))?;
-        let document = json!({
-            "contacted": seeds.len() - silent.len(),
-            "silent": silent.iter().map(|(at, _)| addresses[*at].as_str()).collect::<Vec<_>>(),
-            "name_taken_by": picture.name_holder.map(|id| id.to_string()),
-        });
+        let document = JoinResult {
+            contacted: seeds.len() - silent.len(),
+            silent: silent
+                .iter()
+                .map(|(at, _)| addresses[*at].clone())
+                .collect(),
+            name_taken_by: picture.name_holder.map(|id| id.to_string()),
+        };
         Ok(reply::json(StatusCode::OK, &document))
     }
 }

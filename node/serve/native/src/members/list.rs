@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde_json::{Value, json};
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{Name, NodeId};
 use shoal_gossip_shell::tags;
@@ -12,9 +11,13 @@ use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
 use shoal_membership::Filter;
 use shoal_serve_core::state::Api;
+use shoal_v1::members::{
+    GossipQueues, ListedMember, LocalMember, MemberInfo, MemberList, OpenQueries, RoundTrip,
+};
 
 use super::change::find;
 use super::{Call, Outcome, bad, ended};
+use crate::v1::paging::Paging;
 
 /// All of them, in the order in which a member goes through them.
 pub const STATUSES: [MemberStatus; 5] = [
@@ -29,7 +32,7 @@ pub const STATUSES: [MemberStatus; 5] = [
 pub fn list(api: &Api, wanted: Option<&str>) -> Outcome {
     let status = query(wanted, "status").map(|text| status_of(&text));
     let status = status.transpose()?;
-    let filter = filter(wanted)?;
+    let (filter, paging) = (filter(wanted)?, Paging::of(wanted)?);
     let role = query(wanted, "role");
     let role = role.as_deref();
     if let Some(role) = role
@@ -40,22 +43,26 @@ pub fn list(api: &Api, wanted: Option<&str>) -> Outcome {
     }
     let members = api.board.members();
     let holders = holders(&members);
-    let rows: Vec<Value> = members
+    let matching = members
         .iter()
         .filter(|member| status.is_none_or(|status| member.status == status))
         .filter(|member| role.is_none_or(|role| has_role(member, role)))
         .filter(|member| filter.matches(member))
-        .map(|member| {
-            let mut row = row(member);
-            let holder = member.name.as_ref().and_then(|name| holders.get(name));
-            if let Some(holder) = holder.filter(|holder| lives(member) && **holder != member.id) {
-                row["name_taken_by"] = holder.to_string().into();
-            }
-            row
-        })
-        .collect();
-    let time = shoal_host::clock::calendar().as_seconds();
-    let document = json!({ "members": rows, "time": time });
+        .filter(|member| paging.matches(&[member.name.as_ref().map_or("", Name::as_str)]));
+    let (page, total) = paging.page(matching);
+    let listed = |member: &Member| {
+        let holder = member.name.as_ref().and_then(|name| holders.get(name));
+        let holder = holder.filter(|holder| lives(member) && **holder != member.id);
+        ListedMember {
+            member: row(member),
+            name_taken_by: holder.map(ToString::to_string),
+        }
+    };
+    let document = MemberList {
+        members: page.into_iter().map(listed).collect(),
+        total,
+        time: shoal_host::clock::calendar().as_seconds(),
+    };
     Ok(reply::json(StatusCode::OK, &document))
 }
 
@@ -121,20 +128,18 @@ fn unknown(error: String, hint: &str) -> Box<Reply> {
 }
 
 /// One member.
-pub fn row(member: &Member) -> Value {
-    let tags: serde_json::Map<String, Value> = member
-        .tags
-        .iter()
-        .map(|(name, value)| ((**name).to_owned(), Value::from(&**value)))
-        .collect();
-    json!({
-        "name": member.name.as_ref().map(|name| name.as_str()),
-        "id": member.id.to_string(),
-        "addr": member.gossip.to_string(),
-        "status": member.status.as_str(),
-        "tags": tags,
-        "generation": member.generation.0,
-    })
+pub fn row(member: &Member) -> MemberInfo {
+    let tags = member.tags.iter();
+    MemberInfo {
+        id: member.id.to_string(),
+        name: member.name.as_ref().map(ToString::to_string),
+        addr: member.gossip.to_string(),
+        status: member.status.as_str().to_owned(),
+        tags: tags
+            .map(|(key, value)| (key.to_string(), value.to_string()))
+            .collect(),
+        generation: member.generation.0,
+    }
 }
 
 impl Call<'_> {
@@ -166,11 +171,11 @@ impl Call<'_> {
             )));
         };
         let name = |member: &Member| member.name.as_ref().map(|name| name.as_str().to_owned());
-        let document = json!({
-            "from": name(from),
-            "to": name(to),
-            "rtt_seconds": trip.as_secs_f64(),
-        });
+        let document = RoundTrip {
+            from: name(from),
+            to: name(to),
+            rtt_seconds: trip.as_secs_f64(),
+        };
         Ok(reply::json(StatusCode::OK, &document))
     }
 
@@ -179,23 +184,22 @@ impl Call<'_> {
         let picture = self.gossip.picture().await.map_err(|error| ended(&error))?;
         let mut counts = BTreeMap::new();
         for member in self.gossip.members().iter() {
-            *counts.entry(member.status.as_str()).or_insert(0_u64) += 1;
+            *counts
+                .entry(member.status.as_str().to_owned())
+                .or_insert(0_u64) += 1;
         }
-        let mut document = row(&picture.me);
-        document["version"] = env!("CARGO_PKG_VERSION").into();
-        document["members"] = json!(counts);
-        document["joined"] = picture.joined.into();
-        document["name_taken_by"] = picture.name_holder.map(|id| id.to_string()).into();
-        document["event_time"] = picture.clocks.event.0.into();
-        document["query_time"] = picture.clocks.query.0.into();
-        document["queued"] = json!({
-            "news": picture.queued.0,
-            "broadcasts": picture.queued.1,
-        });
-        document["queries"] = json!({
-            "asked": picture.queries.0,
-            "open": picture.queries.1,
-        });
+        let ((news, broadcasts), (asked, open)) = (picture.queued, picture.queries);
+        let document = LocalMember {
+            member: row(&picture.me),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            members: counts,
+            joined: picture.joined,
+            name_taken_by: picture.name_holder.map(|id| id.to_string()),
+            event_time: picture.clocks.event.0,
+            query_time: picture.clocks.query.0,
+            queued: GossipQueues { news, broadcasts },
+            queries: OpenQueries { asked, open },
+        };
         Ok(reply::json(StatusCode::OK, &document))
     }
 }

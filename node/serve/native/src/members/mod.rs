@@ -16,7 +16,6 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
 use shoal_auth::authorize::Caller;
 use shoal_gossip_shell::gossip::{Ended, Gossip};
 use shoal_http::body;
@@ -24,6 +23,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_serve_core::page;
 use shoal_serve_core::route::orders::Members;
 use shoal_serve_core::state::Api;
+use shoal_v1::members::GossipPayload;
 
 pub use list::{STATUSES, row};
 pub use stream::word;
@@ -128,11 +128,11 @@ fn payload(text: Option<String>, encoded: Option<String>) -> Result<Bytes, Box<R
     }
 }
 
-/// Adds a payload to a document: as text if it is one, else in base64.
-fn put_payload(document: &mut Map<String, Value>, payload: &[u8]) {
-    let (key, text) = match std::str::from_utf8(payload) {
-        Ok(text) => ("payload", text.to_owned()),
-        Err(_) => ("payload_base64", STANDARD.encode(payload)),
-    };
-    document.insert(key.to_owned(), text.into());
+/// A payload as a string if it is UTF-8, and otherwise in base64.
+fn describe_payload(bytes: &[u8]) -> GossipPayload {
+    let text = std::str::from_utf8(bytes).ok();
+    GossipPayload {
+        payload: text.map(str::to_owned),
+        payload_base64: text.is_none().then(|| STANDARD.encode(bytes)),
+    }
 }

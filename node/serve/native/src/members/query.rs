@@ -1,12 +1,10 @@
 //! Queries: asked, and answered with all that came back, as soon as nothing more can come.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{Name, NodeId};
 use shoal_gossip_shell::gossip;
@@ -14,31 +12,14 @@ use shoal_http::reply::{self, Reply};
 use shoal_membership::{
     EventName, Filter, QueryEnd, QueryError, QueryOptions, QueryRequest, Reply as Returned,
 };
+use shoal_v1::members::{NewQuery, ProbeMembers, QueryResponse, QueryResult, Reachability};
 
 use super::change::event_name;
-use super::{Call, Outcome, bad, ended, payload, put_payload};
+use super::{Call, Outcome, bad, describe_payload, ended, payload};
 use crate::limits;
 
 /// A query that every node acknowledges and none answers.
 const PING: &str = "_shoal_ping";
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Ask {
-    name: String,
-    payload: Option<String>,
-    payload_base64: Option<String>,
-    nodes: Vec<String>,
-    tags: BTreeMap<String, String>,
-    timeout_seconds: Option<f64>,
-    relay: u8,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Ping {
-    timeout_seconds: Option<f64>,
-}
 
 /// What came back.
 #[derive(Default)]
@@ -51,7 +32,7 @@ struct Gathered {
 impl Call<'_> {
     /// Asks, and gathers until all that are meant have acknowledged and answered, or time is over.
     pub async fn ask(&self) -> Outcome {
-        let ask: Ask = self.json()?;
+        let ask: NewQuery = self.json()?;
         let name = event_name(&ask.name)?;
         let payload = payload(ask.payload, ask.payload_base64)?;
         let nodes: Result<Vec<_>, _> = ask.nodes.iter().map(|name| Name::new(name)).collect();
@@ -71,18 +52,17 @@ impl Call<'_> {
         let request = QueryRequest::new(name, payload, options).map_err(|error| refused(&error))?;
         let meant = living(&self.gossip.members(), |member| filter.matches(member));
         let gathered = self.gather(request, &meant, true).await?;
-        let answers: Vec<Value> = gathered.answers.iter().map(answer_row).collect();
-        let document = json!({
-            "asked": meant.len(),
-            "acks": names(&gathered.acks),
-            "answers": answers,
-        });
+        let document = QueryResult {
+            asked: meant.len(),
+            acks: names(&gathered.acks),
+            answers: gathered.answers.iter().map(answer_row).collect(),
+        };
         Ok(reply::json(StatusCode::OK, &document))
     }
 
     /// Asks all members for a sign of life, and says who gave none.
     pub async fn reachability(&self) -> Outcome {
-        let ping: Ping = self.json()?;
+        let ping: ProbeMembers = self.json()?;
         let options = QueryOptions {
             acks: true,
             timeout: timeout(ping.timeout_seconds)?,
@@ -98,12 +78,11 @@ impl Call<'_> {
         let silent = members
             .iter()
             .filter(|member| meant.contains(&member.id) && !heard.contains(&member.id));
-        let silent: Vec<Value> = silent.map(super::row).collect();
-        let document = json!({
-            "asked": meant.len(),
-            "acks": names(&gathered.acks),
-            "silent": silent,
-        });
+        let document = Reachability {
+            asked: meant.len(),
+            acks: names(&gathered.acks),
+            silent: silent.map(super::row).collect(),
+        };
         Ok(reply::json(StatusCode::OK, &document))
     }
 
@@ -174,12 +153,12 @@ fn name_of(reply: &Returned) -> String {
     name.unwrap_or_else(|| reply.node.to_string())
 }
 
-fn answer_row(reply: &Returned) -> Value {
-    let mut row = Map::new();
-    row.insert("name".to_owned(), name_of(reply).into());
-    row.insert("id".to_owned(), reply.node.to_string().into());
-    put_payload(&mut row, reply.answer.as_deref().unwrap_or_default());
-    Value::Object(row)
+fn answer_row(reply: &Returned) -> QueryResponse {
+    QueryResponse {
+        name: name_of(reply),
+        id: reply.node.to_string(),
+        payload: describe_payload(reply.answer.as_deref().unwrap_or_default()),
+    }
 }
 
 fn timeout(seconds: Option<f64>) -> Result<Option<Duration>, Box<Reply>> {

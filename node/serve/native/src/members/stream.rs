@@ -1,11 +1,9 @@
 //! What happens among the members, and the log of the node, as server-sent events, from the request on.
 
-use std::fmt::Write;
-
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 use shoal_api::member::{MemberEvent, MemberStatus};
 use shoal_auth::authorize::{Action, List, Object};
 use shoal_gossip_shell::gossip::Happening;
@@ -14,11 +12,12 @@ use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_serve_core::followers::{Ended, Follower, Kind};
 use shoal_telemetry::log::LogFilter;
 use shoal_telemetry::log::tail::{self, Followed};
+use shoal_v1::member_events::{GossipDetails, GossipEvent, ReapedMember};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Call, Outcome, bad, put_payload};
+use super::{Call, Outcome, bad, describe_payload};
 use crate::limits;
 
 impl Call<'_> {
@@ -133,9 +132,14 @@ impl Source {
 
 /// Says that the client was too slow.
 fn missed(count: u64, of: &str) -> String {
+    let of = of.to_owned();
+    let details = GossipDetails::Missed { count, of };
     event(
         "missed",
-        &json!({ "type": "missed", "count": count, "of": of }),
+        &GossipEvent {
+            time: None,
+            details,
+        },
     )
 }
 
@@ -148,10 +152,9 @@ fn wants(wanted: &[String], word: &str) -> bool {
     wanted.iter().any(named)
 }
 
-fn event(kind: &str, document: &Value) -> String {
-    let mut text = String::new();
-    write!(text, "event: {kind}\ndata: {document}\n\n").expect("a text takes all");
-    text
+fn event(kind: &str, document: &impl Serialize) -> String {
+    let data = serde_json::to_string(document).expect("an event is plain data");
+    format!("event: {kind}\ndata: {data}\n\n")
 }
 
 /// Serf's word for what happens.
@@ -174,32 +177,46 @@ pub fn word(happening: &Happening) -> &'static str {
     }
 }
 
-fn document(happening: &Happening) -> Value {
-    let mut document = match happening {
-        Happening::Member(
-            MemberEvent::Joined(member)
-            | MemberEvent::StatusChanged(member)
-            | MemberEvent::Updated(member),
-        ) => json!({ "member": super::row(member) }),
-        Happening::Member(MemberEvent::Reaped(id)) => json!({ "member": { "id": id.to_string() } }),
-        Happening::Event(event) => {
-            let mut document = Map::new();
-            document.insert("name".to_owned(), event.name.as_str().into());
-            document.insert("ltime".to_owned(), event.ltime.0.into());
-            document.insert("coalesce".to_owned(), event.coalesce.into());
-            put_payload(&mut document, &event.payload);
-            Value::Object(document)
-        }
-        Happening::Query(query) => {
-            let mut document = Map::new();
-            document.insert("name".to_owned(), query.name.as_str().into());
-            document.insert("ltime".to_owned(), query.key.ltime.0.into());
-            document.insert("from".to_owned(), query.from.to_string().into());
-            put_payload(&mut document, &query.payload);
-            Value::Object(document)
-        }
+fn document(happening: &Happening) -> GossipEvent {
+    let details = match happening {
+        Happening::Member(event) => member_details(event),
+        Happening::Event(event) => GossipDetails::User {
+            name: event.name.as_str().to_owned(),
+            ltime: event.ltime.0,
+            coalesce: event.coalesce,
+            payload: describe_payload(&event.payload),
+        },
+        Happening::Query(query) => GossipDetails::Query {
+            name: query.name.as_str().to_owned(),
+            ltime: query.key.ltime.0,
+            from: query.from.to_string(),
+            payload: describe_payload(&query.payload),
+        },
     };
-    document["type"] = word(happening).into();
-    document["time"] = shoal_host::clock::calendar().as_seconds().into();
-    document
+    let time = Some(shoal_host::clock::calendar().as_seconds());
+    GossipEvent { time, details }
+}
+
+fn member_details(event: &MemberEvent) -> GossipDetails {
+    match event {
+        MemberEvent::Joined(joined) => GossipDetails::MemberJoin {
+            member: super::row(joined),
+        },
+        MemberEvent::StatusChanged(changed) => {
+            let member = super::row(changed);
+            match changed.status {
+                MemberStatus::Alive => GossipDetails::MemberAlive { member },
+                MemberStatus::Suspect => GossipDetails::MemberSuspect { member },
+                MemberStatus::Leaving => GossipDetails::MemberLeaving { member },
+                MemberStatus::Left => GossipDetails::MemberLeave { member },
+                MemberStatus::Failed => GossipDetails::MemberFailed { member },
+            }
+        }
+        MemberEvent::Updated(updated) => GossipDetails::MemberUpdate {
+            member: super::row(updated),
+        },
+        MemberEvent::Reaped(id) => GossipDetails::MemberReap {
+            member: ReapedMember { id: id.to_string() },
+        },
+    }
 }

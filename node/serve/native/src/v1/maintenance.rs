@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use shoal_api::call::InverseAnswer;
 use shoal_api::{AgentId, Machine, Timestamp, Unavailability, Window};
 use shoal_auth::authorize::List;
@@ -15,20 +14,14 @@ use shoal_master::{Answer, Request, State};
 use shoal_offers::{MachineMode, MaintenanceOrder};
 use shoal_serve_core::listing;
 use shoal_serve_core::route::MachineVerb;
+use shoal_v1::maintenance::{
+    InverseOfferResponse, MachineAgent, MachineMaintenance, MachineName, MaintenanceChanged,
+    MaintenanceList, NewMaintenanceWindow,
+};
 
 use super::{Call, Outcome, done, listing};
 
-/// The body of a request to plan.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Plan {
-    #[serde(default)]
-    start: Option<f64>,
-    #[serde(default)]
-    duration: Option<f64>,
-}
-
-/// The body of the other requests.
+/// The body of the requests without parameters.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Nothing {}
@@ -40,25 +33,26 @@ impl Call<'_> {
         let is_shown = sight.sees_all(List::GetMaintenanceStatuses);
         let machines = view.state.offers.machines().filter(|_| is_shown);
         let rows = machines.map(|row| {
-            let agents = agents_of(&view.state, &row.machine);
-            let agents = agents
-                .iter()
-                .map(|(id, name)| json!({ "id": id.to_string(), "name": name }));
-            json!({
-                "hostname": &*row.machine.hostname,
-                "ip": &*row.machine.ip,
-                "mode": match row.mode {
-                    MachineMode::Draining => "draining",
-                    MachineMode::Down => "down",
-                },
-                "start": row.unavailability.start.as_seconds(),
-                "duration": row.unavailability.duration.map(|duration| duration.as_secs_f64()),
-                "agents": agents.collect::<Vec<Value>>(),
-                "answers": answers_of(&view.state, &row.machine),
-            })
+            let agents = agents_of(&view.state, &row.machine).into_iter();
+            let agents = agents.map(|(id, name)| MachineAgent {
+                id: id.to_string(),
+                name,
+            });
+            let mode = match row.mode {
+                MachineMode::Draining => "draining",
+                MachineMode::Down => "down",
+            };
+            MachineMaintenance {
+                machine: name_of(&row.machine),
+                mode: mode.to_owned(),
+                start: row.unavailability.start.as_seconds(),
+                duration: row.unavailability.duration.map(|time| time.as_secs_f64()),
+                agents: agents.collect(),
+                answers: answers_of(&view.state, &row.machine),
+            }
         });
-        let rows: Vec<Value> = rows.collect();
-        Ok(listing(&view, &json!({ "machines": rows })))
+        let machines = rows.collect();
+        Ok(listing(&view, &MaintenanceList { machines }))
     }
 
     pub(super) async fn maintain(&self, verb: MachineVerb, name: &str) -> Outcome {
@@ -69,8 +63,10 @@ impl Call<'_> {
             .iter()
             .flat_map(|(id, _)| view.state.offers.tasks_of_agent(*id));
         let tasks = tasks.filter(|task| task.row.holds()).count();
-        let document =
-            json!({ "hostname": &*machine.hostname, "ip": &*machine.ip, "tasks": tasks });
+        let document = MaintenanceChanged {
+            machine: name_of(&machine),
+            tasks,
+        };
         let order = self.machine_order(verb, machine)?;
         match self.master.ask(Request::Maintain(order)).await {
             Answer::Done => Ok(reply::json(StatusCode::OK, &document)),
@@ -92,7 +88,7 @@ impl Call<'_> {
             MachineVerb::Down => MaintenanceOrder::Down(machines),
             MachineVerb::Up => MaintenanceOrder::Up(machines),
             MachineVerb::Schedule => {
-                let Plan { start, duration } = self.json()?;
+                let NewMaintenanceWindow { start, duration } = self.json()?;
                 let duration = duration.map(Duration::try_from_secs_f64).transpose();
                 let duration = duration.map_err(|_| {
                     let error = "duration must be a number of seconds";
@@ -113,18 +109,23 @@ impl Call<'_> {
     }
 }
 
-/// What frameworks said to the maintenance of a machine.
-fn answers_of(state: &State, machine: &Machine) -> Vec<Value> {
+fn name_of(machine: &Machine) -> MachineName {
+    MachineName {
+        hostname: machine.hostname.to_string(),
+        ip: machine.ip.to_string(),
+    }
+}
+
+/// The frameworks' responses to the maintenance of a machine.
+fn answers_of(state: &State, machine: &Machine) -> Vec<InverseOfferResponse> {
     let all = listing::answers(state, machine).into_iter();
-    let rows = all.map(|(framework, answer, at)| {
-        json!({
-            "framework": framework.as_str(),
-            "answer": match answer {
-                InverseAnswer::Accept => "accept",
-                InverseAnswer::Decline => "decline",
-            },
-            "time": at.as_seconds(),
-        })
+    let rows = all.map(|(framework, answer, at)| InverseOfferResponse {
+        framework: framework.to_string(),
+        answer: match answer {
+            InverseAnswer::Accept => "accept".to_owned(),
+            InverseAnswer::Decline => "decline".to_owned(),
+        },
+        time: at.as_seconds(),
     });
     rows.collect()
 }
