@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use shoal_api::InstanceId;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_v1::events::{EventDetails, LedgerEvent};
 use tokio::time::sleep;
 
 use crate::Measured;
@@ -142,9 +143,9 @@ fn least(client: &Client, made: &Value, instances: usize) -> Result<usize, Failu
     let mut events = client.follow(EVENTS, None)?;
     let mut count = Count::default();
     while let Some(event) = events.next_event().map_err(failed)? {
-        let told: Value = serde_json::from_str(&event.data).map_err(failed)?;
+        let event = serde_json::from_str(&event.data).map_err(failed)?;
         let counted = count.counts;
-        let way = count.take(&event.kind, &told, &made["deploymentId"]);
+        let way = count.take(&event, made["deploymentId"].as_str().unwrap_or_default());
         if count.counts && !counted && count.serving.len() < instances {
             return Err(failed(
                 "the master's event history is too short; lower --instances",
@@ -173,34 +174,34 @@ struct Count {
 }
 
 impl Count {
-    fn take(&mut self, kind: &str, told: &Value, deployment: &Value) -> Way {
-        let entry = told["index"].as_u64();
+    fn take(&mut self, event: &LedgerEvent, measured: &str) -> Way {
+        let entry = Some(event.index);
         if self.counts && entry != self.entry {
             let now = self.serving.len();
             self.least = Some(self.least.map_or(now, |least| least.min(now)));
         }
         self.entry = entry;
-        let named = |key: &str| told[key].as_str().and_then(InstanceId::parse);
-        match kind {
-            "instance" => {
-                if let (Some(id), Some(state)) = (named("instance"), told["state"].as_str()) {
-                    match state {
-                        "TASK_RUNNING" => self.serving.insert(id),
-                        _ => self.serving.remove(&id),
-                    };
-                }
+        if let EventDetails::Instance { change } = &event.details
+            && let (Some(id), Some(state)) = (InstanceId::parse(&change.instance), &change.state)
+        {
+            match state.as_str() {
+                "TASK_RUNNING" => self.serving.insert(id),
+                _ => self.serving.remove(&id),
+            };
+        } else if let EventDetails::TaskKillOrdered { .. } = event.details
+            && let Some(id) = event.task.as_deref().and_then(InstanceId::parse)
+        {
+            self.serving.remove(&id);
+        } else if let EventDetails::Deployment {
+            deployment, turn, ..
+        } = &event.details
+            && deployment == measured
+        {
+            match turn.as_str() {
+                "began" => self.counts = true,
+                "succeeded" | "failed" => return Way::Done,
+                _ => {}
             }
-            "task_kill_ordered" => {
-                if let Some(id) = named("task") {
-                    self.serving.remove(&id);
-                }
-            }
-            "deployment" if told["deployment"] == *deployment => match told["turn"].as_str() {
-                Some("began") => self.counts = true,
-                Some("succeeded" | "failed") => return Way::Done,
-                Some(_) | None => {}
-            },
-            _ => {}
         }
         Way::Going
     }
@@ -214,27 +215,31 @@ mod tests {
 
     #[test]
     fn the_worst_moment_is_between_entries() {
-        let (service, deployment) = (ServiceId::new("/a").unwrap(), json!("d"));
+        let service = ServiceId::new("/a").unwrap();
         let name = |number| InstanceId { service: 1, number }.name(&service);
         let mut count = Count::default();
-        let mut take = |index: u64, kind: &str, mut told: Value| {
-            told["index"] = json!(index);
-            count.take(kind, &told, &deployment);
+        let mut take = |index: u64, mut event: Value| {
+            (event["id"], event["index"]) = (json!(""), json!(index));
+            count.take(&serde_json::from_value(event).unwrap(), "d");
             (count.serving.len(), count.least)
         };
-        let running = |number| json!({ "instance": name(number), "state": "TASK_RUNNING" });
-        let ends = |number| json!({ "task": format!("{}._app.1", name(number)) });
-        take(1, "instance", running(1));
-        take(2, "instance", running(2));
-        take(
-            3,
-            "deployment",
-            json!({ "deployment": "d", "turn": "began" }),
-        );
+        let running = |number| {
+            json!({ "type": "instance", "instance": name(number), "state": "TASK_RUNNING",
+                "service": "/a", "version": "", "host": "", "ports": [], "message": "" })
+        };
+        let ends = |number| {
+            let task = format!("{}._app.1", name(number));
+            json!({ "type": "task_kill_ordered", "task": task, "launch": "1", "by": "service" })
+        };
+        let began = json!({ "type": "deployment", "deployment": "d", "turn": "began",
+            "step": 1, "steps": 1, "services": ["/a"] });
+        take(1, running(1));
+        take(2, running(2));
+        take(3, began);
         // One entry ends both and starts another one.
-        take(4, "task_kill_ordered", ends(1));
-        assert_eq!(take(4, "task_kill_ordered", ends(2)), (0, Some(2)));
-        take(4, "instance", running(3));
-        assert_eq!(take(5, "instance", running(4)), (2, Some(1)));
+        take(4, ends(1));
+        assert_eq!(take(4, ends(2)), (0, Some(2)));
+        take(4, running(3));
+        assert_eq!(take(5, running(4)), (2, Some(1)));
     }
 }

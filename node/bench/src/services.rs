@@ -14,6 +14,7 @@ use shoal_builtin::services::{
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_marathon::App;
+use shoal_v1::events::InstanceChange;
 
 use crate::Measured;
 use crate::cluster::{Cluster, Plan};
@@ -80,13 +81,13 @@ fn measure(flags: &ServicesFlags, cluster: &Cluster) -> Result<(Vec<f64>, f64), 
                 .next_event()
                 .map_err(|error| failed(error.to_string()))?;
             let event = event.ok_or_else(|| failed("the event stream closed"))?;
-            let event: Value = serde_json::from_str(&event.data).unwrap_or_default();
-            match event["state"].as_str() {
+            let change: InstanceChange = serde_json::from_str(&event.data).map_err(failed)?;
+            match change.state.as_deref() {
                 Some("TASK_RUNNING") => {
-                    running.insert(event["instance"].to_string());
+                    running.insert(change.instance);
                 }
                 Some("TASK_FAILED" | "TASK_ERROR" | "TASK_LOST") => {
-                    return Err(failed(format!("an instance failed: {event}")));
+                    return Err(failed(format!("an instance failed: {}", event.data)));
                 }
                 Some(_) | None => {}
             }

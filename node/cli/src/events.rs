@@ -7,6 +7,7 @@ use shoal_client::client::Client;
 use shoal_client::stream::Sent;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::events::EventGap;
 
 use crate::flags::EventsFlags;
 use crate::limits;
@@ -76,8 +77,8 @@ fn bears(broken: &mut Option<Instant>) -> bool {
 }
 
 fn gap(sent: &Sent) -> Failure {
-    let data: Value = serde_json::from_str(&sent.data).unwrap_or_default();
-    let oldest = data["oldest"].as_str().unwrap_or("oldest");
+    let gap = serde_json::from_str::<EventGap>(&sent.data);
+    let oldest = gap.as_ref().map_or("oldest", |gap| &gap.oldest);
     Failure::new(
         Exit::Failed,
         "events were missed: the master no longer retains them",
@@ -119,7 +120,7 @@ fn print(form: OutputForm, sent: &Sent) -> Result<bool, Failure> {
     }
 }
 
-/// One event on one line.
+/// One event on one line. It shows all fields by name, including those of a newer release.
 fn line(data: &str) -> String {
     let event: Value = serde_json::from_str(data).unwrap_or_default();
     let time = calendar(event["time"].as_f64());

@@ -4,15 +4,17 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde_json::{Value, json};
 use shoal_api::{AgentId, FrameworkId, OfferId, RunId, Slot, TaskId, TaskKey, Timestamp, UpdateId};
 use shoal_http::reply;
-use shoal_master::{EntryEvents, Event, Position, Refused, State, View, What, runs_framework};
+use shoal_master::{
+    EntryEvents, Event, Position, Refused, Reported, State, View, What, runs_framework,
+};
 use shoal_offers::{CompletedTask, Report, TaskRow};
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::timeline::{RecordedStep, TaskFit, TaskTimeline, TimelineEntry, TimelineTask};
 
-use super::events::object;
-use super::{Call, Outcome, refusal};
+use super::events::{object, status};
+use super::{Call, Outcome, refusal, runs, task_list};
 
 /// One event with its place.
 type Told<'a> = (Position, &'a Event);
@@ -165,38 +167,35 @@ struct Story<'a> {
 }
 
 impl Story<'_> {
-    fn document(&self) -> Value {
+    fn document(&self) -> TaskTimeline {
         let state = self.state;
         let events = self.events();
         let launched =
             (events.iter()).any(|(_, event)| matches!(event.what, What::TaskLaunched { .. }));
         let mut timeline = self.of_the_row(&events, launched);
-        timeline.extend(events.iter().map(|(at, event)| {
-            let mut entry = object(*at, event);
-            entry["known_by"] = json!("event");
-            entry
+        timeline.extend(events.iter().map(|(at, event)| TimelineEntry::Event {
+            event: Box::new(object(*at, event)),
         }));
+        let placed = |task| Some(TimelineTask::Task(Box::new(task)));
         let task = match &self.found {
-            Found::Live(key, row) => json!(super::task_list::task(state, key, row)),
-            Found::Ended(ended) => json!(super::task_list::completed(state, ended)),
+            Found::Live(key, row) => placed(task_list::task(state, key, row)),
+            Found::Ended(ended) => placed(task_list::completed(state, ended)),
             Found::Slot(slot) => {
                 let row = state.runs.slot(*slot);
-                row.map_or(Value::Null, |row| {
-                    json!(super::runs::slot(state, &row.state))
-                })
+                row.map(|row| TimelineTask::Slot(runs::slot(state, &row.state)))
             }
-            Found::Nothing => Value::Null,
+            Found::Nothing => None,
         };
-        json!({
-            "id": self.task.as_str(),
-            "framework": self.framework.as_str(),
-            "task": task,
-            "timeline": timeline,
-            "unacknowledged": self.unacknowledged(),
-            "waits": self.waits(),
-            "unknown": self.unknown(launched),
-            "oldest": self.oldest.to_string(),
-        })
+        TaskTimeline {
+            id: self.task.to_string(),
+            framework: self.framework.to_string(),
+            task,
+            timeline,
+            unacknowledged: self.unacknowledged(),
+            waits: self.waits(),
+            unknown: self.unknown(launched),
+            oldest: self.oldest.to_string(),
+        }
     }
 
     /// The events of this use of the task's id, with what led to it, in order.
@@ -263,25 +262,21 @@ impl Story<'_> {
     }
 
     /// What only the row tells, because the events do not reach back to it.
-    fn of_the_row(&self, events: &[Told<'_>], launched: bool) -> Vec<Value> {
-        let entry = |kind: &str, time: Timestamp| {
-            json!({ "id": null, "index": null, "time": time.as_seconds(), "type": kind,
-                "known_by": "row" })
-        };
+    fn of_the_row(&self, events: &[Told<'_>], launched: bool) -> Vec<TimelineEntry> {
         let told = |name: &str| events.iter().any(|(_, event)| event.what.name() == name);
         let mut all = Vec::new();
         if let Some(run) = self.run().and_then(|run| self.state.runs.run(run))
             && !told("run_created")
         {
-            all.push(entry("run_created", run.created));
+            all.push((run.created, RecordedStep::RunCreated));
         }
         let statuses: &[Report] = match &self.found {
             Found::Live(_, row) => {
                 if !launched {
-                    all.push(entry("task_launched", row.launched));
+                    all.push((row.launched, RecordedStep::TaskLaunched));
                 }
                 if let Some(kill) = row.kill_order().filter(|_| !told("task_kill_ordered")) {
-                    all.push(entry("task_kill_ordered", kill.since));
+                    all.push((kill.since, RecordedStep::TaskKillOrdered));
                 }
                 &row.statuses
             }
@@ -293,47 +288,50 @@ impl Story<'_> {
             .filter_map(|(_, event)| reported(&event.what))
             .collect();
         for report in statuses.iter().filter(|report| !seen.contains(&report.id)) {
-            all.push(of_report(report));
+            all.push((report.timestamp, of_report(report)));
         }
-        let time = |entry: &Value| entry["time"].as_f64().unwrap_or_default();
-        all.sort_by(|a, b| time(a).total_cmp(&time(b)));
-        all
+        all.sort_by_key(|(time, _)| *time);
+        let entry = |(time, step): (Timestamp, _)| TimelineEntry::Row {
+            id: (),
+            index: (),
+            time: time.as_seconds(),
+            step,
+        };
+        all.into_iter().map(entry).collect()
     }
 
     /// The states that the framework was told, or will be, and did not acknowledge.
-    fn unacknowledged(&self) -> Vec<&'static str> {
+    fn unacknowledged(&self) -> Vec<String> {
         match &self.found {
             Found::Live(_, row) => row
                 .pending
                 .iter()
-                .map(|report| report.state.as_str())
+                .map(|report| report.state.as_str().to_owned())
                 .collect(),
             Found::Ended(_) | Found::Slot(_) | Found::Nothing => Vec::new(),
         }
     }
 
     /// For a task that waits for an offer: which agents could hold it.
-    fn waits(&self) -> Value {
+    fn waits(&self) -> Option<TaskFit> {
         let Found::Slot(slot) = self.found else {
-            return Value::Null;
+            return None;
         };
         let state = self.state;
         let waiting = state
             .runs
             .slot(slot)
             .is_some_and(|row| matches!(row.state, shoal_api::SlotState::Waiting));
-        let Some(run) = state.runs.run(slot.run).filter(|_| waiting) else {
-            return Value::Null;
-        };
+        let run = state.runs.run(slot.run).filter(|_| waiting)?;
         let wanted = &run.spec.resources;
         let connected = || state.offers.agents().filter(|(_, row)| row.has_room());
         let large = connected().filter(|(_, row)| row.info.resources.contains(wanted));
         let free = connected().filter(|(_, row)| row.free.contains(wanted));
-        json!({
-            "resources": wanted.to_string(),
-            "agents": connected().count(),
-            "large_enough": large.count(),
-            "free_enough": free.count(),
+        Some(TaskFit {
+            resources: wanted.to_string(),
+            agents: connected().count(),
+            large_enough: large.count(),
+            free_enough: free.count(),
         })
     }
 
@@ -374,25 +372,22 @@ fn reported(what: &What) -> Option<UpdateId> {
     report.as_ref().map(|report| report.update)
 }
 
-fn of_report(report: &Report) -> Value {
-    json!({
-        "id": null,
-        "index": null,
-        "time": report.timestamp.as_seconds(),
-        "type": "task_status",
-        "state": report.state.as_str(),
-        "source": report.source.as_str(),
-        "reason": report.reason.map(|reason| reason.as_str()),
-        "message": &*report.message,
-        "reported": report.timestamp.as_seconds(),
-        "update": report.id.to_string(),
-        "exit": report.exit.map(shoal_v1::tasks::TaskExit::from),
-        "known_by": "row",
-    })
+fn of_report(report: &Report) -> RecordedStep {
+    let reported = Reported {
+        update: report.id,
+        source: report.source.clone(),
+        reason: report.reason,
+        message: Arc::clone(&report.message),
+        timestamp: report.timestamp,
+        exit: report.exit,
+    };
+    let status = status(report.state, Some(&reported));
+    RecordedStep::TaskStatus { status }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
     use shoal_api::task::Assignment;
     use shoal_api::{Index, LaunchIndex, Origin, Resources, Role, Source, TaskSpec, TaskState};
     use shoal_ledger::Sealed;
@@ -475,7 +470,7 @@ mod tests {
                 number: 0,
             },
         };
-        story.document()
+        json!(story.document())
     }
 
     fn kinds(document: &Value) -> Vec<(&str, &str)> {

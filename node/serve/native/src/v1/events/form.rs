@@ -2,209 +2,186 @@
 //!
 //! Source of the latter: the HTML standard's "Server-sent events".
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde_json::{Map, Value, json};
 use shoal_api::offer::Offer;
-use shoal_api::{Reason, Role, Room, Source, TaskKey, TaskState};
+use shoal_api::{Role, Room, Source, TaskState};
 use shoal_builtin::services::{Heard, News, Part, Story as DeploymentStory};
 use shoal_master::{Event, KilledBy, Ordered, Position, Reported, What};
 use shoal_offers::{DisconnectCause, Operated, RemovalCause, RescindCause};
+use shoal_v1::events::{
+    EventDetails, EventGap, InstanceChange, LedgerEvent, OrderedAction, StatusUpdate,
+};
 
-/// One event as JSON; every kind has `id`, `index`, `time` and `type`.
-pub fn object(at: Position, event: &Event) -> Value {
-    let mut object = Map::new();
-    let mut put = |key: &str, value: Value| object.insert(key.to_owned(), value);
-    put("id", json!(at.to_string()));
-    put("index", json!(at.index.0));
-    put("time", json!(event.wall.map(|wall| wall.as_seconds())));
-    put("type", json!(event.what.name()));
-    if let Some(framework) = event.what.framework() {
-        put("framework", json!(framework.as_str()));
+/// Describes the event at a position.
+pub fn object(at: Position, event: &Event) -> LedgerEvent {
+    LedgerEvent {
+        id: at.to_string(),
+        index: at.index.0,
+        time: event.wall.map(|wall| wall.as_seconds()),
+        framework: event.what.framework().map(ToString::to_string),
+        task: event.what.task().map(str::to_owned),
+        agent: event.what.agent().map(|agent| agent.to_string()),
+        details: details(&event.what),
     }
-    if let Some(task) = event.what.task() {
-        put("task", json!(task));
-    }
-    if let Some(agent) = event.what.agent() {
-        put("agent", json!(agent.to_string()));
-    }
-    if let Value::Object(details) = details(&event.what) {
-        object.extend(details);
-    }
-    Value::Object(object)
 }
 
-/// What an event says beside its kind and whom it is about.
-fn details(what: &What) -> Value {
+/// An event's type, and the fields of that type. It is formatted as a table.
+#[rustfmt::skip]
+fn details(what: &What) -> EventDetails {
+    use EventDetails as D;
     match what {
-        What::ClusterFounded
-        | What::MastersChanged
-        | What::AgentUnreachable { .. }
-        | What::AgentGone { .. }
-        | What::FrameworkUpdated { .. } => json!({}),
-        What::LeaderElected { term } => json!({ "term": term.0 }),
-        What::QuorumChanged { voters, learners } => {
-            json!({ "voters": ids(voters), "learners": ids(learners) })
-        }
-        What::MasterRestarted { node } => json!({ "node": node.to_string() }),
-        What::AgentConnected { master, .. } => json!({ "master": master.to_string() }),
-        What::AgentDisconnected { restarting, .. } => json!({ "restarting": seconds(restarting) }),
-        What::AgentRemoved { by, .. } => json!({ "by": by.map(|by| by.to_string()) }),
-        What::AgentRoom { room, .. } => {
-            json!({ "full": *room == Room::Full, "read_only": *room == Room::ReadOnly })
-        }
-        What::AgentOrdered { order, .. } => ordered(*order),
-        What::FrameworkSubscribed { name, holder, .. } => {
-            json!({ "name": &**name, "master": holder.to_string() })
-        }
-        What::FrameworkDisconnected { cause, .. } => json!({ "cause": disconnect(*cause) }),
-        What::FrameworkRemoved { cause, .. } => json!({ "cause": removal(cause) }),
-        What::FrameworkSuppressed { roles, .. } | What::FrameworkRevived { roles, .. } => {
-            json!({ "roles": names(roles) })
-        }
-        What::RunCreated { run, name, count } => {
-            json!({ "run": run.0, "name": &**name, "count": count })
-        }
-        What::RunKillOrdered { run } => json!({ "run": run.0 }),
-        What::Deployment(story) => deployment(story),
-        What::Instance(news) => instance(news),
-        What::Operation(operated) => operation(operated),
+        What::LeaderElected { term } => D::LeaderElected { term: term.0 },
+        What::QuorumChanged { voters, learners } =>
+            D::QuorumChanged { voters: ids(voters), learners: ids(learners) },
+        What::ClusterFounded => D::ClusterFounded,
+        What::MastersChanged => D::MastersChanged,
+        What::MasterRestarted { node } => D::MasterRestarted { node: node.to_string() },
+        What::AgentConnected { master, .. } => D::AgentConnected { master: master.to_string() },
+        What::AgentDisconnected { restarting, .. } =>
+            D::AgentDisconnected { restarting: seconds(restarting) },
+        What::AgentUnreachable { .. } => D::AgentUnreachable,
+        What::AgentRoom { room, .. } =>
+            D::AgentRoom { full: *room == Room::Full, read_only: *room == Room::ReadOnly },
+        What::AgentRemoved { by, .. } => D::AgentRemoved { by: by.map(|by| by.to_string()) },
+        What::AgentGone { .. } => D::AgentGone,
+        What::AgentOrdered { order, .. } => D::AgentOrdered { order: ordered(*order) },
+        What::FrameworkSubscribed { name, holder, .. } =>
+            D::FrameworkSubscribed { name: name.to_string(), master: holder.to_string() },
+        What::FrameworkDisconnected { cause, .. } =>
+            D::FrameworkDisconnected { cause: disconnect(*cause).to_owned() },
+        What::FrameworkRemoved { cause, .. } =>
+            D::FrameworkRemoved { cause: removal(cause).to_owned() },
+        What::FrameworkUpdated { .. } => D::FrameworkUpdated,
+        What::FrameworkSuppressed { roles, .. } => D::FrameworkSuppressed { roles: names(roles) },
+        What::FrameworkRevived { roles, .. } => D::FrameworkRevived { roles: names(roles) },
         What::OfferMade(offer) => made(offer),
-        What::OffersAccepted {
-            offers,
-            launched,
-            refused,
-            ..
-        } => json!({ "offers": ids(offers), "launched": launched, "refused": refused }),
-        What::OffersDeclined { offers, refuse, .. } => {
-            json!({ "offers": ids(offers), "refuse_seconds": refuse.as_secs_f64() })
-        }
-        What::OfferRescinded { offer, cause, .. } => {
-            json!({ "offer": offer.to_string(), "cause": rescind(*cause) })
-        }
-        What::TaskLaunched { task, offers, .. } => {
-            json!({ "launch": task.launch.to_string(), "offers": ids(offers) })
-        }
-        What::TaskRefused {
-            state,
-            reason,
-            message,
-            ..
-        } => refused(*state, *reason, message),
-        What::TaskStatus {
-            task,
-            state,
-            report,
-            ..
-        } => status(task, *state, report.as_deref()),
-        What::TaskAcknowledged { update, .. } => json!({ "update": update.to_string() }),
-        What::TaskKillOrdered {
-            task, by, grace, ..
-        } => {
-            json!({ "launch": task.launch.to_string(), "by": killer(*by), "grace": seconds(grace) })
-        }
+        What::OffersAccepted { offers, launched, refused, .. } =>
+            D::OffersAccepted { offers: ids(offers), launched: *launched, refused: *refused },
+        What::OffersDeclined { offers, refuse, .. } =>
+            D::OffersDeclined { offers: ids(offers), refuse_seconds: refuse.as_secs_f64() },
+        What::OfferRescinded { offer, cause, .. } =>
+            D::OfferRescinded { offer: offer.to_string(), cause: rescind(*cause).to_owned() },
+        What::Operation(operated) => operation(operated),
+        What::TaskLaunched { task, offers, .. } =>
+            D::TaskLaunched { launch: task.launch.to_string(), offers: ids(offers) },
+        What::TaskRefused { state, reason, message, .. } => D::TaskRefused {
+            state: state.as_str().to_owned(),
+            reason: reason.map(|reason| reason.as_str().to_owned()),
+            message: message.to_string(),
+        },
+        What::TaskStatus { task, state, report, .. } => D::TaskStatus {
+            launch: task.launch.to_string(),
+            status: status(*state, report.as_deref()),
+        },
+        What::TaskAcknowledged { update, .. } => D::TaskAcknowledged { update: update.to_string() },
+        What::TaskKillOrdered { task, by, grace, .. } => D::TaskKillOrdered {
+            launch: task.launch.to_string(),
+            by: killer(*by).to_owned(),
+            grace: seconds(grace),
+        },
+        What::RunCreated { run, name, count } =>
+            D::RunCreated { run: run.0, name: name.to_string(), count: *count },
+        What::RunKillOrdered { run } => D::RunKillOrdered { run: run.0 },
+        What::Deployment(story) => deployment(story),
+        What::Instance(news) => D::Instance { change: instance(news) },
     }
 }
 
-fn deployment(story: &DeploymentStory) -> Value {
+fn deployment(story: &DeploymentStory) -> EventDetails {
     let actions = story.steps.iter().flatten();
-    let services: BTreeSet<&str> = actions.map(|action| action.service.as_str()).collect();
-    json!({
-        "deployment": story.deployment.to_string(),
-        "turn": story.turn.as_str(),
-        "step": story.current + 1,
-        "steps": story.steps.len(),
-        "services": services,
-    })
+    EventDetails::Deployment {
+        deployment: story.deployment.to_string(),
+        turn: story.turn.as_str().to_owned(),
+        step: story.current + 1,
+        steps: story.steps.len(),
+        services: actions
+            .map(|action| action.service.as_str().to_owned())
+            .collect(),
+    }
 }
 
-fn operation(operated: &Operated) -> Value {
+fn operation(operated: &Operated) -> EventDetails {
     let state = match operated.refused {
         None => "OPERATION_FINISHED",
         Some(_) => "OPERATION_ERROR",
     };
-    json!({
-        "operation": operated.kind.as_str(),
-        "operation_id": operated.id.as_deref(),
-        "state": state,
-        "message": operated.refused.as_deref().unwrap_or_default(),
-    })
+    EventDetails::Operation {
+        operation: operated.kind.as_str().to_owned(),
+        operation_id: operated.id.as_deref().map(str::to_owned),
+        state: state.to_owned(),
+        message: operated.refused.as_deref().unwrap_or_default().to_owned(),
+    }
 }
 
-fn instance(news: &News) -> Value {
-    let mut object = json!({
-        "service": news.service.as_str(),
-        "instance": news.instance.name(&news.service),
-        "version": news.version.to_string(),
-        "host": &*news.host,
-        "ports": news.ports,
-        "message": &*news.message,
-    });
+fn instance(news: &News) -> InstanceChange {
+    let mut change = InstanceChange {
+        service: news.service.as_str().to_owned(),
+        instance: news.instance.name(&news.service),
+        version: news.version.to_string(),
+        host: news.host.to_string(),
+        ports: news.ports.clone(),
+        message: news.message.to_string(),
+        ..InstanceChange::default()
+    };
     if let Part::Container(name) = &news.part {
-        object["container"] = json!(&**name);
+        change.container = Some(name.to_string());
     }
     match news.what {
-        Heard::State(state) => object["state"] = json!(state.as_str()),
-        Heard::Health { healthy } => object["healthy"] = json!(healthy),
-        Heard::CheckFailed => object["health_check"] = json!("failed"),
-        Heard::Condemned => object["health_check"] = json!("killed"),
-        Heard::Migration(event) => object["migration"] = json!(event.as_str()),
+        Heard::State(state) => change.state = Some(state.as_str().to_owned()),
+        Heard::Health { healthy } => change.healthy = Some(healthy),
+        Heard::CheckFailed => change.health_check = Some("failed".to_owned()),
+        Heard::Condemned => change.health_check = Some("killed".to_owned()),
+        Heard::Migration(event) => change.migration = Some(event.as_str().to_owned()),
     }
-    object
+    change
 }
 
-fn ordered(order: Ordered) -> Value {
+fn ordered(order: Ordered) -> OrderedAction {
     match order {
-        Ordered::Drain { grace, mark_gone } => {
-            json!({ "order": "drain", "grace": seconds(&grace), "mark_gone": mark_gone })
-        }
-        Ordered::Deactivate => json!({ "order": "deactivate" }),
-        Ordered::Reactivate => json!({ "order": "reactivate" }),
-        Ordered::Migrate(options) => json!({
-            "order": "migrate",
-            "deadline": options.deadline.as_secs_f64(),
-            "safe": options.safe,
-            "mark_gone": options.mark_gone,
-        }),
+        Ordered::Drain { grace, mark_gone } => OrderedAction::Drain {
+            grace: seconds(&grace),
+            mark_gone,
+        },
+        Ordered::Deactivate => OrderedAction::Deactivate,
+        Ordered::Reactivate => OrderedAction::Reactivate,
+        Ordered::Migrate(options) => OrderedAction::Migrate {
+            deadline: options.deadline.as_secs_f64(),
+            safe: options.safe,
+            mark_gone: options.mark_gone,
+        },
     }
 }
 
-fn made(offer: &Offer) -> Value {
-    json!({
-        "offer": offer.id.to_string(),
-        "role": offer.role.as_str(),
-        "resources": offer.resources.to_string(),
-    })
+fn made(offer: &Offer) -> EventDetails {
+    EventDetails::OfferMade {
+        offer: offer.id.to_string(),
+        role: offer.role.as_str().to_owned(),
+        resources: offer.resources.to_string(),
+    }
 }
 
-fn refused(state: TaskState, reason: Option<Reason>, message: &str) -> Value {
-    json!({
-        "state": state.as_str(),
-        "reason": reason.map(|reason| reason.as_str()),
-        "message": message,
-    })
-}
-
-fn status(task: &TaskKey, state: TaskState, report: Option<&Reported>) -> Value {
-    json!({
-        "launch": task.launch.to_string(),
-        "state": state.as_str(),
-        "source": report.map_or(&Source::Master, |report| &report.source).as_str(),
-        "reason": report.and_then(|report| report.reason).map(|reason| reason.as_str()),
-        "message": report.map_or("", |report| &report.message),
-        "reported": report.map(|report| report.timestamp.as_seconds()),
-        "update": report.map(|report| report.update.to_string()),
-        "exit": report.and_then(|report| report.exit).map(shoal_v1::tasks::TaskExit::from),
-    })
+/// Describes a status update. One without a report is the master's.
+pub fn status(state: TaskState, report: Option<&Reported>) -> StatusUpdate {
+    let source = report.map_or(&Source::Master, |report| &report.source);
+    let reason = report.and_then(|report| report.reason);
+    StatusUpdate {
+        state: state.as_str().to_owned(),
+        source: source.as_str().to_owned(),
+        reason: reason.map(|reason| reason.as_str().to_owned()),
+        message: report.map_or("", |report| &report.message).to_owned(),
+        reported: report.map(|report| report.timestamp.as_seconds()),
+        update: report.map(|report| report.update.to_string()),
+        exit: report.and_then(|report| report.exit).map(Into::into),
+    }
 }
 
 fn seconds(duration: &Option<Duration>) -> Option<f64> {
     duration.as_ref().map(Duration::as_secs_f64)
 }
 
-fn names(roles: &[Role]) -> Vec<&str> {
-    roles.iter().map(Role::as_str).collect()
+fn names(roles: &[Role]) -> Vec<String> {
+    roles.iter().map(|role| role.as_str().to_owned()).collect()
 }
 
 fn ids<T: ToString>(ids: &[T]) -> Vec<String> {
@@ -252,7 +229,7 @@ fn killer(by: KilledBy) -> &'static str {
 pub fn sent(at: Position, event: &Event, out: &mut Vec<u8>) {
     let head = format!("id: {at}\nevent: {}\ndata: ", event.what.name());
     out.extend_from_slice(head.as_bytes());
-    serde_json::to_writer(&mut *out, &object(at, event)).expect("a JSON value has a text");
+    serde_json::to_writer(&mut *out, &object(at, event)).expect("an event is plain data");
     out.extend_from_slice(b"\n\n");
 }
 
@@ -279,18 +256,19 @@ fn before(at: Position) -> String {
 
 /// The end of a stream whose client fell behind what is kept.
 pub fn gap(asked: Position, oldest: Position) -> String {
-    let data = json!({
-        "type": "gap",
-        "asked": asked.to_string(),
-        "oldest": oldest.to_string(),
-        "hint": "events were missed: fetch the lists again, then resume from `oldest`",
-    });
+    let gap = EventGap {
+        kind: "gap".to_owned(),
+        asked: asked.to_string(),
+        oldest: oldest.to_string(),
+        hint: "events were missed: fetch the lists again, then resume from `oldest`".to_owned(),
+    };
+    let data = serde_json::to_string(&gap).expect("an event is plain data");
     format!("event: gap\ndata: {data}\n\n")
 }
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::{AgentId, FrameworkId, Index, LaunchIndex, Origin, RaftId, TaskId};
+    use shoal_api::{AgentId, FrameworkId, Index, LaunchIndex, Origin, RaftId, TaskId, TaskKey};
 
     use super::*;
 
@@ -309,7 +287,7 @@ mod tests {
             index: Index(7),
             number: 0,
         };
-        let shown = |what| object(at, &Event { wall: None, what });
+        let shown = |what| serde_json::json!(object(at, &Event { wall: None, what }));
         let launched = shown(What::TaskLaunched {
             task,
             agent,

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::HeaderName;
-use serde_json::json;
 use shoal_api::Index;
 use shoal_auth::authorize::Sight;
 use shoal_http::reply::{self, Reply};
@@ -22,13 +21,15 @@ use shoal_master_shell::status_cache::Board;
 use shoal_serve_core::followers::{Ended, Follower, Kind};
 use shoal_serve_core::reader::Reader;
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::common::ErrorBody;
+use shoal_v1::events::EventsGone;
 
 use super::names::{agent_named, framework_named};
 use super::{Call, Outcome};
 use crate::limits;
 
 pub use filter::Filter;
-pub use form::object;
+pub use form::{object, status};
 use shoal_master_shell::events::ring::Gone;
 
 /// What a client of server-sent events sends when it comes again: it has seen this.
@@ -184,13 +185,21 @@ fn beyond(at: Position, index: Index) -> Box<Reply> {
 }
 
 fn gone_reply(asked: Position, gone: Gone) -> Box<Reply> {
-    let document = json!({
-        "error": format!("position {asked} was requested, but events before {} are no longer retained", gone.oldest),
-        "detail": "a master retains only recent events, in memory, and none from before its last snapshot",
-        "hint": format!("fetch the lists again, then resume with from={}", gone.oldest),
-        "oldest": gone.oldest.to_string(),
-    });
-    Box::new(reply::json(StatusCode::GONE, &document))
+    let oldest = gone.oldest.to_string();
+    let detail =
+        "a master retains only recent events, in memory, and none from before its last snapshot";
+    let problem = ErrorBody {
+        error: format!(
+            "position {asked} was requested, but events before {oldest} are no longer retained"
+        ),
+        detail: detail.to_owned(),
+        hint: format!("fetch the lists again, then resume with from={oldest}"),
+        unchanged: None,
+    };
+    Box::new(reply::json(
+        StatusCode::GONE,
+        &EventsGone { problem, oldest },
+    ))
 }
 
 fn full() -> Box<Reply> {
