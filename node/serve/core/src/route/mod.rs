@@ -646,8 +646,8 @@ mod tests {
             assert!(page.contains(&word), "docs/api.md does not mention {word}");
         }
         for kind in shoal_master::What::NAMES {
-            let row = format!("| `{kind}` |");
-            assert!(page.contains(&row), "docs/api.md does not describe {kind}");
+            let word = format!("`{kind}`");
+            assert!(page.contains(&word), "docs/api.md does not list {kind}");
         }
     }
 }

@@ -268,9 +268,22 @@ pub fn gap(asked: Position, oldest: Position) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use serde_json::{Value, json};
     use shoal_api::{AgentId, FrameworkId, Index, LaunchIndex, Origin, RaftId, TaskId, TaskKey};
 
     use super::*;
+
+    #[test]
+    fn the_schema_has_the_types_that_a_filter_accepts() {
+        let document: Value = serde_json::from_str(&shoal_v1::openapi::DOCUMENT).unwrap();
+        let event = &document["components"]["schemas"]["LedgerEvent"];
+        let types = event["oneOf"].as_array().unwrap().iter();
+        let types = types.map(|it| it["properties"]["type"]["const"].as_str().unwrap());
+        let names = What::NAMES.iter().copied();
+        assert_eq!(BTreeSet::from_iter(types), BTreeSet::from_iter(names));
+    }
 
     #[test]
     fn ids_of_64_bits_are_texts() {
@@ -287,7 +300,7 @@ mod tests {
             index: Index(7),
             number: 0,
         };
-        let shown = |what| serde_json::json!(object(at, &Event { wall: None, what }));
+        let shown = |what| json!(object(at, &Event { wall: None, what }));
         let launched = shown(What::TaskLaunched {
             task,
             agent,
