@@ -77,7 +77,9 @@ async function watch(page, cluster) {
   page.on("console", (message) => {
     // Chromium logs each refused or unanswered request. The console handles those of the API.
     const isHandled = message.text().startsWith("Failed to load resource") && message.location().url.includes("/shoal/v1/");
-    if (message.type() === "error" && !isHandled) cluster.faults.add(`browser error: ${message.text()} ${message.location().url}`);
+    // A master that is starting does not know the other masters yet, so it refuses their pages.
+    const isEarlyProbe = /^Access to fetch at '[^']*\/shoal\/v1\/leader.* CORS/.test(message.text());
+    if (message.type() === "error" && !isHandled && !isEarlyProbe) cluster.faults.add(`browser error: ${message.text()} ${message.location().url}`);
   });
   await page.exposeFunction("recordResponse", (response) => {
     const { method, url, status, text } = response;

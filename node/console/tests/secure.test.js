@@ -1,0 +1,91 @@
+// The console on a cluster with TLS and tokens: signing in, permissions, and the loss of masters.
+import assert from "node:assert/strict";
+
+import { browserTest } from "./harness/browser.js";
+
+const SECURE = { secure: true };
+const SERVICE = { command: "sleep 3600", instances: 0 };
+const ACTIONS = /^(Deploy|Edit|Scale|Restart|Stop|Suspend|Remove|Roll back|Run now|Disable|Pause|Cordon|Drain)/;
+
+const heading = (page, name) => page.getByRole("heading", { level: 1, name });
+const actions = (page) => page.locator("main :is(button, a.button)").filter({ hasText: ACTIONS });
+
+async function signIn(page, token) {
+  await page.getByLabel("API token").fill(token);
+  await page.getByRole("button", { name: "Sign in" }).click();
+}
+
+browserTest("a viewer signs in and is offered no action", SECURE, async ({ page, cluster, open, checkViews }) => {
+  await cluster.post("apply", { service: { viewed: SERVICE }, job: { watched: { command: "true" } } });
+  const { token } = await cluster.post("tokens/create", { name: "reader", role: "viewer" });
+  await open("#/services/viewed");
+  await signIn(page, "wrong");
+  await page.getByRole("alert").waitFor();
+  await checkViews();
+
+  const views = { "#/services/viewed": "viewed", "#/jobs/watched": "watched", "#/agents/agent1": "agent1", "#/": "Overview" };
+  for (const [secret, mayAct] of [[cluster.token, true], [token, false]]) {
+    await signIn(page, secret);
+    await page.getByRole("button", { name: "Sign out" }).waitFor();
+    for (const [url, title] of Object.entries(views)) {
+      await open(url);
+      await heading(page, title).waitFor();
+      if (mayAct) await actions(page).first().waitFor();
+      else assert.deepEqual(await actions(page).allTextContents(), [], url);
+    }
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await heading(page, "Sign in").waitFor();
+  }
+
+  await signIn(page, token);
+  await heading(page, "Overview").waitFor();
+  await cluster.post("tokens/reader/revoke");
+  await heading(page, "Sign in").waitFor();
+});
+
+browserTest("a token with a prefix sees and changes only its own services", SECURE, async ({ page, cluster, open }) => {
+  await cluster.post("apply", { service: { "shop/cart": SERVICE, "bank/vault": SERVICE } });
+  const { token } = await cluster.post("tokens/create", { name: "shop", role: "deployer", prefix: "/shop" });
+  await open("#/");
+  await signIn(page, token);
+  await heading(page, "Overview").waitFor();
+  // The harness fails the test if one of these views sends a request that the token may not send.
+  const links = await page.getByRole("navigation", { name: "Main" }).locator('a[href^="#"]').all();
+  const offered = await Promise.all(links.map((link) => link.getAttribute("href")));
+  assert(!offered.includes("#/agents"), offered.join());
+  for (const url of offered) await open(url);
+
+  await open("#/services");
+  await page.getByRole("link", { name: "shop/cart" }).waitFor();
+  assert.equal(await page.getByText("bank/vault").count(), 0);
+  await page.getByRole("link", { name: "shop/cart" }).click();
+  await page.getByRole("button", { name: "Scale" }).click();
+  await page.getByRole("dialog").getByRole("spinbutton").fill("1");
+  await page.getByRole("dialog").getByRole("button", { name: "Scale" }).click();
+  await cluster.until("status/shop%2Fcart", ({ service }) => service.wanted === 1);
+});
+
+browserTest("the page outlives the leader, and says when there is no quorum", SECURE, async ({ page, cluster, open, checkViews }) => {
+  const { name: leader } = await cluster.get("leader");
+  const others = Object.keys(cluster.nodes).filter((name) => name.startsWith("master") && name !== leader);
+  await open("#/", cluster.nodes[leader]);
+  await signIn(page, cluster.token);
+  await page.getByText(`leader ${leader}`).waitFor();
+
+  await cluster.dev("kill", leader);
+  const base = cluster.nodes[others[0]];
+  const { name: next } = await cluster.until("leader", ({ name }) => name !== leader, { base });
+  await cluster.post("apply", { service: { later: SERVICE } }, { base });
+  await page.getByText(`leader ${next}`).waitFor();
+  await page.getByRole("link", { name: "later" }).waitFor();
+  assert.equal(new URL(page.url()).origin, cluster.nodes[leader]);
+
+  await cluster.dev("kill", next);
+  const notice = page.getByText("The cluster has no leader: this data may be stale");
+  await notice.waitFor();
+  await page.getByRole("link", { name: "later" }).waitFor();
+  await checkViews();
+
+  await Promise.all([leader, next].map((name) => cluster.dev("start", name)));
+  await notice.waitFor({ state: "detached" });
+});
