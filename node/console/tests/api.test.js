@@ -1,0 +1,192 @@
+// Calls the operations of the OpenAPI document. The harness checks each response against the document.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { plainCluster, secureCluster } from "./harness/cluster.js";
+import { workloads } from "./harness/workloads.js";
+
+/** The operations that this file does not call, by the reason. */
+const UNCALLED = {
+  "upgrades the connection to another protocol": [
+    "GET tasks/{task}/terminal",
+    "POST tasks/{task}/exec",
+    "POST tasks/{task}/port-forward",
+    "POST lanes/{lane}/stream",
+  ],
+  "removes a node, or the tasks of other tests": [
+    "POST agents/{agent}/gone",
+    "POST maintenance/{machine}/down",
+    "POST maintenance/{machine}/up",
+    "POST members/leave",
+    "POST members/remove",
+    "POST quorum/remove",
+    "POST cluster/nodes/{node}/evict",
+  ],
+  "changes the leader, or the keys of a shared cluster": [
+    "POST quorum/transfer",
+    "POST keyring/install",
+    "POST keyring/use",
+    "POST keyring/remove",
+    "POST cluster/rotate-ca",
+    "POST cluster/rotate-gossip-key",
+  ],
+  "needs a spare master or an external framework": ["POST quorum/promote", "POST frameworks/{framework}/teardown"],
+};
+
+const SMALL = { cpus: 0.01, memory: "32MiB" };
+const SLEEPER = { ...SMALL, command: "exec sleep 3600" };
+const hasEvent = (text) => /^data:.*\n/m.test(text);
+
+/** Defines a test that gets a running cluster. */
+function apiTest(name, start, body) {
+  test(name, async () => {
+    const cluster = await start();
+    await body(cluster).catch((error) => cluster.faults.add(error.stack));
+    cluster.assertConforms();
+  });
+}
+
+/** Calls each GET operation that requires no parameter, except the endless streams. Some clusters refuse some. */
+async function getLists(cluster) {
+  for (const { name, parameters, responses } of cluster.openApi.operations) {
+    const [method, route] = name.split(" ");
+    if (method !== "GET" || parameters.some(({ required }) => required) || responses[200].content["text/event-stream"]) continue;
+    await cluster.request("GET", route);
+    if (parameters.some(({ name }) => name === "q")) await cluster.request("GET", `${route}?q=a&offset=1&limit=1`);
+  }
+}
+
+apiTest("the reads of healthy and failing workloads", plainCluster, async (cluster) => {
+  const { run, task } = await workloads();
+  await getLists(cluster);
+  const routes = [
+    ...["sample%2Fweb", "sample%2Fbroken", "sample%2Fhuge"].flatMap((service) => {
+      return ["services", "status", "why", "history", "definitions", "specs"].map((route) => `${route}/${service}`);
+    }),
+    ...["status/sample-load", "why/sample-load", "specs/sample-load/toml", "jobs/sample-load/runs", "jobs?window=3600"],
+    ...["", "/timeline", "/logs", "/files", "/file?path=stdout", "/usage"].map((route) => `tasks/${task}${route}`),
+    ...["tasks?all=true", `runs/${run}`, "deployments?ended=true", "published?unpublished=true", "resolve?name=sample-load"],
+    ...["agents/agent1", "agents/site-1-a", "agents/agent1/metrics", "agents?gone=true&volumes=true"],
+    ...["sites/site-1", "site-rollouts/sample-menu"],
+  ];
+  for (const route of routes) await cluster.get(route);
+  const { frameworks } = await cluster.get("frameworks");
+  await cluster.get(`why/${frameworks[0].id}`);
+  await cluster.until("site", () => true, { base: cluster.nodes["site-1-a"] });
+  await cluster.until("members/rtt?to=agent1");
+  for (const route of ["status/none", "tasks/none/logs", "resolve?name=sample", "tasks?limit=many"]) {
+    assert((await cluster.request("GET", route)).status >= 400, route);
+  }
+});
+
+apiTest("the changes of a service and its volume", plainCluster, async (cluster) => {
+  const settled = (reply) => cluster.until(`deployments/${reply.deployment}`, ({ state }) => state !== "running");
+  const apply = (name, spec) => cluster.post("apply", { service: { [name]: spec } });
+  const spec = { ...SLEEPER, instances: 2, update: { canaries: [1], watch: "0s" } };
+  await cluster.post("plan", { services: [{ id: "/api", instances: 1, definition: { cmd: "true", cpus: 100 } }], removed: [], jobs: [] });
+  for (const toml of ['[service.api]\ncommand = "true"', "[service.api]\ncomand = 1"]) await cluster.post("plan-toml", { toml });
+  await settled(await apply("api", spec));
+  await settled(await apply("api", { ...spec, env: { VERSION: "2" } }));
+  for (const route of ["services/api", "status/api", "why/api", "rollouts"]) await cluster.get(route);
+  await settled(await cluster.post("services/api/promote"));
+  await cluster.post("rebalance", { dry_run: true });
+  for (const verb of ["rollback", "restart"]) await cluster.post(`services/api/${verb}`, { force: true });
+  await cluster.post("services/api/scale", { instances: 1, force: true });
+  await cluster.post("services/api/stop", { force: true });
+
+  const stuck = await apply("api-stuck", { command: "true", cpus: 100, autoscale: { max: 2, cpu: "50%" } });
+  for (const verb of ["pause", "resume"]) await cluster.post(`deployments/${stuck.deployment}/${verb}`);
+  await cluster.get("scaling");
+  await cluster.post("services/api-stuck/stop", { force: true });
+
+  const database = { ...SLEEPER, volumes: [{ path: "data", size: "16MiB" }] };
+  const remove = async () => {
+    await settled(await cluster.post("services/api-db/stop"));
+    return (await cluster.until("trash?service=/api-db", ({ entries }) => entries.length > 0)).entries[0].id;
+  };
+  await settled(await apply("api-db", database));
+  await cluster.get("trash/preview?service=/api-db");
+  const entry = await remove();
+  await cluster.get(`trash/${entry}/archive`);
+  await settled(await apply("api-db", database));
+  await settled(await cluster.post("services/api-db/scale", { instances: 0 }));
+  await cluster.post(`trash/${entry}/restore`);
+  await cluster.post(`trash/${await remove()}/purge`);
+});
+
+apiTest("the changes of jobs, runs and lanes", plainCluster, async (cluster) => {
+  await cluster.post("apply", {
+    job: { api: { ...SMALL, command: "exit 1", schedule: "0 0 1 1 *", retries: 0 } },
+    lane: { api: { ...SMALL, slots: 1 } },
+  });
+  await cluster.post("jobs/api/run");
+  await cluster.until("status/api", ({ problems }) => problems.some(({ kind }) => kind === "job"));
+  await cluster.post("jobs/api/rerun");
+  await cluster.post("jobs/api/backfill", { from: Date.UTC(2019, 11) / 1000, to: Date.UTC(2020, 1) / 1000 });
+  for (const route of ["api/disable", "api/enable", "pause", "resume", "api/kill", "api/remove"]) await cluster.post(`jobs/${route}`);
+
+  const start = (resources) => cluster.post("runs", { name: "api", command: ["sleep", "3600"], resources });
+  const [waiting, placed] = [await start("cpus:100;mem:32"), await start("cpus:0.01;mem:32")];
+  for (const route of [`why/${waiting.tasks[0]}`, `tasks/${waiting.tasks[0]}/timeline`, "tasks"]) await cluster.get(route);
+  await cluster.post(`runs/${waiting.run}/kill`);
+  await cluster.until(`tasks/${placed.tasks[0]}`, ({ tasks }) => tasks[0].state === "TASK_RUNNING");
+  await cluster.post(`tasks/${placed.tasks[0]}/kill`);
+
+  await cluster.until("lanes", ({ lanes }) => lanes.some(({ name, slots }) => name === "api" && slots > 0));
+  await cluster.get("lane-usage", { base: cluster.nodes.agent1 });
+  assert.match(await cluster.post("lanes/api/run", { command: ["echo", "hello"], count: 2 }), /"done"/);
+  await cluster.request("DELETE", "lanes/api");
+});
+
+apiTest("the changes of a rollout across sites", plainCluster, async (cluster) => {
+  const definition = { ...SLEEPER, sites: { match: "site-*" } };
+  const apply = (more) => cluster.post("apply-sites", { wanted: { kind: "service", name: "/api-edge", definition: { ...definition, ...more } } });
+  await apply({});
+  await cluster.until("site-rollouts/api-edge", ({ state }) => state === "complete");
+  await apply({ cpus: 100 });
+  for (const verb of ["pause", "resume", "rollback", "remove"]) await cluster.post(`site-rollouts/api-edge/${verb}`);
+});
+
+apiTest("the changes of roles, maintenance and members, and the event streams", plainCluster, async (cluster) => {
+  await cluster.post("roles/api/weight", { weight: 2 });
+  await cluster.post("roles/api/quota", { guarantees: { cpus: 1 }, limits: { cpus: 2 } });
+  await cluster.post("maintenance/agent2/schedule", { start: Date.now() / 1000 + 86400, duration: 60 });
+  for (const route of ["roles", "maintenance"]) await cluster.get(route);
+  await cluster.post("maintenance/agent2/cancel");
+  await cluster.post("roles/api/quota", { guarantees: {}, limits: {} });
+  await cluster.post("upgrade/finalize");
+
+  await cluster.post("members/join", { addresses: [(await cluster.get("members")).members.find(({ name }) => name === "agent1").addr] });
+  await cluster.post("members/query", { name: "api", timeout_seconds: 0.2 });
+  await cluster.post("members/reachability", { timeout_seconds: 0.2 });
+  await cluster.post("members/tags", { set: { api: "yes" } });
+  const repeated = setInterval(() => cluster.post("members/event", { name: "api", payload: "hello" }), 100);
+  await cluster.get("members/stream", { isEnough: hasEvent }).finally(() => clearInterval(repeated));
+  assert(hasEvent(await cluster.get("events?from=oldest&follow=false")));
+});
+
+apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluster) => {
+  await cluster.post("tokens/create", { name: "api", role: "deployer", prefix: "/api", publish_ports: [8000, 8001] });
+  const { id } = await cluster.post("cluster/join-tokens/create");
+  await cluster.post("secrets/api/set", { value: btoa("password") });
+  await cluster.get("secrets/api");
+  await cluster.post("cluster/enforce");
+  assert.equal((await cluster.request("GET", "agents", { token: "wrong" })).status, 401);
+  await getLists(cluster);
+  await cluster.get("audit?verify=true");
+  for (const route of ["tokens/api/revoke", `cluster/join-tokens/${id}/revoke`, "secrets/api/delete"]) await cluster.post(route);
+
+  for (const verb of ["deactivate", "migrate", "drain"]) {
+    await cluster.post(`agents/agent1/${verb}`);
+    for (const route of ["migrations", "agents", "agents/agent1"]) await cluster.get(route);
+    await cluster.post("agents/agent1/reactivate");
+  }
+  await cluster.get("events?from=oldest&follow=false");
+});
+
+test("each operation has succeeded, or is listed with a reason", async () => {
+  const clusters = await Promise.all([plainCluster(), secureCluster()]);
+  const names = clusters[0].openApi.operations.map(({ name }) => name);
+  const uncalled = names.filter((name) => !clusters.some(({ succeeded }) => succeeded.has(name)));
+  assert.deepEqual(uncalled.sort(), Object.values(UNCALLED).flat().sort());
+});
