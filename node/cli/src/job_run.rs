@@ -5,11 +5,12 @@ use std::io;
 use std::time::Instant;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_builtin::jobs::arguments::is_plain;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::common::Empty;
 use shoal_v1::jobs::{JobHistory, JobRun, Ordered, RunJob};
 
 use crate::limits;
@@ -63,7 +64,7 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<u8,
         false => format!("job {name} queued"),
     };
     if !flags.wait {
-        return confirm(form, &json!({}), &format!("{line}\n")).map(|()| 0);
+        return confirm(form, &to_json(&Empty {}), &format!("{line}\n")).map(|()| 0);
     }
     say(line);
     // A master of release 0.1 does not identify the run.

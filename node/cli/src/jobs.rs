@@ -13,6 +13,7 @@ use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::common::Empty;
 use shoal_v1::jobs::{
     BackfillJob, JobHistory, JobInfo, JobList, JobRun, JobSchedule, Ordered, RerunJob,
 };
@@ -139,7 +140,7 @@ fn time(text: &str) -> Result<Timestamp, String> {
 pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8, Failure> {
     let path = |job: &str| format!("/v1/scheduler/job/{}", encode(job));
     let own = |job: &str, verb: &str| format!("/shoal/v1/jobs/{}/{verb}", encode(job));
-    let done = |line: String| confirm(form, &json!({}), &line);
+    let done = |line: String| confirm(form, &to_json(&Empty {}), &line);
     let result = match command {
         JobCommand::Show(flags) => job_show::show(client, form, &flags.job),
         JobCommand::Run(flags) => return job_run::run(client, form, flags),
@@ -160,11 +161,11 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
         JobCommand::History(flags) => history(client, form, flags),
         JobCommand::Next(flags) => next(client, form, flags),
         JobCommand::Enable(flags) => {
-            client.post(&own(&flags.job, "enable"), &json!({}))?;
+            client.post(&own(&flags.job, "enable"), &to_json(&Empty {}))?;
             done(format!("job {} is enabled\n", flags.job))
         }
         JobCommand::Disable(flags) => {
-            client.post(&own(&flags.job, "disable"), &json!({}))?;
+            client.post(&own(&flags.job, "disable"), &to_json(&Empty {}))?;
             done(format!("job {} is disabled\n", flags.job))
         }
         JobCommand::Rerun(flags) => {
@@ -188,11 +189,11 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
         }
         JobCommand::Graph(flags) => graph(client, form, flags.form),
         JobCommand::Pause => {
-            client.post("/shoal/v1/jobs/pause", &json!({}))?;
+            client.post("/shoal/v1/jobs/pause", &to_json(&Empty {}))?;
             done("all jobs are paused until `shoal job resume`\n".to_owned())
         }
         JobCommand::Resume => {
-            client.post("/shoal/v1/jobs/resume", &json!({}))?;
+            client.post("/shoal/v1/jobs/resume", &to_json(&Empty {}))?;
             done("all jobs resumed\n".to_owned())
         }
     };

@@ -7,10 +7,11 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::secrets::RunSecret;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::common::Empty;
 use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunVariable};
 use shoal_v1::tasks::TaskExit;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -286,7 +287,7 @@ fn end(client: &Client, path: &str) -> Result<(), Failure> {
     let mut patience = Patience::default();
     loop {
         for client in client.each(limits::CLIENT_KILL) {
-            let killed = client.post(&format!("{path}/kill"), &json!({}));
+            let killed = client.post(&format!("{path}/kill"), &to_json(&Empty {}));
             if patience.judge(killed.map(|_| true))? {
                 return Ok(());
             }

@@ -18,7 +18,7 @@ pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::get("leader", "Get the leading master").returns::<Leader>(),
         Operation::get("quorum", "List the masters")
-            .query::<String>("stale", "`ok` reads this master's state without a leader.")
+            .stale()
             .returns::<Quorum>(),
         change("quorum/remove", "Remove a master permanently"),
         change("quorum/transfer", "Transfer the leadership"),

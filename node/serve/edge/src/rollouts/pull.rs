@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use serde_json::Value;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, Image};
 use shoal_http::limits::HTTP_BODY_BYTES;
@@ -15,6 +14,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_proxy::exposure::Selection;
 use shoal_serve_core::state::Api;
 use shoal_spec::read::Rendered;
+use shoal_v1::common::ErrorBody;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -124,9 +124,6 @@ async fn ask(
         .collect()
         .await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
-    Err(problem["error"]
-        .as_str()
-        .unwrap_or("cannot pull the image")
-        .to_owned())
+    let problem = serde_json::from_slice::<ErrorBody>(&body);
+    Err(problem.map_or_else(|_| "cannot pull the image".to_owned(), |it| it.error))
 }

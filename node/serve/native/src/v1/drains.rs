@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::Serialize;
 use shoal_api::limits::KILL_GRACE;
 use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::Sight;
@@ -117,10 +116,6 @@ pub(super) fn check_level(state: &State, command: &DrainCommand) -> Result<(), B
 pub(super) fn agent_name(state: &State, agent: AgentId) -> String {
     let row = state.offers.agent(agent);
     row.map_or_else(|| agent.to_string(), |row| row.info.name.to_string())
-}
-
-pub(super) fn to_json(document: &impl Serialize) -> serde_json::Value {
-    serde_json::to_value(document).expect("a status is plain data")
 }
 
 fn conflict(error: String, detail: &str, hint: &str) -> Box<Reply> {

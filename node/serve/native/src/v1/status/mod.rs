@@ -24,7 +24,6 @@ use shoal_serve_core::visibility::Seen;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{Detail, Overview, Problem, Severity};
 
-use super::drains::to_json;
 use super::{Call, Outcome, listing};
 use crate::limits::STATUS_ANALYSES;
 use crate::placement::{Cluster, Workload};
@@ -80,11 +79,11 @@ impl Call<'_> {
         problems.sort_by_key(|problem| problem.severity);
         Ok(listing(
             &view,
-            &to_json(&Detail {
+            &Detail {
                 problems,
                 service,
                 job,
-            }),
+            },
         ))
     }
 }
