@@ -35,7 +35,8 @@ pub fn configuration(masters: &Masters) -> String {
         Masters::Plain(addresses) => ("http", addresses, Vec::new()),
         Masters::Secure(addresses) => {
             let tls = format!("tls_config: {{ca_file: {CA_FILE}}}");
-            let token = format!("authorization: {{credentials_file: {TOKEN_FILE}}}");
+            // In `http_sd_configs`, some versions of Prometheus have no default for `type`.
+            let token = format!("authorization: {{type: Bearer, credentials_file: {TOKEN_FILE}}}");
             ("https", addresses, vec![tls, token])
         }
     };
