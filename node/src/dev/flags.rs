@@ -41,7 +41,7 @@ pub struct DevFlags {
     /// Delete the existing cluster first.
     #[arg(long)]
     pub clean: bool,
-    /// The configuration of job notifications, as for `shoal node`.
+    /// The configuration of notifications, as for `shoal node`.
     #[arg(long, value_name = "FILE")]
     pub notify: Option<PathBuf>,
     /// The Prometheus server for autoscaling queries, as for `shoal node`.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use shoal_api::ServiceId;
 use shoal_auth::authorize::Sight;
+use shoal_builtin::limits::CREATION_WATCH;
 use shoal_builtin::services::{ActionKind, DeploymentRow, Done, ServiceRow};
 use shoal_host::stop::Stop;
 use shoal_ledger::StateHash;
@@ -146,7 +147,7 @@ impl Watched<'_> {
         let (wanted, seconds) = (&self.subscription.events, now.as_nanos() as f64 / 1e9);
         let mut events = reported.health(timers, health, wanted, seconds);
         events.extend(
-            self.outcome()
+            self.outcome(inspector.view)
                 .into_iter()
                 .flat_map(|it| reported.deployment(it)),
         );
@@ -171,13 +172,21 @@ impl Watched<'_> {
         (!why.starts_with("an operator ")).then_some(&**why)
     }
 
-    fn outcome(&self) -> Option<Outcome> {
+    fn outcome(&self, view: &View) -> Option<Outcome> {
         let (id, deployment) = self.deployment?;
         let is_done = matches!(deployment.done, Done::Now | Done::All);
-        // Scaling is left out: an autoscaler does it all day.
         let is_update = deployment.steps.iter().flatten().any(|action| {
             action.number == self.row.number
-                && matches!(action.kind, ActionKind::Start | ActionKind::Restart)
+                && match action.kind {
+                    ActionKind::Restart => true,
+                    // Without a health check, the deployment of a new service ends before its first crash.
+                    ActionKind::Start => {
+                        let uptime = view.state.services.uptime(self.row, view.time);
+                        self.row.goal.failures == 0 && uptime >= CREATION_WATCH
+                    }
+                    // An autoscaler scales all day.
+                    ActionKind::Scale | ActionKind::Stop => false,
+                }
         });
         let end = match deployment.undoes {
             Some(_) => Some(ServiceEvent::DeploymentRolledBack),
