@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 
 import { browserTest } from "./harness/browser.js";
 
+const WORKING = "echo serving; exec sleep 3600";
 const spec = (command) => `[service."edited/web"]
 command = "${command}"
 cpus = 0.01
@@ -18,7 +19,7 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   const until = (condition) => cluster.until("services/edited%2Fweb", condition);
 
   await open("#/deploy");
-  const misspelled = spec("sleep 3600").replace("cpus", "cpu");
+  const misspelled = spec(WORKING).replace("cpus", "cpu");
   await editor.fill(misspelled);
   await button("Line 3").waitFor();
   assert(await button("Apply").isDisabled());
@@ -27,27 +28,30 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   assert.equal(await editor.inputValue(), misspelled);
   await checkViews();
 
-  await editor.fill(spec("sleep 3600"));
+  await editor.fill(spec(WORKING));
   await page.getByText("Starts 1 instance").waitFor();
   await button("Apply").click();
   await page.getByRole("table", { name: "Instances" }).getByText("healthy", { exact: true }).waitFor();
+  await page.getByRole("table", { name: "Instances" }).getByRole("link", { name: "Logs" }).click();
+  await page.getByText("serving", { exact: true }).waitFor();
+  await page.goBack();
   await until(({ rollout }) => rollout.state === "succeeded");
 
   await page.getByRole("link", { name: "Edit", exact: true }).click();
   await page.getByText("No changes").waitFor();
   await editor.fill(spec("exit 3"));
   await page.getByText("Replaces 1 instance").waitFor();
-  assert.deepEqual(await page.locator(".diff :is(del, ins)").allTextContents(), ['−command = "sleep 3600"\n', '+command = "exit 3"\n']);
+  assert.deepEqual(await page.locator(".diff :is(del, ins)").allTextContents(), [`−command = "${WORKING}"\n`, '+command = "exit 3"\n']);
   await button("Apply").click();
   await button("Resume").waitFor();
   await page.getByRole("table", { name: "Recent failures" }).waitFor();
 
   await button("Roll back").click();
-  await dialog.locator("ins", { hasText: "sleep 3600" }).waitFor();
+  await dialog.locator("ins", { hasText: WORKING }).waitFor();
   await checkViews();
   await button("Roll back", dialog).click();
   const restored = await until(({ version, rollout }) => version === 3 && rollout.state === "succeeded");
-  assert.equal(restored.command, "sleep 3600");
+  assert.equal(restored.command, WORKING);
   await checkViews("#/services/edited%2Fweb?tab=versions");
 
   await button("Stop").click();

@@ -41,7 +41,7 @@ export function ServiceActions({ service, scaling }) {
     <${Action} label="Scale" needs="POST services/{service}/scale" confirm="Scale ${id}" run=${scale} done="Scaling of ${id} started">
       <label class="field">
         Instances
-        <input type="number" name="instances" min="0" max="1000000" required defaultValue=${wanted} />
+        <input type="number" name="instances" min="0" required defaultValue=${wanted} />
         <span class="muted">
           0 stops all instances, and keeps the definition and the volumes.
           ${scaling === "autoscaled" && " The autoscaler can change any other number again."}

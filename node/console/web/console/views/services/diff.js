@@ -7,6 +7,8 @@ import { diffLines } from "../../vendor/diff.js";
 import { useMemo } from "../../vendor/preact.js";
 
 const CONTEXT_LINES = 4;
+/** A text of up to this many lines is shown whole. */
+const SHORT_LINES = 40;
 /** Beyond this many changed lines, the whole text is shown as replaced. */
 const MOST_EDITS = 2000;
 
@@ -20,6 +22,7 @@ function compare(before, after) {
   const lines = (diffLines(before, after, { maxEditLength: MOST_EDITS }) ?? whole).flatMap(({ value, added, removed }) => {
     return (value.match(/.*\n|.+/g) ?? []).map((text) => ({ text, added, removed }));
   });
+  if (lines.length <= SHORT_LINES) return lines;
   const isShown = lines.map(({ text }, at) => {
     const near = lines.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1);
     return text.startsWith("[") || near.some(({ added, removed }) => added || removed);

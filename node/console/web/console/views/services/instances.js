@@ -9,11 +9,20 @@ import { Badge, None, Time } from "../../ui/values.js";
 import { useEffect } from "../../vendor/preact.js";
 import { LogViewer } from "../tasks/logs.js";
 
-/** @param {{task: string, isRunning?: boolean}} props */
-function TaskLinks({ task, isRunning }) {
-  return html`
+/**
+ * The end of an instance id, and the name of the container in a pod: `web …002a` or `web …002a/log`.
+ * @param {string} task
+ */
+function shortId(task) {
+  const [, service, number, container] = /^(.*)\.instance-[\da-f-]*-0*([\da-f]{4,})\.([^.]+)\.\d+$/.exec(task) ?? [];
+  return service ? `${service} …${number}${container === "_app" ? "" : `/${container}`}` : task;
+}
+
+/** @param {{task?: string, isRunning?: boolean, log?: string}} props */
+function TaskLinks({ task, isRunning, log }) {
+  return task && html`
     <span class="task-links">
-      ${can("GET tasks/{task}/logs") && html`<a href=${link.task(task, { tab: "logs" })}>Logs</a>`}
+      ${can("GET tasks/{task}/logs") && html`<a href=${link.task(task, { tab: "logs", log })}>Logs</a>`}
       ${isRunning && can("GET tasks/{task}/terminal") && html`<a href=${link.task(task, { tab: "terminal" })}>Terminal</a>`}
     </span>
   `;
@@ -25,8 +34,11 @@ const INSTANCES = [
   {
     title: "Instance",
     class: "wide",
-    cell: ({ id, outdated, check_failure: failure }) => html`
-      <a href=${link.task(id)}>${id}</a>${outdated && html` <${Badge} state="old version" />`}
+    cell: ({ id, tasks, outdated, check_failure: failure }) => html`
+      <div class="instance-tasks">
+        ${tasks.length > 0 ? tasks.map((task) => html`<a href=${link.task(task)} title=${task}>${shortId(task)}</a>`) : id}
+        ${outdated && html`<${Badge} state="old version" />`}
+      </div>
       ${failure && html`<div class="bad toned">${failure}</div>`}
     `,
   },
@@ -34,7 +46,7 @@ const INSTANCES = [
   { title: "Agent", cell: ({ agent }) => (can("GET agents") ? html`<a href=${link.agent(agent)}>${agent}</a>` : agent) },
   { title: "Addresses", cell: ({ addresses }) => (addresses.length > 0 ? addresses.map((one) => html`<div class="mono">${one}</div>`) : html`<${None} />`) },
   { title: "Started", class: "number optional", cell: ({ started }) => html`<${Time} at=${started} />` },
-  { title: "Open", cell: ({ id, started }) => html`<${TaskLinks} task=${id} isRunning=${Boolean(started)} />` },
+  { title: "Open", cell: ({ tasks, started }) => html`<${TaskLinks} task=${tasks.at(0)} isRunning=${Boolean(started)} />` },
 ];
 
 /** @param {{service: Api<"ServiceStatus">}} props */
@@ -51,11 +63,11 @@ export function Instances({ service: { service, instances, unlisted, pending, wa
 
 /** @type {Column<Api<"TaskFailure">>[]} */
 const FAILURES = [
-  { title: "Task", cell: ({ task }) => html`<a href=${link.task(task, { tab: "timeline" })}>${task}</a>` },
+  { title: "Task", cell: ({ task }) => html`<a href=${link.task(task, { tab: "timeline" })} title=${task}>${shortId(task)}</a>` },
   { title: "State", cell: ({ state }) => html`<${Badge} state=${state} />` },
   { title: "Message", class: "wide", cell: ({ message }) => message },
   { title: "Ended", class: "number", cell: ({ time }) => html`<${Time} at=${time} />` },
-  { title: "Open", cell: ({ task }) => html`<${TaskLinks} task=${task} />` },
+  { title: "Open", cell: ({ task }) => html`<${TaskLinks} task=${task} log="stderr" />` },
 ];
 
 /** @param {{failures: Api<"TaskFailure">[]}} props */
@@ -65,18 +77,20 @@ export function Failures({ failures }) {
 
 /** @param {{service: Api<"ServiceStatus">}} props The logs of the instance or the failed task in the URL's `task`. */
 export function InstanceLogs({ service: { instances, failures } }) {
-  const states = new Map(instances.map(({ id, state }) => [id, state]));
+  const states = new Map(instances.flatMap(({ tasks, state }) => tasks.map((task) => [task, state])));
   for (const { task, state } of failures) states.set(task, stateName(state));
-  const task = useQuery().task ?? [...states.keys()].at(0);
-  // The selection stays when its instance is replaced.
-  useEffect(() => void (task && setQuery({ task })), [task]);
+  const { task: selected, log } = useQuery();
+  const task = selected ?? [...states.keys()].at(0);
+  const hasFailed = failures.some((failure) => failure.task === task);
+  // The first selection stays when its instance is replaced.
+  useEffect(() => void (task && !selected && setQuery({ task, log: hasFailed ? "stderr" : log })), [task, selected]);
   if (!task) return html`<${Card}><${Empty} title="No logs yet">No instance has started.<//><//>`;
   if (!states.has(task)) states.set(task, "ended");
   const onChange = (/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ task: event.currentTarget.value });
   return html`
     <label class="row">
       Instance
-      <select value=${task} onChange=${onChange}>${[...states].map(([id, state]) => html`<option value=${id}>${id} (${state})</option>`)}</select>
+      <select value=${task} onChange=${onChange}>${[...states].map(([id, state]) => html`<option value=${id}>${shortId(id)} (${state})</option>`)}</select>
     </label>
     <${LogViewer} key=${task} task=${task} />
   `;

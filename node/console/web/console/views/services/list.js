@@ -24,12 +24,17 @@ const COLUMNS = [
   { title: "Healthy", cell: (row) => html`<${Health} ...${row} />` },
   {
     title: "Rollout",
-    cell: ({ rollout }) => (rollout && rollout.state !== "succeeded" ? html`<${Badge} state=${rollout.state} />` : html`<${None} />`),
+    cell: ({ rollout }) => (rollout && rollout.state !== "succeeded" ? html`<${RolloutBadge} state=${rollout.state} />` : html`<${None} />`),
   },
   { title: "Per instance", class: "optional muted", cell: ({ cpus, memory }) => `${plural(cpus, "CPU")} · ${mebibytes(memory)}` },
   { title: "Version", class: "number optional", cell: ({ version }) => version },
   { title: "Changed", class: "number optional", cell: ({ changed }) => html`<${Time} at=${changed} />` },
 ];
+
+/** @param {{state: string}} props "Running" would read as the state of the service. */
+export function RolloutBadge({ state }) {
+  return html`<${Badge} state=${state === "running" ? "in progress" : state} tone=${toneOf(state)} />`;
+}
 
 /** @param {{healthy: number, wanted: number, state: string}} props */
 export function Health({ healthy, wanted, state }) {

@@ -36,7 +36,7 @@ function Service({ service, problems }) {
   /** @type {Resource<Api<"ServiceEntry">>} */
   const entry = useResource(path`services/${id}`);
   /** @type {Resource<Api<"SpecText">>} */
-  const spec = useResource(path`specs/${id}/toml`, { kind: "service", at: service.changed }, { every: 60_000 });
+  const spec = useResource(path`specs/${id}/toml`, { kind: "service" }, { every: 60_000 });
   // A job can have the same name, and the card of a rollout explains its state.
   const own = problems.filter(({ kind }) => kind !== "job" && !(kind === "rollout" && isDeploying(service)));
   const parent = spec.data?.multi_site;
@@ -45,7 +45,7 @@ function Service({ service, problems }) {
     can("GET tasks/{task}/logs") && { id: "logs", title: "Logs", content: () => html`<${InstanceLogs} service=${service} />` },
     { id: "versions", title: "Versions", content: () => html`<${Versions} service=${service} />` },
     { id: "tasks", title: "Tasks", content: () => html`<${TaskTable} filters=${{ name: id }} />` },
-    { id: "definition", title: "Definition", content: () => html`<${Definition} spec=${spec} />` },
+    { id: "definition", title: "Definition", content: () => html`<${Definition} id=${id} />` },
   ];
   return html`
     <${Page} title=${id} parent=${PARENT} status=${html`<${Badge} state=${service.state} />`}
@@ -84,8 +84,10 @@ function Overview({ service, entry }) {
   `;
 }
 
-/** @param {{spec: Resource<Api<"SpecText">>}} props */
-function Definition({ spec }) {
+/** @param {{id: string}} props */
+function Definition({ id }) {
+  /** @type {Resource<Api<"SpecText">>} */
+  const spec = useResource(path`specs/${id}/toml`, { kind: "service" });
   return html`
     <${Loaded} resource=${spec}>${(/** @type {Api<"SpecText">} */ { toml, warnings }) => html`
       ${warnings.map((warning) => html`<${Notice} tone="warning">${warning}<//>`)}

@@ -5,8 +5,9 @@ import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { Action } from "../../ui/actions.js";
 import { Card, Message } from "../../ui/layout.js";
-import { Badge, Bar, Time } from "../../ui/values.js";
+import { Bar, Time } from "../../ui/values.js";
 import { RollBack } from "./actions.js";
+import { RolloutBadge } from "./list.js";
 
 /** @type {Record<string, string | undefined>} */
 const EXPLANATIONS = {
@@ -37,7 +38,7 @@ export function Rollout({ service }) {
     <${Card} title="Rollout of version ${version}" actions=${actions}>
       <div class="rollout">
         <div class="row">
-          <${Badge} state=${state} />
+          <${RolloutBadge} state=${state} />
           <strong>${progress}</strong>
           ${old > 0 && html`<span>· ${number(old)} on an old version</span>`}
           <span class="grow"></span>

@@ -20,7 +20,7 @@ export function Summary({ service, entry }) {
   const facts = [
     ["Healthy instances", html`<${Health} ...${service} />`],
     ["Scaling", scaling],
-    ["Version", service.version && html`<a href=${link.service(service.service, { tab: "versions" })}>Version ${service.version}</a>`],
+    ["Version", service.version],
     ["Changed", html`<${Time} at=${service.changed} />`],
     ["Per instance", entry && `${plural(entry.cpus, "CPU")} · ${mebibytes(entry.memory)}`],
     ["Site", entry?.site && html`<a href=${link.site(entry.site)}>${entry.site}</a>`],
