@@ -1,4 +1,5 @@
 // A line chart over time.
+import { bytes } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useStore } from "../lib/store.js";
 import { isDark } from "../lib/theme.js";
@@ -6,9 +7,13 @@ import { useEffect, useRef } from "../vendor/preact.js";
 import uPlot from "../vendor/uplot.js";
 
 const HEIGHT = 170;
+const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
 const COLORS = { light: ["#0b7f93", "#8a4fd3", "#c2570c", "#2f7d32"], dark: ["#3ec5d9", "#b794f6", "#f6a25b", "#6fcf77"] };
 
 /** @typedef {{label: string, values: (number | null)[], isLimit?: boolean}} Series A limit is drawn as a dashed line. */
+
+/** @type {(value: number | null | undefined, format: (value: number) => string) => string} */
+const show = (value, format) => (typeof value === "number" ? format(value) : "–");
 
 /**
  * @param {Series[]} series
@@ -18,22 +23,25 @@ const COLORS = { light: ["#0b7f93", "#8a4fd3", "#c2570c", "#2f7d32"], dark: ["#3
  */
 function options(series, format, dark) {
   const [text, grid] = dark ? ["#9aa8b6", "#26313d"] : ["#566472", "#e8ecf0"];
-  const axis = { stroke: text, font: "11px system-ui", grid: { stroke: grid, width: 1 }, ticks: { show: false } };
+  const axis = { stroke: text, font: "11px Inter, system-ui, sans-serif", grid: { stroke: grid, width: 1 }, ticks: { show: false } };
   const clock = (/** @type {number} */ time) => new Date(time * 1000).toLocaleTimeString("sv-SE");
   /** @type {uPlot.Series[]} */
   const lines = series.map(({ label, isLimit }, at) => {
     const color = COLORS[dark ? "dark" : "light"][at % 4];
     const style = isLimit ? { stroke: text, dash: [5, 5], width: 1 } : { stroke: color, fill: `${color}22`, width: 2 };
-    return { label, points: { show: false }, value: (_, value) => (value === null ? "–" : format(value)), ...style };
+    /** @type {uPlot.Series.Points} */
+    const newest = { show: !isLimit, size: 7, fill: color, filter: (plot) => [plot.data[0].length - 1] };
+    // Without a cursor, the legend shows the newest sample.
+    return { label, points: newest, value: (plot, value, at) => show(value ?? plot.data[at].at(-1), format), ...style };
   });
   return {
     height: HEIGHT,
     cursor: { drag: { x: false }, y: false },
-    series: [{ label: "Time", value: (_, time) => (time === null ? "–" : clock(time)) }, ...lines],
+    series: [{ label: "Time", value: (plot, time) => show(time ?? plot.data[0].at(-1), clock) }, ...lines],
     scales: { y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.1 : 1] } },
     axes: [
       { ...axis, size: 26, space: 90, values: (_, times) => times.map(clock) },
-      { ...axis, size: 64, values: (_, values) => values.map(format) },
+      { ...axis, ...(format === bytes && { incrs: POWERS_OF_TWO }), size: 64, values: (_, values) => values.map(format) },
     ],
   };
 }
