@@ -1,5 +1,17 @@
-// A text area with line numbers, which marks the lines that have errors. Tab leaves it, as it leaves any field.
+// A text area with line numbers and colours, which marks the lines that have errors. Tab leaves it, as it leaves any field.
 import { html } from "../../lib/html.js";
+
+/** A longer text is shown without colours. */
+const COLOURED_CHARACTERS = 50_000;
+/** A comment, a string, a table header, or a number or boolean. The server does the real parsing. */
+const TOKEN = /(#.*)|("""[^]*?"""|'''[^]*?'''|"(?:\\.|[^"\\\n])*"|'[^'\n]*')|(^\[.*\])|((?<![\w.-])(?:\d[\d._]*|true|false)(?![\w-]))/m;
+const CLASSES = ["", "muted", "toned good", "toned accent", "toned busy"];
+
+/** @param {string} text */
+function coloured(text) {
+  if (text.length > COLOURED_CHARACTERS) return text;
+  return text.split(TOKEN).map((part, at) => (part && at % 5 > 0 ? html`<span class=${CLASSES[at % 5]}>${part}</span>` : part));
+}
 
 /**
  * Moves the caret to a position.
@@ -23,9 +35,14 @@ export function Editor({ text, onInput, errors, describedBy, area }) {
     <div class="editor mono">
       ${marked.map((line) => html`<div class="editor-mark" style=${{ "--line": line }}></div>`)}
       <div class="editor-numbers" aria-hidden="true">${numbers.join("\n")}</div>
-      <textarea ref=${area} aria-label="Definition in TOML" aria-invalid=${errors.length > 0} aria-describedby=${describedBy}
-        rows=${numbers.length + 1} wrap="off" spellcheck=${false} autocapitalize="off" autocomplete="off" value=${text}
-        onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => onInput(event.currentTarget.value)}></textarea>
+      <div class="editor-text">
+        <div>
+          <div aria-hidden="true">${coloured(text)}${"\n\n"}</div>
+          <textarea ref=${area} aria-label="Definition in TOML" aria-invalid=${errors.length > 0} aria-describedby=${describedBy}
+            wrap="off" spellcheck=${false} autocapitalize="off" autocomplete="off" value=${text}
+            onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => onInput(event.currentTarget.value)}></textarea>
+        </div>
+      </div>
     </div>
   `;
 }
