@@ -10,7 +10,13 @@ import { Pager, SearchBox, Table, usePage } from "../../ui/table.js";
 import { Badge, None } from "../../ui/values.js";
 
 const TEARDOWN = "POST frameworks/{framework}/teardown";
-const BUILT_IN = ["shoal-services", "shoal-jobs", "shoal-runs", "shoal-pins"];
+/** What each of Shoal's own frameworks runs, by its id. */
+const BUILT_IN = new Map([
+  ["shoal-services", "services"],
+  ["shoal-jobs", "jobs"],
+  ["shoal-runs", "single runs"],
+  ["shoal-pins", "standbys and lanes"],
+]);
 
 /** @typedef {Api<"FrameworkList">["frameworks"][number]} Framework */
 
@@ -19,7 +25,7 @@ const COLUMNS = [
   {
     title: "Name",
     class: "wide",
-    cell: ({ name, id }) => html`<strong>${name}</strong> <span class="muted">${BUILT_IN.includes(id) ? "built in" : id}</span>`,
+    cell: ({ name, id }) => html`<strong>${name}</strong> <span class="muted">${BUILT_IN.has(id) ? `built in, for ${BUILT_IN.get(id)}` : id}</span>`,
   },
   { title: "Status", cell: ({ status }) => html`<${Badge} state=${status} />` },
   { title: "Roles", cell: ({ roles }) => roles.slice(0, 3).join(", ") + (roles.length > 3 ? ", …" : "") || html`<${None} />` },
@@ -31,7 +37,7 @@ const COLUMNS = [
 const ACTIONS = {
   title: "Actions",
   class: "number",
-  cell: ({ id, name, tasks }) => !BUILT_IN.includes(id) && html`
+  cell: ({ id, name, tasks }) => !BUILT_IN.has(id) && html`
     <${Action} small kind="danger" label="Tear down" needs=${TEARDOWN} confirm="Tear down ${name}?"
       run=${() => post(path`frameworks/${id}/teardown`)} done="The framework is removed">
       <p>This kills its ${plural(tasks, "task")}. The framework cannot subscribe with this id again.</p>
