@@ -9,7 +9,7 @@ command = "${command}"
 cpus = 0.01
 memory = "32MiB"
 health = { command = "true", interval = "1s" }
-update = { on_failure = "pause", max_failures = 0 }
+update = { on_failure = "pause", max_failures = 0, watch = "1s" }
 `;
 
 browserTest("a service is deployed from the editor, and its failed update is rolled back", async ({ page, cluster, open, checkViews }) => {
@@ -38,7 +38,7 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   await until(({ rollout }) => rollout.state === "succeeded");
 
   await page.getByRole("link", { name: "Edit", exact: true }).click();
-  await page.getByText("No changes").waitFor();
+  await page.getByText("No changes", { exact: true }).waitFor();
   await editor.fill(spec("exit 3"));
   await page.getByText("Replaces 1 instance").waitFor();
   assert.deepEqual(await page.locator(".diff :is(del, ins)").allTextContents(), [`−command = "${WORKING}"\n`, '+command = "exit 3"\n']);

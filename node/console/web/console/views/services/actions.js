@@ -56,7 +56,7 @@ export function ServiceActions({ service, scaling }) {
       <${Force} service=${service} />
     <//>
     <${Action} label="Stop" kind="danger" needs="POST services/{service}/stop" confirm="Stop and remove ${id}?" run=${stop} done="Removal of ${id} started">
-      <p>This stops all instances, and deletes the definition and its versions. To keep them, scale the service to 0.</p>
+      <p>This stops all instances, and deletes the definition and its versions. To stop it temporarily, scale it to 0 instead.</p>
       <${Volumes} id=${id} />
       <${Force} service=${service} />
     <//>
