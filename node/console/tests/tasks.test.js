@@ -84,7 +84,7 @@ browserTest("the terminal runs commands until its token is revoked", { secure: t
 
   await page.getByLabel("Command").fill("no-such-program");
   await connect.click();
-  await page.getByRole("alert").getByText("no-such-program").waitFor();
+  await page.getByText("The command ended with exit code 127.").waitFor();
 
   // A refusal is the only message of a successful handshake, and the audit log has its real status.
   const offered = ["shoal-terminal", `shoal-token.${Buffer.from(token).toString("base64url")}`];
@@ -98,15 +98,12 @@ browserTest("the terminal runs commands until its token is revoked", { secure: t
   const audit = await cluster.until("audit?limit=50", (found) => entries(found).length === 3);
   assert.deepEqual(entries(audit).map(({ object, status }) => `${object} ${status}`).sort(), ["absent 404", `${id} 101`, `${id} 101`]);
 
-  const other = await page.context().browser().newPage();
-  await other.goto(cluster.url);
-  const waiting = await other.evaluateHandle(([url, protocols]) => new Promise((resolve) => {
+  const waiting = await page.evaluateHandle(([url, protocols]) => new Promise((resolve) => {
     const opened = new WebSocket(url, protocols);
     const last = new Promise((end) => (opened.onmessage = ({ data }) => typeof data === "string" && end(data)));
     opened.onopen = () => resolve({ last });
   }), [url(id), offered]);
   await cluster.post("tokens/typist/revoke");
   assert.match(JSON.parse(await waiting.evaluate(({ last }) => last)).error.error, /token/);
-  await other.close();
   await cluster.post(`tasks/${id}/kill`);
 });

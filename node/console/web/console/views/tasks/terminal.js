@@ -5,7 +5,7 @@ import { useEffect, useRef, useState } from "../../vendor/preact.js";
 import { FitAddon, Terminal } from "../../vendor/xterm.js";
 import { exitText } from "./state.js";
 import { connect } from "./terminal-socket.js";
-import { cssomDocument } from "./xterm-document.js";
+import { routeStylesThroughCssom } from "./xterm-styles.js";
 
 const SCROLLBACK_LINES = 5000;
 
@@ -36,7 +36,7 @@ export function TaskTerminal({ task, framework, isRunning }) {
     <form class="row grow" onSubmit=${onSubmit}>
       <label class="check grow">
         Command
-        <input class="grow mono" value=${line} required spellcheck=${false} autocapitalize="off" disabled=${session?.isOpen} onInput=${onInput} />
+        <input class="grow mono task-command" value=${line} required spellcheck=${false} autocapitalize="off" disabled=${session?.isOpen} onInput=${onInput} />
       </label>
       <button class=${session?.isOpen ? "" : "primary"} ref=${button}>${session?.isOpen ? "Disconnect" : "Connect"}</button>
     </form>
@@ -60,10 +60,10 @@ export function TaskTerminal({ task, framework, isRunning }) {
 function Screen({ task, framework, session: { command, isOpen }, onEnd, onLeave }) {
   const [element, terminal] = [useRef(/** @type {HTMLElement | null} */ (null)), useRef(/** @type {Terminal | null} */ (null))];
   useEffect(() => {
-    const [target, page, fit] = [/** @type {HTMLElement} */ (element.current), cssomDocument(), new FitAddon()];
+    routeStylesThroughCssom();
+    const [target, fit] = [/** @type {HTMLElement} */ (element.current), new FitAddon()];
     const { color: foreground, backgroundColor: background, fontFamily } = getComputedStyle(target);
     const made = (terminal.current = new Terminal({
-      documentOverride: page.document,
       theme: { foreground, background },
       fontFamily,
       fontSize: 13,
@@ -85,7 +85,6 @@ function Screen({ task, framework, session: { command, isOpen }, onEnd, onLeave 
     return () => {
       observer.disconnect();
       made.dispose();
-      page.dispose();
     };
   }, []);
   useEffect(() => (isOpen && terminal.current ? connect(terminal.current, { task, framework, command }, onEnd) : undefined), [isOpen]);

@@ -1,12 +1,12 @@
 // Plots of CPU and memory usage. The cluster stores no history, so they begin when the page opens.
 import { queryString } from "../../lib/api.js";
-import { bytes, number, plural } from "../../lib/format.js";
+import { mebibytes, number, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded } from "../../ui/layout.js";
 import { Plot } from "../../ui/plot.js";
-import { useEffect, useState } from "../../vendor/preact.js";
+import { useEffect, useRef, useState } from "../../vendor/preact.js";
 
 const INTERVAL_MS = 2000;
 const SAMPLES = 300;
@@ -14,18 +14,26 @@ const SHORTEST_SECONDS = 60;
 const CPUS = new Intl.NumberFormat("en", { maximumFractionDigits: 3 });
 
 /** @typedef {{used: number, allocated: number}} Level */
-/** @typedef {{time: number, cpu: Level, memory: Level}} Sample */
+/** @typedef {{time: number, cpu: Level, memory: Level}} Sample Memory is in MiB. */
 
 /**
+ * CPU usage is the average since the previous sample. For a new process it is the agent's brief measurement.
  * @param {Api<"TaskUsage">[]} tasks
+ * @param {{time: number, seconds: Map<string, number>}} previous Is updated with the CPU time of each process.
  * @returns {Sample}
  */
-function sampleOf(tasks) {
+function sampleOf(tasks, previous) {
+  const [time, keyOf] = [Date.now() / 1000, (/** @type {Api<"TaskUsage">} */ task) => `${task.task} ${task.pid}`];
   const sum = (/** @type {(task: Api<"TaskUsage">) => number} */ of) => tasks.reduce((total, task) => total + of(task), 0);
+  const cpus = sum((task) => {
+    const [before, passed] = [previous.seconds.get(keyOf(task)), time - previous.time];
+    return before === undefined || passed < 1 ? task.cpus : Math.max(0, task.cpu_seconds - before) / passed;
+  });
+  Object.assign(previous, { time, seconds: new Map(tasks.map((task) => [keyOf(task), task.cpu_seconds])) });
   return {
-    time: Date.now() / 1000,
-    cpu: { used: sum((task) => task.cpus), allocated: sum((task) => task.has.cpus) },
-    memory: { used: sum((task) => task.memory_bytes), allocated: sum((task) => task.has.mem) * 1024 * 1024 },
+    time,
+    cpu: { used: cpus, allocated: sum((task) => task.has.cpus) },
+    memory: { used: sum((task) => task.memory_bytes) / 1024 / 1024, allocated: sum((task) => task.has.mem) },
   };
 }
 
@@ -39,9 +47,9 @@ function Sampler({ query }) {
   /** @type {Resource<Api<"UsageList">>} */
   const usage = useResource("usage", query, { every: INTERVAL_MS });
   const [samples, setSamples] = useState(/** @type {Sample[]} */ ([]));
+  const previous = useRef({ time: 0, seconds: /** @type {Map<string, number>} */ (new Map()) });
   useEffect(() => {
-    const tasks = usage.data?.tasks ?? [];
-    if (tasks.length > 0) setSamples((old) => [...old.slice(1 - SAMPLES), sampleOf(tasks)]);
+    if (usage.data?.tasks.length) setSamples([...samples.slice(1 - SAMPLES), sampleOf(usage.data.tasks, previous.current)]);
   }, [usage.data]);
   const { tasks = [], missing = [], skipped_agents: skipped = 0 } = usage.data ?? {};
   const silent = missing.length > 0 && `${plural(missing.length, "agent")} did not respond.`;
@@ -53,7 +61,7 @@ function Sampler({ query }) {
   return html`
     <div class="usage-plots">
       <${LevelPlot} title="CPU" samples=${samples} of="cpu" format=${CPUS.format} />
-      <${LevelPlot} title="Memory" samples=${samples} of="memory" format=${bytes} />
+      <${LevelPlot} title="Memory" samples=${samples} of="memory" format=${mebibytes} />
       ${note && html`<p class="muted">${note} The plots cover ${number(tasks.length)} of the tasks.</p>`}
     </div>
   `;
