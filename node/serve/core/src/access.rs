@@ -9,7 +9,7 @@ use shoal_mesos::operator::form::Form;
 use crate::route::orders::{Members, TrashRoute};
 use crate::route::security::{SecretRoute, SecurityRoute, TokenRoute};
 use crate::route::services::EditorRoute;
-use crate::route::{AgentVerb, Deployments, Endpoint, Files, KeyringRoute, MachineVerb, Ours, Own};
+use crate::route::{AgentVerb, Endpoint, Files, KeyringRoute, MachineVerb, Ours, Own};
 
 /// The deed, and what it is done to.
 pub type Wanted = (Action, Object<'static>);
@@ -93,6 +93,21 @@ fn among_members(which: Members) -> Wanted {
     }
 }
 
+/// `permissions` decides: these need a token, to which the ACLs do not apply.
+fn of_security(route: &SecurityRoute) -> Wanted {
+    match route {
+        SecurityRoute::Secrets(SecretRoute::List) | SecurityRoute::Tokens(TokenRoute::Own) => {
+            read()
+        }
+        SecurityRoute::Secrets(_) => some(List::RunTasks),
+        SecurityRoute::Tokens(_)
+        | SecurityRoute::Cluster(_)
+        | SecurityRoute::JoinTokens(_)
+        | SecurityRoute::Audit
+        | SecurityRoute::Backups => part("security"),
+    }
+}
+
 fn of_master(ours: &Ours) -> Wanted {
     match ours {
         Ours::Events
@@ -118,10 +133,6 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::Targets
         | Ours::Published
         | Ours::Traefik
-        | Ours::Deployments(Deployments::List | Deployments::One(_) | Deployments::Scaling)
-        | Ours::Deployments(
-            Deployments::Rollouts | Deployments::History(_) | Deployments::Definition(_),
-        )
         | Ours::Why(_)
         | Ours::Status(_)
         | Ours::Upgrade
@@ -141,8 +152,9 @@ fn of_master(ours: &Ours) -> Wanted {
         | Ours::RunKill(_)
         | Ours::TaskKill(_)
         | Ours::JobOrder(..)
-        | Ours::Rebalance
-        | Ours::Deployments(Deployments::Steer(..)) => some(List::RunTasks),
+        | Ours::Rebalance => some(List::RunTasks),
+        Ours::Deployments(route) if route.changes() => some(List::RunTasks),
+        Ours::Deployments(_) => read(),
         Ours::JobsPause | Ours::JobsResume => all(List::RunTasks),
         Ours::Teardown(_) => some(List::TeardownFrameworks),
         Ours::Migrate(_) => all(List::DrainAgents),
@@ -158,12 +170,7 @@ fn of_master(ours: &Ours) -> Wanted {
             MachineVerb::Up => List::StopMaintenances,
         }),
         Ours::Backup => part("backup"),
-        // `permissions` decides: these need a token, to which the ACLs do not apply.
-        Ours::Security(
-            SecurityRoute::Secrets(SecretRoute::List) | SecurityRoute::Tokens(TokenRoute::Own),
-        ) => read(),
-        Ours::Security(SecurityRoute::Secrets(_)) => some(List::RunTasks),
-        Ours::Security(_) => part("security"),
+        Ours::Security(route) => of_security(route),
         Ours::UpgradeFinalize => part("quorum"),
         Ours::QuorumRemove | Ours::QuorumTransfer | Ours::QuorumPromote => part("quorum"),
     }

@@ -11,7 +11,7 @@ use crate::route::marathon::Marathon;
 use crate::route::orders::{Members, TrashRoute};
 use crate::route::security::{SecretRoute, SecurityRoute, TokenRoute};
 use crate::route::services::EditorRoute;
-use crate::route::{Deployments, Endpoint, Files, Ours, Own};
+use crate::route::{Endpoint, Files, Ours, Own};
 
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,15 +167,9 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::Run(_)
         | Ours::Why(_)
         | Ours::Status(_)
-        | Ours::Trash(TrashRoute::List | TrashRoute::Preview)
-        | Ours::Deployments(
-            Deployments::List
-            | Deployments::One(_)
-            | Deployments::Scaling
-            | Deployments::Rollouts
-            | Deployments::History(_)
-            | Deployments::Definition(_),
-        ) => VIEW,
+        | Ours::Trash(TrashRoute::List | TrashRoute::Preview) => VIEW,
+        Ours::Deployments(route) if route.changes() => DEPLOY,
+        Ours::Deployments(_) => VIEW,
         Ours::Agents
         | Ours::Agent(_)
         | Ours::AgentMap
@@ -194,7 +188,6 @@ fn of_native(ours: &Ours) -> Need {
         | Ours::Runs
         | Ours::RunKill(_)
         | Ours::Rebalance
-        | Ours::Deployments(Deployments::Steer(..))
         | Ours::Trash(TrashRoute::Archive(_) | TrashRoute::Restore(_) | TrashRoute::Purge(_)) => {
             DEPLOY
         }

@@ -31,6 +31,10 @@ const PUBLIC: [&str; 7] = [
     "/shoal/v1/openapi.json",
     "/version",
 ];
+/// The beginnings of the routes that a deployer may use, and a viewer may not.
+const WORKLOADS: &str = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
+                         tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
+                         site-rollouts/ services plan-toml";
 /// `ops:hush`
 const PASSWORD: &str = "Basic b3BzOmh1c2g=";
 
@@ -222,6 +226,7 @@ async fn each_role_reaches_only_its_routes() {
     let rest = [
         "GET /shoal/v1/agents/agent/metrics",
         "GET /shoal/v1/leader",
+        "GET /shoal/v1/session",
         "GET /shoal/v1/targets",
         "GET /shoal/v1/tokens/self",
     ];
@@ -234,17 +239,20 @@ async fn each_role_reaches_only_its_routes() {
     let paths = added
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
-    let workloads = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
-                     tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
-                     site-rollouts/ services plan-toml";
-    let workloads: Vec<&str> = workloads.split(' ').collect();
+    let workloads: Vec<&str> = WORKLOADS.split(' ').collect();
     assert_eq!(besides(&paths.collect(), &workloads), ["/api/v1/scheduler"]);
     for group in ["backup", "audit", "cluster", "keyring", "tokens"] {
         let start = format!("GET /shoal/v1/{group}");
         let mut reads = deployer.iter().filter(|it| it.starts_with(&start));
         assert!(reads.all(|it| it.ends_with("/tokens/self")), "{group}");
     }
+}
 
+#[tokio::test]
+async fn a_token_with_a_prefix_reaches_only_routes_that_filter_by_it() {
+    let node = Node::new(false, None);
+    let of = async |role, prefix| node.admitted(Some(&node.token(role, prefix))).await;
+    let viewer = of("viewer", None).await;
     let scoped = of("deployer", Some("/shop")).await;
     assert_eq!(of("admin", Some("/shop")).await, scoped);
     assert!(
@@ -257,8 +265,8 @@ async fn each_role_reaches_only_its_routes() {
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
                     scaling why/ usage events targets trash secrets tokens/self \
-                    resolve names published traefik specs status plan site";
-    let filtered = [workloads, filtered.split(' ').collect()].concat();
+                    resolve names published traefik specs status plan site overview session";
+    let filtered: Vec<&str> = WORKLOADS.split(' ').chain(filtered.split(' ')).collect();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];
     assert_eq!(besides(&paths.collect(), &filtered), rest);
 }

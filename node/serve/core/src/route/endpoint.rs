@@ -519,7 +519,7 @@ impl Ours {
     /// Whether it changes something: such a request is a POST, any other a GET.
     pub fn changes(&self) -> bool {
         match self {
-            Ours::Deployments(which) => matches!(which, Deployments::Steer(..)),
+            Ours::Deployments(which) => which.changes(),
             Ours::Status(route) => *route == StatusRoute::Plan,
             Ours::Security(route) => route.changes(),
             Ours::Trash(route) => matches!(route, TrashRoute::Restore(_) | TrashRoute::Purge(_)),

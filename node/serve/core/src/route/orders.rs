@@ -47,6 +47,21 @@ pub enum Deployments {
     Steer(Steer, String),
 }
 
+impl Deployments {
+    /// Whether it changes something.
+    pub fn changes(&self) -> bool {
+        match self {
+            Deployments::Steer(..) => true,
+            Deployments::List
+            | Deployments::One(_)
+            | Deployments::Scaling
+            | Deployments::Rollouts
+            | Deployments::History(_)
+            | Deployments::Definition(_) => false,
+        }
+    }
+}
+
 /// What answers a request about members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Members {
