@@ -106,13 +106,7 @@ impl Reader<'_> {
     /// Reads the labels that say how a service is kept and updated.
     pub(crate) fn policy(&mut self, labels: &[(Arc<str>, Arc<str>)]) -> (ServiceKind, Trial) {
         let (mut kind, mut trial) = (ServiceKind::Counted, Trial::default());
-        for (name, keys) in OBJECTS {
-            if self.fields.get(name).is_some() {
-                let keys: Vec<&str> = keys.iter().map(|(key, _)| *key).collect();
-                let why = format!("must be an object with any of the keys {}", keys.join(", "));
-                self.mistakes.of_rule(&self.fields.at(name), why);
-            }
-        }
+        self.refuse_non_objects();
         let own = |label: &str| is_policy(label) && !is_of_scaling(label) && !is_of_standing(label);
         for (label, value) in labels.iter().filter(|(label, _)| own(label)) {
             let value = value.trim();
@@ -176,6 +170,17 @@ impl Reader<'_> {
             kind = ServiceKind::Scaled(Arc::new(scaling));
         }
         (kind, trial)
+    }
+
+    /// Valid objects have become labels, so any field that is left has the wrong type.
+    fn refuse_non_objects(&mut self) {
+        for (name, keys) in OBJECTS {
+            if self.fields.get(name).is_some() {
+                let keys: Vec<&str> = keys.iter().map(|(key, _)| *key).collect();
+                let why = format!("must be an object with any of the keys {}", keys.join(", "));
+                self.mistakes.of_rule(&self.fields.at(name), why);
+            }
+        }
     }
 
     /// Applies the settings that depend on other settings.
