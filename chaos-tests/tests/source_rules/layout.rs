@@ -61,7 +61,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("site-shell", "agent-shell gossip-shell proxy"),
     ("lane-shell", "agent-shell client gossip-shell"),
     ("serve-core", "lane-shell security site-shell"),
-    ("serve-mesos", "serve-core"),
+    ("serve-mesos", "serve-core v1"),
     ("serve-marathon", "serve-core v1"),
     ("serve-native", "serve-core v1"),
     ("serve-edge", "serve-marathon serve-native"),

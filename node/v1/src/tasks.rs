@@ -181,6 +181,13 @@ pub enum SandboxFileKind {
     Other,
 }
 
+/// An agent's response to a master that looks for the output since some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogOffset {
+    /// The first byte of that output.
+    pub offset: u64,
+}
+
 /// The response of `GET /shoal/v1/usage` and `GET /shoal/v1/tasks/{task}/usage`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageList {

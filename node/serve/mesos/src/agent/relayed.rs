@@ -10,7 +10,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rustix::fs::{FileType, Stat};
-use serde_json::{Value, json};
 use shoal_agent_shell::runtime::files::{Entry, FileFault};
 use shoal_agent_shell::runtime::user::Names;
 use shoal_agent_shell::runtime::{self, Window};
@@ -24,6 +23,9 @@ use shoal_serve_core::basics;
 use shoal_serve_core::exec::Session;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
+use shoal_v1::tasks::{
+    AgentUsage, LogOffset, MeasuredUsage, SandboxFile, SandboxFileKind, SandboxListing,
+};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode};
@@ -134,11 +136,13 @@ impl Relayed {
             let stat = files.stat(&path)?;
             let kind = kind(&stat);
             let entries = match kind {
-                "folder" => files.browse(&path)?,
-                _ => vec![Entry { path, stat }],
+                SandboxFileKind::Folder => files.browse(&path)?,
+                SandboxFileKind::File | SandboxFileKind::Link | SandboxFileKind::Other => {
+                    vec![Entry { path, stat }]
+                }
             };
-            let rows = entries.iter().map(|entry| row(entry, &names));
-            Ok(json!({ "kind": kind, "entries": rows.collect::<Vec<Value>>() }))
+            let entries = entries.iter().map(|entry| row(entry, &names)).collect();
+            Ok(SandboxListing { kind, entries })
         });
         match listed.await {
             Ok(document) => reply::json(StatusCode::OK, &document),
@@ -170,30 +174,28 @@ impl Relayed {
         let second = measure().await.unwrap_or_default();
         let rows = second.iter().filter_map(|(task, now)| {
             let before = first.get(task)?;
-            let seconds = |usage: &shoal_mesos::agent::Usage| {
-                usage.user_seconds + usage.system_seconds
-            };
+            let seconds =
+                |usage: &shoal_mesos::agent::Usage| usage.user_seconds + usage.system_seconds;
             let passed = (now.at.as_seconds() - before.at.as_seconds()).max(0.001);
             let grouped = now.grouped.unwrap_or_default();
-            Some(json!({
-                "framework": task.framework.as_str(),
-                "task": task.task.as_str(),
-                "cpus": ((seconds(now) - seconds(before)).max(0.0) / passed * 1000.0).round() / 1000.0,
-                "cpu_seconds": seconds(now),
-                "throttled_seconds": grouped.throttled_seconds,
-                "cpu_stalled_seconds": grouped.cpu_stalled_seconds,
-                "memory_stalled_seconds": grouped.memory_stalled_seconds,
-                "io_stalled_seconds": grouped.io_stalled_seconds,
-                "memory_bytes": now.resident_bytes,
-                "cache_bytes": grouped.cache_bytes,
-                "swap_bytes": grouped.swap_bytes,
-                "pid": now.pid,
-            }))
+            let cpus = (seconds(now) - seconds(before)).max(0.0) / passed;
+            Some(MeasuredUsage {
+                framework: task.framework.as_str().to_owned(),
+                task: task.task.as_str().to_owned(),
+                pid: now.pid,
+                cpus: (cpus * 1000.0).round() / 1000.0,
+                cpu_seconds: seconds(now),
+                throttled_seconds: grouped.throttled_seconds,
+                cpu_stalled_seconds: grouped.cpu_stalled_seconds,
+                memory_stalled_seconds: grouped.memory_stalled_seconds,
+                io_stalled_seconds: grouped.io_stalled_seconds,
+                memory_bytes: now.resident_bytes,
+                cache_bytes: grouped.cache_bytes,
+                swap_bytes: grouped.swap_bytes,
+            })
         });
-        reply::json(
-            StatusCode::OK,
-            &json!({ "tasks": rows.collect::<Vec<Value>>() }),
-        )
+        let tasks = rows.collect();
+        reply::json(StatusCode::OK, &AgentUsage { tasks })
     }
 
     /// Where in a file begins what was written since then.
@@ -208,7 +210,7 @@ impl Relayed {
         };
         let agent = self.window.status.borrow().agent;
         let Some(agent) = agent else {
-            return reply::json(StatusCode::OK, &json!({ "offset": 0 }));
+            return reply::json(StatusCode::OK, &LogOffset { offset: 0 });
         };
         let (logs, container) = (
             Arc::clone(&self.window.logs),
@@ -220,7 +222,7 @@ impl Relayed {
             logs.since(container, &file, Timestamp::from_nanos(then))
         });
         match found.await {
-            Ok(offset) => reply::json(StatusCode::OK, &json!({ "offset": offset })),
+            Ok(offset) => reply::json(StatusCode::OK, &LogOffset { offset }),
             Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
     }
@@ -255,28 +257,29 @@ impl Relayed {
     }
 }
 
-fn kind(stat: &Stat) -> &'static str {
+fn kind(stat: &Stat) -> SandboxFileKind {
     match FileType::from_raw_mode(stat.st_mode) {
-        FileType::Directory => "folder",
-        FileType::RegularFile => "file",
-        FileType::Symlink => "link",
+        FileType::Directory => SandboxFileKind::Folder,
+        FileType::RegularFile => SandboxFileKind::File,
+        FileType::Symlink => SandboxFileKind::Link,
         FileType::Fifo
         | FileType::Socket
         | FileType::CharacterDevice
         | FileType::BlockDevice
-        | FileType::Unknown => "other",
+        | FileType::Unknown => SandboxFileKind::Other,
     }
 }
 
-fn row(entry: &Entry, names: &Names) -> Value {
+fn row(entry: &Entry, names: &Names) -> SandboxFile {
     let stat = &entry.stat;
-    json!({
-        "name": entry.path.rsplit('/').next(),
-        "kind": kind(stat),
-        "mode": mode(stat.st_mode),
-        "size": stat.st_size,
-        "modified": stat.st_mtime,
-        "user": names.user(stat.st_uid),
-        "group": names.group(stat.st_gid),
-    })
+    let name = entry.path.rsplit('/').next().unwrap_or_default();
+    SandboxFile {
+        name: name.to_owned(),
+        kind: kind(stat),
+        mode: mode(stat.st_mode),
+        size: stat.st_size,
+        modified: stat.st_mtime,
+        user: names.user(stat.st_uid),
+        group: names.group(stat.st_gid),
+    }
 }

@@ -27,7 +27,7 @@ use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
-use shoal_v1::tasks::SandboxListing;
+use shoal_v1::tasks::{LogOffset, SandboxListing};
 use tokio::sync::mpsc;
 
 use super::task_ports::ports_of;
@@ -184,7 +184,7 @@ impl Call<'_> {
         let response = self
             .ask_agent(task.agent, question("/since", &query))
             .await?;
-        Ok(document(response).await?["offset"].as_u64().unwrap_or(0))
+        Ok(parsed::<LogOffset>(response).await?.offset)
     }
 }
 
