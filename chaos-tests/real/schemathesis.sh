@@ -41,6 +41,13 @@ setting() {
 }
 setting ca >ca.pem
 
+# The routes of lanes answer 503 if the parameter `node` names another node, so that the client tries the next address.
+cat >schemathesis.toml <<'END'
+[[operations]]
+include-path-regex = "^/shoal/v1/lane"
+checks.not_a_server_error.expected-statuses = ["2xx", "4xx", "503"]
+END
+
 status=0
 "$schemathesis" run https://127.0.0.1:5050/shoal/v1/openapi.json --tls-verify ca.pem \
   --header "Authorization: Bearer $(setting token)" --generation-with-security-parameters false \
