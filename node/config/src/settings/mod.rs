@@ -147,7 +147,7 @@ settings! {
     acls: Option<AclsSource>, Unset("every caller may do everything"), Restart,
         "the access control lists, in Mesos format, that authorize actions and filter what callers see; must be the same on every master";
     notify: Option<NotifyFile>, Unset("no notifications"), Restart,
-        "the destinations for job notifications: webhooks, chat, email and programs; must be the same on every master";
+        "the destinations for notifications: webhooks, chat, email and programs; must be the same on every master";
     prometheus: Option<ServerUrl>, Unset("autoscaling queries are unavailable"), Restart,
         "the Prometheus server that evaluates autoscaling queries; must be the same on every master";
     resources: Option<Resources>, Unset("detected"), Restart,
