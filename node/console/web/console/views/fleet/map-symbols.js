@@ -56,7 +56,8 @@ export const BY_GOSSIP = [
   { title: "Failed", fill: "bad", mark: "cross", has: ({ gossip }) => gossip === "failed" },
   { title: "Left", fill: "neutral", mark: "dash", has: ({ gossip }) => gossip === "leaving" || gossip === "left" },
   { title: "Unknown", fill: "neutral", mark: "upright", has: ({ gossip }) => gossip === "unknown" },
-  { title: "Gossips only in its site", fill: "load-0", has: ({ gossip }) => gossip === "remote" },
+  { title: "Gossips only in its site", fill: "load-0", has: (agent) => agent.gossip === "remote" && !isAbsent(agent) },
+  { title: "Remote and not connected", fill: "neutral", mark: "cross", has: (agent) => agent.gossip === "remote" && isAbsent(agent) },
   ...STANDBYS,
 ];
 
