@@ -13,7 +13,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .takes::<PlainAgentOrder>()
             .returns::<OrderedAgent>()
     };
-    vec![
+    let all = [
         Operation::get("agents", "List agents")
             .paged()
             .query::<String>("site", "Only the agents of this site.")
@@ -51,5 +51,6 @@ pub(super) fn operations() -> Vec<Operation> {
             .query::<String>("framework", "Only those of this framework, by id or name.")
             .query::<String>("agent", "Only those on this agent, by id or name.")
             .returns::<OfferList>(),
-    ]
+    ];
+    Vec::from(all.map(|it| if it.method() == "GET" { it.stale() } else { it }))
 }
