@@ -23,19 +23,26 @@ pub fn allowed_origin(
     endpoint: Option<&Endpoint>,
     headers: &HeaderMap,
 ) -> Option<HeaderValue> {
-    let is_native = matches!(
-        endpoint?,
+    let origin = headers
+        .get(ORIGIN)
+        .filter(|_| endpoint.is_some_and(is_native))?;
+    let target = format!("{}://{}", api.scheme(), headers.get(HOST)?.to_str().ok()?);
+    is_between(&master_urls(api), origin.to_str().ok()?, &target).then(|| origin.clone())
+}
+
+fn is_native(endpoint: &Endpoint) -> bool {
+    matches!(
+        endpoint,
         Endpoint::Ours(_)
             | Endpoint::Apply
+            | Endpoint::Editor(_)
+            | Endpoint::Service(..)
             | Endpoint::Leader
             | Endpoint::Lanes(_)
             | Endpoint::Members(_)
             | Endpoint::Rollouts(_)
             | Endpoint::Sites(_)
-    );
-    let origin = headers.get(ORIGIN).filter(|_| is_native)?;
-    let target = format!("{}://{}", api.scheme(), headers.get(HOST)?.to_str().ok()?);
-    is_between(&master_urls(api), origin.to_str().ok()?, &target).then(|| origin.clone())
+    )
 }
 
 fn is_between(masters: &[String], origin: &str, target: &str) -> bool {
@@ -79,6 +86,16 @@ pub fn allow(reply: &mut Reply, origin: HeaderValue) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_master_may_call_all_of_the_native_api_but_the_keyring() {
+        for (door, path) in crate::route::paths() {
+            let is_excepted = path.contains("/keyring") || path.ends_with("/openapi.json");
+            let expected = path.starts_with("/shoal/v1/") && !is_excepted;
+            let endpoint = crate::route::route(door, &path);
+            assert_eq!(endpoint.as_ref().is_some_and(is_native), expected, "{path}");
+        }
+    }
 
     #[test]
     fn only_a_master_may_call_another_master() {
