@@ -20,12 +20,12 @@ const FATES = {
 /** @param {Api<"ServiceStatus">} service */
 export const isDeploying = ({ rollout }) => ["running", "paused", "canary", "rolling_back"].includes(rollout?.state ?? "");
 
-/** @param {{service: Api<"ServiceStatus">, isOffByDefault?: boolean}} props */
-function Force({ service, isOffByDefault }) {
+/** @param {{service: Api<"ServiceStatus">, supersedes?: boolean}} props */
+function Force({ service, supersedes }) {
   return isDeploying(service) && html`
     <label class="check">
-      <input type="checkbox" name="force" defaultChecked=${!isOffByDefault} />
-      ${isOffByDefault ? "Also cancel a deployment that changes other services" : "Cancel the deployment in progress"}
+      <input type="checkbox" name="force" />
+      ${supersedes ? "Also cancel a deployment that changes other services" : "Cancel the deployment in progress"}
     </label>
   `;
 }
@@ -89,7 +89,7 @@ export function RollBack({ service, target: { number, failure }, small }) {
       ${failure && html`<${Notice} tone="warning" title="Version ${number} failed before">${failure}<//>`}
       <p>A deployment makes these changes:</p>
       <${VersionDiff} id=${id} from=${service.version} to=${number} />
-      <${Force} service=${service} isOffByDefault />
+      <${Force} service=${service} supersedes />
     <//>
   `;
 }

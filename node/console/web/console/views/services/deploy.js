@@ -79,11 +79,11 @@ function usePlan(text) {
 /**
  * Sends the requests of a plan, and returns the URL that shows the result.
  * @param {Api<"TomlPlan">} plan
- * @param {boolean} force
+ * @param {(step: number) => boolean} begin Is called before each request, and says whether to force it.
  */
-async function apply({ requests, multi_site: multiSite, changes }, force) {
-  for (const request of requests) await post("apply", { ...request, force });
-  for (const wanted of multiSite) await post("apply-sites", { wanted, force });
+async function apply({ requests, multi_site: multiSite, changes }, begin) {
+  for (const [step, request] of requests.entries()) await post("apply", { ...request, force: begin(step) });
+  for (const [at, wanted] of multiSite.entries()) await post("apply-sites", { wanted, force: begin(requests.length + at) });
   const changed = changes.filter(({ outcome }) => outcome !== "unchanged");
   const { kind, name, sites } = changed.find((one) => one.kind === "service") ?? changed[0];
   const subject = changed.length === 1 ? name : plural(changed.length, "definition");
@@ -96,7 +96,7 @@ async function apply({ requests, multi_site: multiSite, changes }, force) {
 /** @param {{original: string, draftKey: string}} props The draft lasts as long as the tab, until it is applied. */
 function Workspace({ original, draftKey }) {
   const [text, setText] = useState(sessionStorage.getItem(draftKey) ?? original);
-  const [attempt, setAttempt] = useState(/** @type {{isBusy?: boolean, error?: ApiError}} */ ({}));
+  const [attempt, setAttempt] = useState(/** @type {{isBusy?: boolean, error?: ApiError, refused?: number[]}} */ ({}));
   const [area, statusId] = [useRef(/** @type {HTMLTextAreaElement | null} */ (null)), useId()];
   const plan = usePlan(text);
   const edit = (/** @type {string} */ next) => {
@@ -105,14 +105,16 @@ function Workspace({ original, draftKey }) {
     if (next === original) sessionStorage.removeItem(draftKey);
     else sessionStorage.setItem(draftKey, next);
   };
-  const submit = async (/** @type {boolean} */ force) => {
+  // Only a request whose refusal the user has seen is forced.
+  const submit = async (/** @type {number[]} */ forced) => {
+    let current = 0;
     setAttempt({ isBusy: true });
     try {
-      const url = await apply(/** @type {Api<"TomlPlan">} */ (plan.data), force);
+      const url = await apply(/** @type {Api<"TomlPlan">} */ (plan.data), (step) => forced.includes((current = step)));
       if (sessionStorage.getItem(draftKey) === text) sessionStorage.removeItem(draftKey);
       navigate(url);
     } catch (thrown) {
-      setAttempt({ error: ApiError.of(thrown) });
+      setAttempt({ error: ApiError.of(thrown), refused: [...forced, current] });
     }
   };
   const errors = plan.data?.errors ?? [];
@@ -121,7 +123,7 @@ function Workspace({ original, draftKey }) {
   const verdict = errors.length > 0 ? plural(errors.length, "error") : count > 0 ? plural(count, "change") : plan.data && "No changes";
   const controls = html`
     <span id=${statusId} class="muted" role="status">${isCurrent ? verdict : "Checking…"}</span>
-    <button class="primary" disabled=${!isCurrent || count === 0 || attempt.isBusy} onClick=${() => submit(false)}>Apply</button>
+    <button class="primary" disabled=${!isCurrent || count === 0 || attempt.isBusy} onClick=${() => submit([])}>Apply</button>
   `;
   const discard = text !== original && html`
     <${Action} label="Discard draft" small needs="POST plan-toml" confirm="Discard the draft?" kind="danger" run=${async () => edit(original)}>
@@ -135,7 +137,7 @@ function Workspace({ original, draftKey }) {
       <//>
       <${Card} title="Plan" actions=${controls}>
         <div class="stack">
-          ${attempt.error && html`<${Refusal} error=${attempt.error} onForce=${() => submit(true)} canForce=${isCurrent && count > 0} />`}
+          ${attempt.error && html`<${Refusal} error=${attempt.error} onForce=${() => submit(attempt.refused ?? [])} canForce=${isCurrent && count > 0} />`}
           <${Errors} errors=${errors} onSelect=${(/** @type {Api<"SpecError">} */ error) => area.current && reveal(area.current, error)} />
           <${Loaded} resource=${plan}>${(/** @type {Api<"TomlPlan">} */ data) => errors.length === 0 && html`<${Plan} plan=${data} />`}<//>
         </div>
@@ -151,7 +153,8 @@ function Refusal({ error, canForce, onForce }) {
     ${canForce && error.body.hint?.includes("--force") && html`
       <div class="row end">
         <${Action} label="Apply with force" kind="danger" needs="POST apply" confirm="Apply with force?" run=${onForce}>
-          <p>This overrides the refusal, and cancels the deployments in progress for these services.</p>
+          <p>This overrides the following refusal. If that is a deployment in progress, it is cancelled.</p>
+          <p class="muted">${error.message}</p>
         <//>
       </div>
     `}
