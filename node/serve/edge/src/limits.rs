@@ -48,3 +48,5 @@ pub const PULL_TIME: Duration = Duration::from_secs(3600);
 pub const PULL_ATTEMPTS: usize = 10;
 /// The pause between those attempts. Ours.
 pub const PULL_RETRY: Duration = Duration::from_secs(5);
+/// Definitions with `sites` in one file of `plan-toml`, each rendered for all its sites. More: an error. Ours.
+pub const EDITOR_MULTI_SITE: usize = 10;

@@ -24,7 +24,7 @@ use shoal_spec::translate;
 use shoal_v1::services::{PlannedChange, PlannedInstances, SpecError, TomlPlan};
 
 use super::file;
-use crate::limits::EDITOR_ERRORS;
+use crate::limits::{EDITOR_ERRORS, EDITOR_MULTI_SITE};
 use crate::rollouts;
 
 /// The errors of a file, or else what applying it would do.
@@ -75,6 +75,13 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn plan(mut self) -> Result<TomlPlan, Vec<Diagnostic>> {
+        let mut with_sites = self.objects.iter().filter(|it| it.sites.is_some());
+        if let Some(object) = with_sites.nth(EDITOR_MULTI_SITE) {
+            let why = format!(
+                "a plan takes at most {EDITOR_MULTI_SITE} definitions with `sites`; split the file"
+            );
+            return Err(vec![Diagnostic::new(object.position, why)]);
+        }
         let (mut changes, mut errors) = (Vec::new(), Vec::new());
         for object in self.objects {
             match self.compare(object) {

@@ -16,6 +16,7 @@ use shoal_master::{State, jobs_framework, runs_framework, services_framework};
 use shoal_offers::{CompletedTask, Report, Standing, TaskRow};
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::tasks::{ActiveTask, LaunchedTask, TaskAllocation, TaskList, TaskSummary};
+use tokio::task::block_in_place;
 
 use super::names::{agent_named, framework_named};
 use super::paging::Paging;
@@ -26,7 +27,7 @@ type TaskIds = BTreeSet<String>;
 impl Call<'_> {
     pub(super) async fn tasks(&self) -> Outcome {
         let view = self.view().await?;
-        let filter = self.task_filter(&view.state)?;
+        let filter = block_in_place(|| self.task_filter(&view.state))?;
         let paging = Paging::of(self.query)?;
         let searches = self.parameter("q").is_some();
         let newest_first = match self.parameter("order").as_deref() {

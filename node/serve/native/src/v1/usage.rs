@@ -15,6 +15,7 @@ use shoal_serve_core::visibility::Seen;
 use shoal_v1::tasks::{AgentUsage, MeasuredUsage, TaskAllocation, TaskUsage, UsageList};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use tokio::task::block_in_place;
 
 use super::inside::{ASKED_AT_ONCE, parsed, question};
 use super::names::agent_named;
@@ -27,7 +28,7 @@ impl Call<'_> {
     pub(super) async fn usage(&self, task: Option<&str>) -> Outcome {
         let Some(id) = task else {
             let view = self.view().await?;
-            let (processes, skipped_agents) = self.selected_processes(&view)?;
+            let (processes, skipped_agents) = block_in_place(|| self.selected_processes(&view))?;
             let mut list = self.measure(&view, &processes).await;
             list.skipped_agents = skipped_agents;
             return Ok(listing(&view, &list));

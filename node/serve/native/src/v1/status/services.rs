@@ -151,12 +151,37 @@ impl<'a> Inspector<'a> {
         deployment: Option<Deployment<'_>>,
         problems: &mut Vec<Problem>,
     ) -> (ServiceSummary, Option<Placement>) {
+        self.assess((id, row), deployment, self.placement(row), problems)
+    }
+
+    /// The summary of [`Inspector::examine`]. It analyses placement only while that can change the state.
+    pub(super) fn summarize(
+        &self,
+        id: &ServiceId,
+        row: &ServiceRow,
+        deployment: Option<Deployment<'_>>,
+    ) -> ServiceSummary {
+        let is_young =
+            |it: &DeploymentRow| it.runs() && self.view.time.since(it.began) < STATUS_SLOW_ROLLOUT;
+        let placement = deployment
+            .filter(|(_, it)| is_young(it))
+            .and_then(|_| self.placement(row));
+        self.assess((id, row), deployment, placement, &mut Vec::new())
+            .0
+    }
+
+    fn assess(
+        &self,
+        (id, row): (&ServiceId, &ServiceRow),
+        deployment: Option<Deployment<'_>>,
+        placement: Option<Placement>,
+        problems: &mut Vec<Problem>,
+    ) -> (ServiceSummary, Option<Placement>) {
         let (services, now) = (&self.view.state.services, self.view.time);
         let rows = || services.instances_of(row.number);
         let instances = || rows().map(|(_, one)| one.placed());
         let healthy = instances().flatten().filter(|placed| placed.serves());
         let healthy = healthy.count() as u32;
-        let placement = self.placement(row);
         let blocked = placement.as_ref().and_then(blocker);
         let age = deployment.map(|(_, deployment)| now.since(deployment.began));
         let rollout = deployment.map(|deployment| self.rollout(id, row, deployment));

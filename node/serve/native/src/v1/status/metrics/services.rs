@@ -15,7 +15,7 @@ pub(super) fn export(inspector: &Inspector<'_>, samples: &mut Samples) {
     let visible = visible.filter(|(id, _)| inspector.seen.service(id));
     let all = visible.map(|(id, row)| {
         let deployment = latest.get(&row.number).copied();
-        let (summary, _) = inspector.examine(id, row, deployment, &mut Vec::new());
+        let summary = inspector.summarize(id, row, deployment);
         (priority(&summary), (row, summary))
     });
     for (row, summary) in bounded("service", all.collect(), samples) {

@@ -139,7 +139,7 @@ impl Watched<'_> {
         timers: &mut Timers,
     ) -> Vec<ServiceNotification> {
         let (now, mut problems) = (inspector.view.time, Vec::new());
-        let (summary, _) = inspector.examine(self.id, self.row, self.deployment, &mut problems);
+        let summary = inspector.summarize(self.id, self.row, self.deployment);
         let health = (
             summary.state.as_str(),
             is_crash_looping(self.row, &summary, now),
@@ -152,6 +152,9 @@ impl Watched<'_> {
                 .flat_map(|it| reported.deployment(it)),
         );
         events.retain(|event| wanted.contains(event));
+        if !events.is_empty() {
+            inspector.examine(self.id, self.row, self.deployment, &mut problems);
+        }
         let problem = problems.iter().find(|problem| problem.kind == "service");
         let problem = problem.map(|problem| problem.message.as_str());
         let notifications = events
