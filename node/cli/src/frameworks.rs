@@ -3,10 +3,10 @@
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
-use shoal_v1::common::Empty;
 use shoal_v1::frameworks::{
     FrameworkList, FrameworkSummary, OFFERS_PATH, OfferList, OfferSummary, PATH, RemovedFramework,
 };
+use shoal_v1::responses::Empty;
 
 use crate::ask;
 use crate::flags::{OffersFlags, TeardownFlags};

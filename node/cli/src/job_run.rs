@@ -10,8 +10,8 @@ use shoal_builtin::jobs::arguments::is_plain;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::common::Empty;
 use shoal_v1::jobs::{JobHistory, JobRun, Ordered, RunJob};
+use shoal_v1::responses::Empty;
 
 use crate::limits;
 use crate::list::confirm;

@@ -13,10 +13,10 @@ use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::common::Empty;
 use shoal_v1::jobs::{
     BackfillJob, JobHistory, JobInfo, JobList, JobRun, JobSchedule, Ordered, RerunJob,
 };
+use shoal_v1::responses::Empty;
 
 use crate::job_run::{self, RunJobFlags};
 use crate::job_show;

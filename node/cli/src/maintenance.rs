@@ -8,10 +8,10 @@ use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
-use shoal_v1::common::Empty;
 use shoal_v1::maintenance::{
     MachineMaintenance, MaintenanceChanged, MaintenanceList, NewMaintenanceWindow,
 };
+use shoal_v1::responses::Empty;
 
 use crate::flags::seconds;
 use crate::list::confirm;

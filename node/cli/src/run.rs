@@ -11,7 +11,7 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::secrets::RunSecret;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::common::Empty;
+use shoal_v1::responses::Empty;
 use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunVariable};
 use shoal_v1::tasks::TaskExit;
 use tokio::signal::unix::{Signal, SignalKind, signal};

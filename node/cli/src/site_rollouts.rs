@@ -15,7 +15,7 @@ use shoal_spec::site_rollouts::{
     APPLY_PATH, AppliedSites, ApplySites, PATH, RolloutState, SiteProgress, SiteRollout,
     SiteRollouts, SiteState,
 };
-use shoal_v1::common::Empty;
+use shoal_v1::responses::Empty;
 
 use crate::limits::{LISTED_SITES, SITE_ROLLOUT_POLL};
 use crate::list::confirm;

@@ -12,7 +12,7 @@ use shoal_client::trash::{Entry, Listing, PATH, Reason, Restored, Target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_trash::archive;
-use shoal_v1::common::SlowResult;
+use shoal_v1::responses::SlowResult;
 
 use crate::ask;
 use crate::list::confirm;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::ErrorBody;
+use crate::responses::ErrorBody;
 use crate::tasks::TaskExit;
 
 /// One event. New types may be added.

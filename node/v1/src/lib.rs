@@ -4,7 +4,6 @@
 
 pub mod agents;
 pub mod backups;
-pub mod common;
 pub mod deployments;
 pub mod drain;
 pub mod events;
@@ -21,6 +20,7 @@ pub mod overview;
 pub mod placement;
 pub mod published;
 pub mod quorum;
+pub mod responses;
 pub mod roles;
 pub mod rollouts;
 pub mod runs;

@@ -6,7 +6,7 @@ use shoal_api::Resources;
 use shoal_api::task::Exit;
 use shoal_client::exec::Size;
 
-use crate::common::ErrorBody;
+use crate::responses::ErrorBody;
 
 /// The response of `GET /shoal/v1/tasks` and `GET /shoal/v1/tasks/{task}`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

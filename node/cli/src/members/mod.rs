@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::common::Empty;
 use shoal_v1::members::{
     ChangeTags, JoinMembers, JoinResult, ListedMember, LocalMember, MemberInfo, MemberList,
     NewQuery, NewUserEvent, ProbeMembers, QueryResult, Reachability, RemoveMember, RoundTrip,
 };
+use shoal_v1::responses::Empty;
 
 use crate::list::confirm;
 use crate::members_flags::{

@@ -6,8 +6,8 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::site_rollouts::SiteRollout;
-use shoal_v1::common::Empty;
 use shoal_v1::deployments::{Deployment, DeploymentList, PATH, StepProgress};
+use shoal_v1::responses::Empty;
 
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, print_json, print_text, table};

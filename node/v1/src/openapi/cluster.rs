@@ -2,9 +2,9 @@
 
 use super::Operation;
 use crate::backups::ScheduledBackups;
-use crate::common::Empty;
 use crate::maintenance::{MaintenanceChanged, MaintenanceList, NewMaintenanceWindow};
 use crate::quorum::{Leader, Quorum, QuorumChange, QuorumChanged};
+use crate::responses::Empty;
 use crate::roles::{NewQuota, NewWeight, RoleList};
 use crate::upgrade::UpgradeStatus;
 

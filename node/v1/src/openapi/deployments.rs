@@ -5,10 +5,10 @@ use shoal_spec::apply::{Applied, Apply};
 use shoal_spec::export::Specs;
 
 use super::Operation;
-use crate::common::{Empty, SlowResult};
 use crate::deployments::{Deployment, DeploymentList};
 use crate::placement::{Forecast, PlanRequest};
 use crate::published::Published;
+use crate::responses::{Empty, SlowResult};
 use crate::rollouts::{History, Rollouts, StoredDefinition};
 use crate::scaling::AutoscalingList;
 use crate::targets::ScrapeTarget;

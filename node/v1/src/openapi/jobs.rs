@@ -1,8 +1,8 @@
 //! The operations on jobs and runs.
 
 use super::Operation;
-use crate::common::Empty;
 use crate::jobs::{BackfillJob, JobGraph, JobHistory, JobList, Ordered, RerunJob, RunJob};
+use crate::responses::Empty;
 use crate::runs::{CreatedRun, NewRun, RunProgress};
 
 pub(super) fn operations() -> Vec<Operation> {

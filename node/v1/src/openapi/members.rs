@@ -1,13 +1,13 @@
 //! The operations on members and their keyrings. Every node serves them.
 
 use super::Operation;
-use crate::common::Empty;
 use crate::keyring::{ClusterKeyring, GossipKeyId, KeyringListing, NewGossipKey};
 use crate::member_events::GossipEvent;
 use crate::members::{
     ChangeTags, JoinMembers, JoinResult, LocalMember, MemberInfo, MemberList, NewQuery,
     NewUserEvent, ProbeMembers, QueryResult, Reachability, RemoveMember, RoundTrip,
 };
+use crate::responses::Empty;
 
 pub(super) fn operations() -> Vec<Operation> {
     let all = [reads(), changes(), keyring()];

@@ -4,7 +4,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::common::ErrorBody;
+use crate::responses::ErrorBody;
 
 const JSON: &str = "application/json";
 

@@ -5,7 +5,7 @@ use shoal_client::port_forward::PortForward;
 use shoal_client::resolve::{Names, Resolved};
 
 use super::Operation;
-use crate::common::Empty;
+use crate::responses::Empty;
 use crate::tasks::{KillTask, SandboxListing, TaskList, TerminalControl, TerminalEnd, UsageList};
 
 const BYTES: &str = "application/octet-stream";

@@ -6,7 +6,7 @@ use shoal_master::{State, View};
 use shoal_serve_core::state::Api;
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites, SiteRollout};
-use shoal_v1::common::ErrorBody;
+use shoal_v1::responses::ErrorBody;
 
 use super::apply;
 use super::permit::{Permit, sees};

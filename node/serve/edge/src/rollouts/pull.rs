@@ -14,7 +14,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_proxy::exposure::Selection;
 use shoal_serve_core::state::Api;
 use shoal_spec::read::Rendered;
-use shoal_v1::common::ErrorBody;
+use shoal_v1::responses::ErrorBody;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 

@@ -7,8 +7,8 @@ use shoal_api::member::{Member, MemberStatus};
 use shoal_gossip_shell::gossip::{Removal, TagChange};
 use shoal_http::reply::{self, Reply};
 use shoal_membership::{EventBody, EventName};
-use shoal_v1::common::Empty;
 use shoal_v1::members::{ChangeTags, NewUserEvent, RemoveMember};
+use shoal_v1::responses::Empty;
 
 use super::{Call, Outcome, bad, ended, payload};
 

@@ -60,7 +60,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
-use shoal_v1::common::Empty;
+use shoal_v1::responses::Empty;
 
 use inside::Session;
 pub use quorum::leader;

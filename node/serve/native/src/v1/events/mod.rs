@@ -21,8 +21,8 @@ use shoal_master_shell::status_cache::Board;
 use shoal_serve_core::followers::{Ended, Follower, Kind};
 use shoal_serve_core::reader::Reader;
 use shoal_serve_core::visibility::Seen;
-use shoal_v1::common::ErrorBody;
 use shoal_v1::events::EventsGone;
+use shoal_v1::responses::ErrorBody;
 
 use super::names::{agent_named, framework_named};
 use super::{Call, Outcome};

@@ -63,7 +63,7 @@ impl<'a> Inspector<'a> {
         let latest = self.latest_deployments();
         move |id, row| {
             let deployment = latest.get(&row.number).copied();
-            self.examine(id, row, deployment, &mut Vec::new()).0
+            self.summarize(id, row, deployment)
         }
     }
 

@@ -30,7 +30,7 @@ use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::websocket::subprotocols;
-use shoal_v1::common::ErrorBody;
+use shoal_v1::responses::ErrorBody;
 use shoal_v1::tasks::TerminalEnd;
 
 use super::Call;
