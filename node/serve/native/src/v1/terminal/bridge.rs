@@ -143,7 +143,7 @@ pub(super) fn agent_lost() -> TerminalEnd {
     error("the connection to the task's agent was lost".to_owned())
 }
 
-fn error(error: String) -> TerminalEnd {
+pub(super) fn error(error: String) -> TerminalEnd {
     TerminalEnd::Error(ErrorBody {
         error,
         ..ErrorBody::default()

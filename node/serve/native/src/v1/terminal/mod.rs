@@ -25,7 +25,7 @@ use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::audit::RefusedWith;
-use shoal_serve_core::lease::{self, Lease};
+use shoal_serve_core::lease::Lease;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
@@ -94,7 +94,9 @@ async fn serve(client: OnUpgrade, begun: Result<Response<Incoming>, Box<Reply>>,
         Ok(response) => match hyper::upgrade::on(response).await {
             Ok(agent) => match lease.during(socket.bridge(TokioIo::new(agent))).await {
                 Some(end) => end,
-                None => Some(end_of(lease::lapsed()).await),
+                None => Some(bridge::error(
+                    "the token was revoked or has expired".to_owned(),
+                )),
             },
             Err(_) => Some(bridge::agent_lost()),
         },
