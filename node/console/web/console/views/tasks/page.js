@@ -20,6 +20,9 @@ import { UsagePlots } from "./usage.js";
 
 const PARENT = { title: "Tasks", href: href("tasks") };
 
+/** @param {Task} task The routes of a task find one that waits only without the parameter `framework`. */
+const frameworkOf = ({ state, framework }) => (state === "WAITING" ? undefined : framework);
+
 /** @param {Record<string, string>} props */
 export function TaskPage({ id }) {
   const { framework } = useQuery();
@@ -36,8 +39,8 @@ function Lookup({ id, framework }) {
   const content = () => {
     if (task) return html`<${Details} task=${task} />`;
     if (tasks.length > 0) return html`<${Notice}>Select one of the tasks that match this name.<//><${TaskTable} filters=${{ name: id, framework, all: true }} />`;
-    // The ledger has no task for a run that an agent started by itself.
-    return html`<${Sections} id=${id} framework=${framework} isRunning=${false} />`;
+    // The list lacks a task that was killed while it waited, and a run that an agent started by itself.
+    return html`<${Sections} id=${id} isRunning=${false} />`;
   };
   return html`
     <${Page} title=${id} parent=${PARENT} status=${task && html`<${TaskBadge} task=${task} />`}
@@ -48,7 +51,8 @@ function Lookup({ id, framework }) {
 }
 
 /** @param {Task} task */
-function Kill({ id, framework, service }) {
+function Kill(task) {
+  const [{ id, service }, framework] = [task, frameworkOf(task)];
   const run = (/** @type {FormData} */ form) => {
     /** @type {Api<"KillTask">} */
     const body = form.get("grace") ? { grace: Number(form.get("grace")) } : {};
@@ -64,7 +68,7 @@ function Kill({ id, framework, service }) {
 
 /** @param {{task: Task}} props */
 function Details({ task }) {
-  const { id, framework, state, terminal, message } = task;
+  const [{ id, state, terminal, message }, framework] = [task, frameworkOf(task)];
   const isRunning = state === "TASK_RUNNING" || state === "TASK_KILLING";
   const hasFailed = terminal && state !== "TASK_FINISHED" && state !== "TASK_KILLED";
   const showsMessage = hasFailed || task.healthy === false || state === "TASK_UNREACHABLE";
