@@ -1,9 +1,9 @@
 // Connects a terminal to a command in a task, over the WebSocket of `GET tasks/{task}/terminal`.
 import { ApiError, master, path, queryString, request, token } from "../../lib/api.js";
+import { OutputQueue } from "./terminal-output.js";
 
 const INPUT_BYTES = 32 * 1024;
-/** The output pauses while the terminal has this many bytes left to draw. */
-const BACKLOG_BYTES = 256 * 1024;
+const CONTROL_C = "\u0003";
 
 /** @typedef {{exit: Api<"TaskExit">} | {error: ApiError}} End */
 
@@ -38,7 +38,6 @@ export function connect(terminal, { task, framework, command }, onEnd) {
   socket.binaryType = "arraybuffer";
   /** @type {End | undefined} */
   let end;
-  let [backlog, isPaused] = [0, false];
   const opened = new Promise((resolve) => (socket.onopen = resolve));
   const send = (/** @type {string | Uint8Array<ArrayBuffer>} */ data) =>
     void opened.then(() => socket.readyState === WebSocket.OPEN && socket.send(data));
@@ -46,10 +45,7 @@ export function connect(terminal, { task, framework, command }, onEnd) {
   const input = (/** @type {Uint8Array<ArrayBuffer>} */ bytes) => {
     for (let at = 0; at < bytes.length; at += INPUT_BYTES) send(bytes.subarray(at, at + INPUT_BYTES));
   };
-  const account = (/** @type {number} */ bytes) => {
-    backlog += bytes;
-    if (isPaused ? backlog < BACKLOG_BYTES / 2 : backlog > BACKLOG_BYTES) control({ pause: (isPaused = !isPaused) });
-  };
+  const output = new OutputQueue(terminal, (pause) => control({ pause }));
   socket.onmessage = (/** @type {MessageEvent<string | ArrayBuffer>} */ { data }) => {
     if (typeof data === "string") {
       /** @type {Api<"TerminalEnd">} */
@@ -57,18 +53,20 @@ export function connect(terminal, { task, framework, command }, onEnd) {
       end = "error" in last ? { error: new ApiError(0, last.error) } : last;
       return;
     }
-    account(data.byteLength);
-    terminal.write(new Uint8Array(data), () => account(-data.byteLength));
+    output.push(new Uint8Array(data));
   };
   socket.onclose = async () => onEnd(end ?? { error: await handshakeError(route) });
   opened.then(() => (end = { error: new ApiError(0, { error: "the connection to the master was lost, which ends the command" }) }));
   const listeners = [
     terminal.onData((text) => input(new TextEncoder().encode(text))),
+    terminal.onData((text) => text === CONTROL_C && output.interrupt()),
     terminal.onBinary((text) => input(Uint8Array.from(text, (character) => character.charCodeAt(0)))),
     terminal.onResize(({ cols, rows }) => control({ resize: { columns: cols, rows } })),
   ];
   return () => {
     listeners.forEach((listener) => listener.dispose());
+    // The output of a command that has ended is still drawn.
+    if (socket.readyState !== WebSocket.CLOSED) output.clear();
     socket.onclose = socket.onmessage = null;
     socket.close();
   };

@@ -20,7 +20,7 @@ function styleStandIn() {
   const [element, sheet] = [document.createElement("template"), new CSSStyleSheet()];
   document.adoptedStyleSheets.push(sheet);
   element.remove = () => void (document.adoptedStyleSheets = document.adoptedStyleSheets.filter((other) => other !== sheet));
-  return Object.defineProperty(element, "textContent", { set: (rules) => void sheet.replaceSync(rules) });
+  return Object.defineProperty(element, "textContent", { set: sheet.replaceSync.bind(sheet) });
 }
 
 /**
