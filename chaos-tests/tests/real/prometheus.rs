@@ -101,7 +101,7 @@ fn every_panel_shows_data_and_nothing_fires() {
     fs::write(&edge, EDGE).expect("a file can be written");
     cluster.run(&["apply", &edge.to_string_lossy()]);
 
-    let queries = panel_queries(&files.join("grafana"));
+    let mut queries = panel_queries(&files.join("grafana"));
     assert!(queries.len() > 60, "there are {} queries", queries.len());
     until("every panel shows data", seconds(60), || {
         // Requests and launches go on, so that there is something to see.
@@ -111,11 +111,9 @@ fn every_panel_shows_data_and_nothing_fires() {
             .output();
         let lane = lane.expect("shoal can be run");
         check(lane.status.success(), || said(&lane))?;
-        let empty: Vec<&(String, String)> = queries
-            .iter()
-            .filter(|(_, query)| !prometheus.has_data(query))
-            .collect();
-        check(empty.is_empty(), || format!("these do not: {empty:#?}"))
+        // Later rounds are short, so that the lane's task is still within the range of a rate.
+        queries.retain(|(_, query)| !prometheus.has_data(query));
+        check(queries.is_empty(), || format!("these do not: {queries:#?}"))
     });
 
     until("each master shows the tasks", seconds(20), || {
