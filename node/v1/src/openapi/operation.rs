@@ -1,6 +1,7 @@
 //! Describes one operation, and collects the schemas of its types.
 
 use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
@@ -29,9 +30,20 @@ pub(super) struct Schemas {
     responses: SchemaGenerator,
 }
 
+/// Client generators misread `anyOf` beside `properties`. Inside `allOf` it means the same.
+fn nest_alternatives(schema: &mut Schema) {
+    if schema.get("properties").is_some()
+        && schema.get("allOf").is_none()
+        && let Some(alternatives) = schema.remove("anyOf")
+    {
+        schema.insert("allOf".to_owned(), json!([{ "anyOf": alternatives }]));
+    }
+}
+
 impl Schemas {
     pub(super) fn new() -> Schemas {
-        let mut settings = SchemaSettings::draft2020_12();
+        let mut settings =
+            SchemaSettings::draft2020_12().with_transform(RecursiveTransform(nest_alternatives));
         settings.definitions_path = "/components/schemas".into();
         Schemas {
             requests: settings.clone().for_deserialize().into_generator(),

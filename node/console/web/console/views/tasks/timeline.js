@@ -78,7 +78,7 @@ function stepOf(entry, agent) {
       return { title, detail: sentence(parts.filter(Boolean).join(" · ")), tone: entry.state === "TASK_RUNNING" ? "good" : toneOf(entry.state) };
     }
     case "task_kill_ordered":
-      return { title: "Kill requested", detail: "by" in entry ? `By the ${stateName(entry.by)}` : "", tone: "warning" };
+      return { title: "Kill requested", detail: "by" in entry && entry.by ? `By the ${stateName(entry.by)}` : "", tone: "warning" };
     case "run_kill_ordered":
       return { title: "Kill requested for its run", tone: "warning" };
     case "agent_connected":
