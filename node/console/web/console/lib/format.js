@@ -61,3 +61,12 @@ export const stateName = (state) => state.replace(/^TASK_/, "").replaceAll("_", 
 
 /** @param {string} text */
 export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/**
+ * The end of an instance id, and the name of the container in a pod: `web …002a` or `web …002a/log`.
+ * @param {string} task
+ */
+export function shortId(task) {
+  const [, service, number, container] = /^(.*)\.instance-[\da-f-]*-0*([\da-f]{4,})\.([^.]+)\.\d+$/.exec(task) ?? [];
+  return service ? `${service} …${number}${container === "_app" ? "" : `/${container}`}` : task;
+}

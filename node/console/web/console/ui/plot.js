@@ -30,7 +30,7 @@ function options(series, format, dark) {
     const color = COLORS[dark ? "dark" : "light"][at % 4];
     const style = isLimit ? { stroke: text, dash: [5, 5], width: 1 } : { stroke: color, fill: `${color}22`, width: 2 };
     /** @type {uPlot.Series.Points} */
-    const newest = { show: !isLimit, size: 7, fill: color, filter: (plot) => [plot.data[0].length - 1] };
+    const newest = { size: 7, fill: color, filter: (plot) => (isLimit ? [] : [plot.data[0].length - 1]) };
     // Without a cursor, the legend shows the newest sample.
     return { label, points: newest, value: (plot, value, at) => show(value ?? plot.data[at].at(-1), format), ...style };
   });

@@ -1,6 +1,6 @@
 // One site: its agents, services, standbys and jobs, and what the loss of an agent would leave uncovered.
 import { path } from "../../lib/api.js";
-import { duration, number, plural } from "../../lib/format.js";
+import { duration, number, plural, shortId } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, link, useQuery } from "../../lib/router.js";
@@ -38,7 +38,7 @@ const serviceColumns = (isDark) => [
 
 /** @type {Column<Api<"SiteTask">>[]} */
 const TASKS = [
-  { title: "Task", class: "wide", cell: ({ id }) => html`<a class="mono" href=${link.task(id)}>${id}</a>` },
+  { title: "Task", class: "wide", cell: ({ id }) => html`<a class="mono" href=${link.task(id)} title=${id}>${shortId(id)}</a>` },
   { title: "Role", cell: ({ standby }) => (standby ? "standby" : "instance") },
   { title: "State", cell: ({ state }) => html`<${Badge} state=${state} />` },
   { title: "Agent", cell: ({ agent }) => agentLink(agent) },

@@ -1,5 +1,5 @@
 // The instances of a service, their failures and their logs.
-import { plural, stateName } from "../../lib/format.js";
+import { plural, shortId, stateName } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { link, setQuery, useQuery } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
@@ -8,15 +8,6 @@ import { Table } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
 import { useEffect } from "../../vendor/preact.js";
 import { LogViewer } from "../tasks/logs.js";
-
-/**
- * The end of an instance id, and the name of the container in a pod: `web …002a` or `web …002a/log`.
- * @param {string} task
- */
-function shortId(task) {
-  const [, service, number, container] = /^(.*)\.instance-[\da-f-]*-0*([\da-f]{4,})\.([^.]+)\.\d+$/.exec(task) ?? [];
-  return service ? `${service} …${number}${container === "_app" ? "" : `/${container}`}` : task;
-}
 
 /** @param {{task?: string, isRunning?: boolean, log?: string}} props */
 function TaskLinks({ task, isRunning, log }) {

@@ -1,6 +1,6 @@
 // The page of one task.
 import { path, post } from "../../lib/api.js";
-import { duration, mebibytes, number, sentence } from "../../lib/format.js";
+import { duration, mebibytes, number, sentence, shortId } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, useQuery } from "../../lib/router.js";
@@ -43,7 +43,7 @@ function Lookup({ id, framework }) {
     return html`<${Sections} id=${id} isRunning=${false} />`;
   };
   return html`
-    <${Page} title=${id} parent=${PARENT} status=${task && html`<${TaskBadge} task=${task} />`}
+    <${Page} title=${shortId(id)} summary=${shortId(id) !== id && html`<span class="mono prewrap">${id}</span>`} parent=${PARENT} status=${task && html`<${TaskBadge} task=${task} />`}
       actions=${task && !task.terminal && html`<${Kill} ...${task} />`}>
       <${Loaded} resource=${list}>${content}<//>
     <//>

@@ -1,5 +1,5 @@
 // The paged list of tasks.
-import { mebibytes, number } from "../../lib/format.js";
+import { mebibytes, number, shortId } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { href, link, useQuery } from "../../lib/router.js";
 import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
@@ -23,7 +23,7 @@ const STATES = [
 
 /** @type {Column<Api<"TaskSummary">>[]} */
 const COLUMNS = [
-  { title: "Task", class: "wide task-id", cell: ({ id, framework }) => html`<a href=${link.task(id, { framework })}>${id}</a>` },
+  { title: "Task", class: "wide task-id", cell: ({ id, framework }) => html`<a href=${link.task(id, { framework })} title=${id}>${shortId(id)}</a>` },
   {
     title: "State",
     cell: (task) => html`<${TaskBadge} task=${task} />${task.exit && html` <span class="muted">${exitText(task.exit)}</span>`}`,

@@ -72,8 +72,11 @@ function LevelPlot({ title, samples, of, format }) {
   const last = samples[samples.length - 1];
   // An empty first point keeps the time axis wide while there are few samples.
   const times = [Math.min(samples[0].time - 1, last.time - SHORTEST_SECONDS), ...samples.map(({ time }) => time)];
-  const values = (/** @type {keyof Level} */ key) => [null, ...samples.map((sample) => sample[of][key])];
-  const series = [{ label: "Used", values: values("used") }, { label: "Allocated", values: values("allocated"), isLimit: true }];
+  const values = (/** @type {keyof Level} */ key) => samples.map((sample) => sample[of][key]);
+  const series = [
+    { label: "Used", values: [null, ...values("used")] },
+    { label: "Allocated", values: [samples[0][of].allocated, ...values("allocated")], isLimit: true },
+  ];
   const now = `${format(last[of].used)} of ${format(last[of].allocated)}`;
   return html`
     <${Card} title=${title} actions=${html`<span class="muted">${now}</span>`}>
