@@ -100,8 +100,8 @@ fn after_a_power_cut_the_members_that_return_find_each_other() {
 #[test]
 fn groups_that_formed_during_a_split_merge_as_soon_as_they_address_each_other() {
     let mut network = Network::new(3, Profile::Lan);
-    network.cut(&[3, 4]);
     (1..=4).for_each(|number| start(&mut network, number, 2, &[1, 2, 3, 4]));
+    network.cut(&[3, 4]);
     network.run(12 * SECOND);
     assert_eq!(network.status(1, 3), None);
     network.cut(&[]);
