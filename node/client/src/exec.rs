@@ -183,6 +183,7 @@ pub struct Terminal {
 
 /// The size of a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TerminalSize")]
 pub struct Size {
     /// Characters in a line.
     pub columns: u16,
