@@ -7,6 +7,8 @@ use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
 use rustix::process::Signal;
+use shoal_v1::runs::{RunProgress, RunSlot, RunTask};
+use shoal_v1::tasks::TaskExit;
 
 use super::process::{Node, PATIENCE, SHOAL, bare};
 
@@ -79,6 +81,16 @@ fn answer(mut stream: TcpStream, body: &str) {
     drop(stream.write_all(text.as_bytes()));
 }
 
+/// The progress of the run whose task `t` is in this state.
+fn progress(slot: RunSlot) -> String {
+    let id = Some("t".to_owned());
+    let run = RunProgress {
+        tasks: vec![RunTask { id, slot }],
+        ..RunProgress::default()
+    };
+    serde_json::to_string(&run).expect("JSON")
+}
+
 const LOOK: &str = "GET /shoal/v1/runs/7 ";
 const KILL: &str = "POST /shoal/v1/runs/7/kill ";
 
@@ -105,8 +117,12 @@ fn a_run_that_is_interrupted_before_it_begins_tells_the_signal() {
     let look = api.next(LOOK);
     run.signal(Signal::INT);
     answer(api.next(KILL), "{}");
-    let killed = r#"{"tasks": [{"id": "t", "terminal": true, "state": "TASK_KILLED"}]}"#;
-    answer(look, killed);
+    let killed = RunSlot {
+        state: "TASK_KILLED".to_owned(),
+        terminal: true,
+        ..RunSlot::default()
+    };
+    answer(look, &progress(killed));
     assert_eq!(run.ended().code(), Some(130), "{:?}", run.seen);
 }
 
@@ -133,10 +149,11 @@ fn a_run_that_nobody_reads_is_ended() {
     let mut run = Node::start(api.run().stdout(writer));
     drop(reader);
     api.create();
-    answer(
-        api.next(LOOK),
-        r#"{"tasks": [{"id": "t", "started": true}]}"#,
-    );
+    let started = RunSlot {
+        started: true,
+        ..RunSlot::default()
+    };
+    answer(api.next(LOOK), &progress(started));
     answer(api.next("GET /shoal/v1/tasks/t/logs"), "y\n");
     answer(api.next(KILL), "{}");
     assert_eq!(run.ended().code(), Some(141), "{:?}", run.seen);
@@ -162,7 +179,11 @@ fn a_closed_terminal_ends_the_run_unless_it_is_ignored() {
     api.create();
     let look = api.next(LOOK);
     run.signal(Signal::HUP);
-    let ended = r#"{"tasks": [{"id": "t", "terminal": true, "exit": {"code": 3}}]}"#;
-    answer(look, ended);
+    let ended = RunSlot {
+        terminal: true,
+        exit: Some(Some(TaskExit::Code(3))),
+        ..RunSlot::default()
+    };
+    answer(look, &progress(ended));
     assert_eq!(run.ended().code(), Some(3), "{:?}", run.seen);
 }

@@ -633,6 +633,7 @@ mod tests {
                 format!("{method} /shoal/v1/{pattern}")
             })
             .collect();
+        routes.push("GET /shoal/v1/openapi.json".to_owned());
         let mut described: Vec<String> = page
             .lines()
             .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'))

@@ -279,7 +279,7 @@ mod tests {
     fn the_schema_has_the_types_that_a_filter_accepts() {
         let document: Value = serde_json::from_str(&shoal_v1::openapi::DOCUMENT).unwrap();
         let event = &document["components"]["schemas"]["LedgerEvent"];
-        let types = event["oneOf"].as_array().unwrap().iter();
+        let types = event["allOf"][0]["anyOf"].as_array().unwrap().iter();
         let types = types.map(|it| it["properties"]["type"]["const"].as_str().unwrap());
         let names = What::NAMES.iter().copied();
         assert_eq!(BTreeSet::from_iter(types), BTreeSet::from_iter(names));
