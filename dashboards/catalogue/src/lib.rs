@@ -446,10 +446,13 @@ mod tests {
                 metric.help
             ));
         }
-        assert_eq!(
-            include_str!("../../../node/METRICS.md"),
-            page,
-            "METRICS.md must be:\n{page}"
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../node/METRICS.md");
+        if std::env::var_os("SHOAL_WRITE_REFERENCE").is_some() {
+            std::fs::write(file, &page).unwrap();
+        }
+        assert!(
+            std::fs::read_to_string(file).is_ok_and(|written| written == page),
+            "node/METRICS.md is out of date: run this test with SHOAL_WRITE_REFERENCE=1"
         );
     }
 }

@@ -48,10 +48,13 @@ mod tests {
     fn the_page_for_people_is_this_one() {
         let file =
             std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+        if std::env::var_os("SHOAL_WRITE_REFERENCE").is_some() {
+            std::fs::write(&file, page()).unwrap();
+        }
         let written = std::fs::read_to_string(&file).unwrap_or_default();
         assert!(
             written == page(),
-            "docs/configuration.md is not what `shoal config reference` prints: write that into it"
+            "docs/configuration.md is out of date: run this test with SHOAL_WRITE_REFERENCE=1"
         );
     }
 
