@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { plainCluster, secureCluster } from "./harness/cluster.js";
-import { workloads } from "./harness/workloads.js";
+import { REPORT, workloads } from "./harness/workloads.js";
 
 /** The operations that this file does not call, by the reason. */
 const UNCALLED = {
@@ -30,6 +30,7 @@ const UNCALLED = {
     "POST cluster/rotate-ca",
     "POST cluster/rotate-gossip-key",
   ],
+  "is sent only by nodes": ["POST chaos/node", "POST chaos/guard"],
   "needs a spare master or an external framework": ["POST quorum/promote", "POST frameworks/{framework}/teardown"],
 };
 
@@ -163,6 +164,19 @@ apiTest("the changes of roles, maintenance and members, and the event streams", 
   const repeated = setInterval(() => cluster.post("members/event", { name: "api", payload: "hello" }), 100);
   await cluster.get("members/stream", { isEnough: hasEvent }).finally(() => clearInterval(repeated));
   assert(hasEvent(await cluster.get("events?from=oldest&follow=false")));
+});
+
+apiTest("faults and the reports of experiments", plainCluster, async (cluster) => {
+  await cluster.post("apply", { service: { "api-chaos": SLEEPER } });
+  await cluster.until("chaos/health/api-chaos?wait=10s", ({ steady }) => steady);
+  const body = { action: "pause", target: "tasks", service: "api-chaos", duration: "5m" };
+  const inject = async (query) => (await cluster.request("PUT", `chaos/faults/api${query}`, { body })).status;
+  assert.deepEqual([await inject("?dry_run=true"), await inject(""), await inject("")], [200, 201, 200]);
+  const { id } = await cluster.post("chaos/reports", REPORT);
+  for (const route of ["faults", "faults/api", "invariants", "reports", `reports/${id}`]) await cluster.get(`chaos/${route}`);
+  await cluster.request("DELETE", "chaos/faults/api");
+  await cluster.post("chaos/halt");
+  await cluster.post("services/api-chaos/stop", { force: true });
 });
 
 apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluster) => {

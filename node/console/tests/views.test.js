@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 
 import { browserTest, checkedViews } from "./harness/browser.js";
 import { web } from "./harness/tools.js";
-import { workloads } from "./harness/workloads.js";
+import { REPORT, workloads } from "./harness/workloads.js";
 
 async function routesOf(page) {
   const areas = readdirSync(`${web}/console/views`).filter((name) => !name.includes("."));
@@ -12,7 +12,7 @@ async function routesOf(page) {
   return (await Promise.all(areas.map((area) => page.evaluate(pathsOf, area)))).flat();
 }
 
-browserTest("every view is accessible in both themes", async ({ page, checkViews }) => {
+browserTest("every view is accessible in both themes", async ({ page, cluster, checkViews }) => {
   const { task } = await workloads();
   const samples = {
     services: "sample/broken",
@@ -21,6 +21,7 @@ browserTest("every view is accessible in both themes", async ({ page, checkViews
     agents: "agent1",
     sites: "site-1",
     "site-rollouts": "sample-menu",
+    chaos: (await cluster.post("chaos/reports", REPORT)).id,
   };
   await checkViews("#/", "#/no-such-page");
   for (const route of await routesOf(page)) {

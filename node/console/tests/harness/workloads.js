@@ -26,6 +26,28 @@ const SPECS = {
 };
 const AT_SITES = { kind: "service", name: "/sample-menu", definition: { ...SMALL, command: "sleep 3600", sites: { match: "site-*" } } };
 
+/** The report of an experiment that failed. */
+export const REPORT = {
+  title: "sample",
+  verdict: "violated",
+  reason: "service /shop had no healthy instance",
+  seed: 7,
+  started: Date.now() / 1000,
+  seconds: 42,
+  faults: 1,
+  availability: 0.99999,
+  recovery_seconds: 12,
+  probes: [
+    { name: "service /shop", aborts: false, violation: "no healthy instance", samples: 80, availability: 0.99999, unobserved_seconds: 2, recovery_seconds: 12 },
+    { name: "invariants", aborts: false, violation: null, samples: 80, availability: 1, unobserved_seconds: 0, recovery_seconds: 0 },
+  ],
+  timeline: [
+    { at: 0.5, kind: "fault", message: "outage agents: agent1 with 1 task" },
+    { at: 1, kind: "failed", message: MARKUP },
+    { at: 13, kind: "ok", message: "service /shop: 1 of 1 healthy" },
+  ],
+};
+
 let deployed;
 
 /** Deploys them once to the plain cluster. Returns the ids of a run, its task, and a task of `sample/web`. */

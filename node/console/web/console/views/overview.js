@@ -1,4 +1,4 @@
-// The overview: problems first, then counts, capacity and recent changes.
+// The overview: active faults and problems first, then counts, capacity and recent changes.
 import { mebibytes, number, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useResource } from "../lib/live.js";
@@ -9,6 +9,7 @@ import { Card, Empty, Loaded, Notice, Page } from "../ui/layout.js";
 import { ProblemList } from "../ui/problems.js";
 import { Table } from "../ui/table.js";
 import { Badge, Bar, Meter, Time, toneOf } from "../ui/values.js";
+import { ActiveFaults } from "./chaos/faults.js";
 
 const FIRST_PROBLEMS = 8;
 /** @type {Record<string, string | undefined>} */
@@ -35,6 +36,7 @@ export function Overview() {
   const deploy = can("POST apply") && html`<a class="button primary" href=${href("deploy")}><${Icon} name="plus" />Deploy</a>`;
   return html`
     <${Page} title="Overview" actions=${deploy}>
+      <${ActiveFaults} hideIfEmpty />
       <${Loaded} resource=${summary}>${(/** @type {Api<"ClusterSummary">} */ data) => html`
         <${Problems} ...${data} />
         <${Counts} ...${data} />
