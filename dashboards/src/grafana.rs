@@ -1,9 +1,10 @@
 //! A dashboard as the JSON that Grafana imports, for Grafana 9 and later.
 
 use serde_json::{Value, json};
+use shoal_catalogue::CHAOS_FAULTS_ACTIVE;
 
 use crate::panel::{Board, Look, Panel, Unit};
-use crate::query::metrics_in;
+use crate::query::{metrics_in, select};
 
 /// Grafana's grid is so wide.
 const WIDTH: u64 = 24;
@@ -48,12 +49,28 @@ pub fn render(board: &Board) -> String {
             "keepTime": true,
             "includeVars": true,
         }],
+        "annotations": { "list": [active_faults()] },
         "templating": { "list": variables(board) },
         "panels": panels,
     });
     let mut text = serde_json::to_string_pretty(&document).expect("a document can be written");
     text.push('\n');
     text
+}
+
+/// Marks the periods with an active fault on every graph, whichever nodes are selected.
+fn active_faults() -> Value {
+    let faults = select(&CHAOS_FAULTS_ACTIVE, &[("job", "~$job")]);
+    json!({
+        "name": "Chaos faults",
+        "datasource": { "type": "prometheus", "uid": "${datasource}" },
+        "enable": true,
+        "iconColor": "orange",
+        "expr": format!("max by (job, action) ({faults}) > 0"),
+        "step": "10s",
+        "titleFormat": "Chaos fault: {{action}}",
+        "tagKeys": "job,action",
+    })
 }
 
 /// What a user chooses on top of a dashboard.

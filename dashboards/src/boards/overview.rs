@@ -12,7 +12,7 @@ pub fn board() -> Board {
         title: "Shoal: overview",
         about: "Cluster health, workloads and free resources.",
         variable: None,
-        rows: vec![now(), work(), resources(), requests(), processes()],
+        rows: vec![now(), work(), resources(), requests(), processes(), chaos()],
     }
 }
 
@@ -164,6 +164,35 @@ fn processes() -> Row {
                 Unit::Count,
                 "{{version}}",
                 format!("count by (version) ({versions})"),
+            ),
+        ],
+    )
+}
+
+fn chaos() -> Row {
+    let active = shown(&catalogue::CHAOS_FAULTS_ACTIVE, &[]);
+    let injected = shown(&catalogue::CHAOS_FAULTS, &[]);
+    let experiments = shown(&catalogue::CHAOS_EXPERIMENTS, &[]);
+    row(
+        "Chaos",
+        vec![
+            areas(
+                "Active faults",
+                Unit::Count,
+                "{{action}}",
+                format!("max by (action) ({active})"),
+            ),
+            lines(
+                "Faults injected in an hour",
+                Unit::Count,
+                "{{action}}",
+                format!("sum by (action) (increase({injected}[1h]))"),
+            ),
+            lines(
+                "Experiments in an hour",
+                Unit::Count,
+                "{{verdict}}",
+                format!("sum by (verdict) (increase({experiments}[1h]))"),
             ),
         ],
     )
