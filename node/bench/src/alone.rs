@@ -235,6 +235,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
         level: Default::default(),
         trust: None,
         dev_secrets_key: None,
+        address: None,
         uplink: None,
     }
 }

@@ -46,6 +46,7 @@ impl Guest {
             level: Default::default(),
             trust: None,
             dev_secrets_key: None,
+            address: None,
             uplink: None,
         };
         Ok(Guest {
@@ -175,6 +176,7 @@ impl Played {
             level: Default::default(),
             trust: None,
             dev_secrets_key: None,
+            address: None,
             uplink: None,
         };
         Ok(Played {

@@ -11,6 +11,7 @@ pub mod cancel;
 pub mod cgroups;
 pub mod clock;
 pub mod descriptors;
+pub mod dial;
 pub mod entropy;
 pub mod failure;
 pub mod io_runtime;

@@ -83,6 +83,7 @@ pub async fn dial_enroll(to: &HostPort, ca_pin: &[u8]) -> Result<Connection, Dia
         level: Default::default(),
         trust: None,
         dev_secrets_key: None,
+        address: None,
         uplink: None,
     };
     let (purpose, anchor) = (Purpose::Enroll, Anchor::Pin(ca_pin.to_vec()));
@@ -159,7 +160,10 @@ impl Dial<'_> {
         if let Some(uplink) = &self.me.uplink {
             poll_fn(|context| uplink.poll_up(context)).await;
         }
-        let stream = TcpStream::connect((&*self.to.host, self.to.port)).await;
+        let stream = match self.to.ip() {
+            Some(ip) => shoal_host::dial::connect(self.me.address, (ip, self.to.port).into()).await,
+            None => TcpStream::connect((&*self.to.host, self.to.port)).await,
+        };
         let stream = stream.and_then(|stream| prepare(&stream).map(|()| stream));
         stream.map_err(|error| self.unreachable(error))
     }

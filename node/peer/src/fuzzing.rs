@@ -28,6 +28,7 @@ fn me(node: u128) -> Identity {
         level: Default::default(),
         trust: None,
         dev_secrets_key: None,
+        address: None,
         uplink: None,
     }
 }

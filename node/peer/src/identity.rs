@@ -36,6 +36,8 @@ pub struct Identity {
     pub dev_secrets_key: Option<ClusterKey>,
     /// Its link to the masters, if it is in a remote site.
     pub uplink: Option<Uplink>,
+    /// Its own address, which is the source of its connections on loopback.
+    pub address: Option<std::net::IpAddr>,
 }
 
 impl Identity {
@@ -281,6 +283,7 @@ pub mod tests {
             level: SharedLevel::default(),
             trust: None,
             dev_secrets_key: None,
+            address: None,
             uplink: None,
         }
     }

@@ -162,9 +162,10 @@ impl Streams {
         let (queue, queued) = mpsc::channel(STREAM_FRAMES);
         self.queues.insert(stream, queue);
         let tell = self.tell.clone();
+        let own = self.listener.local_addr().ok().map(|address| address.ip());
         tokio::spawn(async move {
             let whole = async {
-                let opened = timeout(limits::STREAM_OPEN, TcpStream::connect(to)).await;
+                let opened = timeout(limits::STREAM_OPEN, shoal_host::dial::connect(own, to)).await;
                 let socket = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
                 exchange(socket, stream, to, queued, &tell).await
             };

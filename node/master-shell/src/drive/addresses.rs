@@ -181,6 +181,7 @@ mod tests {
             level: Default::default(),
             trust: None,
             dev_secrets_key: None,
+            address: None,
             uplink: None,
         };
         Addresses::new(me, Handle::current(), mpsc::channel(1).0)
