@@ -148,6 +148,26 @@ impl Client {
         self.only(Endpoint { address, scheme }, patience)
     }
 
+    /// A client that also tries these nodes of the same cluster, with this timeout.
+    pub fn widened(
+        &self,
+        addresses: impl IntoIterator<Item = HostPort>,
+        patience: Duration,
+    ) -> Client {
+        let mut wide = Client {
+            patience,
+            ..self.clone()
+        };
+        for address in addresses.into_iter().filter(|_| !self.is_behind_proxy()) {
+            if wide.addresses.iter().all(|known| known.address != address) {
+                wide.addresses
+                    .extend(self.sibling(address, patience).addresses);
+            }
+        }
+        wide.answered = Arc::default();
+        wide
+    }
+
     /// One client for each of its addresses, with this timeout.
     pub fn each(&self, patience: Duration) -> Vec<Client> {
         let one = |endpoint: &Endpoint| self.only(endpoint.clone(), patience);

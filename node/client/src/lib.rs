@@ -12,6 +12,7 @@ pub mod exec;
 pub mod lanes;
 pub mod limits;
 pub mod port_forward;
+pub mod prometheus;
 pub mod resolve;
 pub mod secrets;
 pub mod stream;

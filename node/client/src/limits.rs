@@ -47,4 +47,7 @@ pub const CLIENT_EVENT_BYTES: u64 = 1024 * 1024;
 /// Bytes in a response body. More: the request fails.
 pub const CLIENT_BODY_BYTES: usize = 256 * 1024 * 1024;
 
+/// Bytes in a Prometheus response. More: the value is unknown. Ours: only one number is needed.
+pub const PROMETHEUS_BYTES: usize = 1024 * 1024;
+
 const _: () = assert!(CLIENT_READ.as_secs() > HTTP_REQUEST.as_secs());

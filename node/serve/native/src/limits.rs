@@ -41,8 +41,6 @@ pub const SCALE_ANSWER: Duration = Duration::from_secs(10);
 pub const SCALE_QUERIES: usize = 16;
 /// Services in one ledger entry of autoscaling measurements. More: they go into further entries. Ours.
 pub const SCALE_MEASURED_AT_ONCE: usize = 1_000;
-/// Bytes in a Prometheus response. More: the value is unknown. Ours: only one number is needed.
-pub const PROMETHEUS_BYTES: usize = 1024 * 1024;
 
 /// How long a join request waits for its seeds to respond. Ours: they are contacted four times in this time.
 pub const JOIN_ANSWERS: Duration = Duration::from_secs(5);

@@ -3,8 +3,6 @@
 //! What deliberately does not live here: what follows from that, which the ledger works out, so that a new leader goes on
 //! where the last one was.
 
-mod prometheus;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -224,7 +222,7 @@ async fn answers(
         asked.spawn(async move {
             let answer = async {
                 let _turn = turns.acquire().await;
-                prometheus::ask(&server, &text).await
+                shoal_client::prometheus::ask(&server, &text).await
             };
             let answer = timeout_at(deadline, answer).await;
             let late = "the Prometheus query timed out";

@@ -1,4 +1,4 @@
-//! What an expression of Prometheus gives at the moment.
+//! Evaluates an instant query at a Prometheus server.
 
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode, Uri};
