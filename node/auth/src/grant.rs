@@ -124,6 +124,8 @@ pub struct Grant {
     pub prefix: Option<Prefix>,
     /// Whether it may run privileged tasks.
     pub allow_root: bool,
+    /// Whether it may inject and halt faults.
+    pub allow_chaos: bool,
     /// The ports that it may publish if it has a prefix.
     pub publish_ports: Option<RangeInclusive<u16>>,
     /// When it expires, in seconds since 1970.
@@ -143,6 +145,7 @@ impl Grant {
             name: record.name.clone(),
             role,
             allow_root: record.allow_root || (role == TokenRole::Admin && prefix.is_none()),
+            allow_chaos: prefix.is_none() && (record.allow_chaos || role == TokenRole::Admin),
             prefix,
             publish_ports: match record.publish_ports[..] {
                 [first, last] => Some(first.try_into().ok()?..=last.try_into().ok()?),
@@ -186,6 +189,20 @@ impl Grant {
             Some(prefix) => {
                 Err(self.limited(prefix, action, "use a token without a prefix".into()))
             }
+        }
+    }
+
+    /// Checks that it may inject and halt faults.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn require_chaos(&self) -> Result<(), Denied> {
+        match self.allow_chaos {
+            true => Ok(()),
+            false => Err(Denied::Token {
+                error: format!("token '{}' may not inject or halt faults", self.name),
+                hint: "use an admin token, or one that was created with --allow-chaos".into(),
+            }),
         }
     }
 

@@ -53,6 +53,9 @@ pub struct CreateFlags {
     /// Let a deployer run tasks as root or with access to the host. This gives it control of the machines.
     #[arg(long)]
     pub allow_root: bool,
+    /// Let a viewer or a deployer inject and halt faults with `shoal chaos`.
+    #[arg(long, conflicts_with = "prefix")]
+    pub allow_chaos: bool,
     /// Let a token with a prefix publish these ports, such as 8000-8099 or 8080 [default: none]
     #[arg(long, value_name = "RANGE", value_parser = port_range, requires = "prefix")]
     pub publish_ports: Option<[u16; 2]>,
@@ -89,13 +92,16 @@ fn columns(tokens: &[TokenInfo]) -> Vec<ColumnOf<TokenInfo>> {
     COLUMNS.into_iter().chain(extra).collect()
 }
 
-const COLUMNS: [ColumnOf<TokenInfo>; 6] = [
+const COLUMNS: [ColumnOf<TokenInfo>; 7] = [
     ColumnOf::new("NAME", |row| row.name.clone()),
     ColumnOf::new("ID", |row| row.id.clone()),
     ColumnOf::new("ROLE", |row| row.role.clone()),
     ColumnOf::new("PREFIX", |row| optional(row.prefix.as_ref())),
     ColumnOf::new("ROOT", |row| {
         if row.allow_root { "yes" } else { "no" }.to_owned()
+    }),
+    ColumnOf::new("CHAOS", |row| {
+        if row.allow_chaos { "yes" } else { "no" }.to_owned()
     }),
     ColumnOf::new("EXPIRES", |row| match row.expired {
         true => "expired".to_owned(),
@@ -164,6 +170,7 @@ fn create(client: &Client, form: OutputForm, flags: &CreateFlags) -> Result<(), 
         role: flags.role.clone(),
         prefix: flags.prefix.clone(),
         allow_root: flags.allow_root,
+        allow_chaos: flags.allow_chaos,
         publish_ports: flags.publish_ports,
         ttl_seconds: flags.ttl.map(|ttl| ttl.as_secs_f64().ceil() as u64),
         no_expiry: flags.no_expiry,

@@ -120,6 +120,9 @@ pub struct ApiTokenRecord {
     /// The public key that verifies a [`Delegation`] from its holder.
     #[prost(bytes = "vec", tag = "10")]
     pub delegation_key: Vec<u8>,
+    /// Whether a token that is not an admin's may inject faults.
+    #[prost(bool, tag = "11")]
+    pub allow_chaos: bool,
 }
 
 impl Record for ApiTokenRecord {

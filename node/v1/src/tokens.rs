@@ -30,6 +30,9 @@ pub struct NewToken {
     /// Whether it may run privileged tasks.
     #[serde(default)]
     pub allow_root: bool,
+    /// Whether it may inject and halt faults. Only for a token without a prefix.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_chaos: bool,
     /// The first and the last port that it may publish. Only for a token with a prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publish_ports: Option<[u16; 2]>,
@@ -54,6 +57,9 @@ pub struct TokenInfo {
     pub prefix: Option<String>,
     /// Whether it may run privileged tasks.
     pub allow_root: bool,
+    /// Whether it may inject and halt faults.
+    #[serde(default)]
+    pub allow_chaos: bool,
     /// The first and the last port that it may publish, if it has a prefix.
     #[serde(default)]
     pub publish_ports: Option<[u16; 2]>,

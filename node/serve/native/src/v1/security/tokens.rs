@@ -90,6 +90,12 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
             role.as_str()
         ));
     }
+    if request.allow_chaos && (role < TokenRole::Viewer || request.prefix.is_some()) {
+        return Err(
+            "a token that may inject faults needs at least the role viewer, and no prefix"
+                .to_owned(),
+        );
+    }
     let prefix = request.prefix.as_deref().map(Prefix::parse).transpose();
     let prefix = prefix.map_err(|why| format!("the prefix {why}"))?;
     let most = TOKEN_LIFETIME_MAX.as_secs();
@@ -118,6 +124,7 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
         // `now` is rounded down, and the token lives at least as long as requested.
         expires: lifetime.map(|seconds| now + 1 + seconds.cast_signed()),
         allow_root: request.allow_root,
+        allow_chaos: request.allow_chaos,
         publish_ports,
     })
 }
@@ -227,6 +234,7 @@ fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
         role: record.role.clone(),
         prefix: record.prefix.clone(),
         allow_root: Grant::of(record, (0, 0)).is_some_and(|grant| grant.allow_root),
+        allow_chaos: Grant::of(record, (0, 0)).is_some_and(|grant| grant.allow_chaos),
         created: record.created,
         expires: record.expires,
         expired: record.expires.is_some_and(|expires| expires <= now),
