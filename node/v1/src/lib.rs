@@ -4,14 +4,17 @@
 
 pub mod agents;
 pub mod backups;
+pub mod chaos;
 pub mod deployments;
 pub mod drain;
 pub mod events;
+pub mod experiments;
 pub mod frameworks;
 pub mod jobs;
 pub mod join_tokens;
 pub mod keyring;
 pub mod lifecycle;
+pub mod limits;
 pub mod maintenance;
 pub mod member_events;
 pub mod members;

@@ -1,6 +1,7 @@
 //! Generates the OpenAPI 3.1 document. `docs/openapi.json` is its committed copy.
 
 mod agents;
+mod chaos;
 mod cluster;
 mod deployments;
 mod edge;
@@ -36,6 +37,7 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
         ("tasks", tasks::operations()),
         ("agents", agents::operations()),
         ("edge", edge::operations()),
+        ("chaos", chaos::operations()),
         ("cluster", cluster::operations()),
         ("members", members::operations()),
         ("security", security::operations()),
