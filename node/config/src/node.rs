@@ -102,6 +102,8 @@ pub struct NodeConfig {
     pub bootstrap_expect: Option<u8>,
     /// Whether the leader promotes spare masters to voters.
     pub auto_promote: bool,
+    /// Fault injection.
+    pub chaos: Chaos,
     /// How long a master must be dead until a spare takes its place.
     pub replace_dead: Duration,
     /// A master's scheduled backups.
@@ -214,13 +216,34 @@ impl NodeConfig {
     }
 }
 
+/// The settings of fault injection.
+#[derive(Clone, Copy, Debug)]
+pub struct Chaos {
+    /// Whether the node accepts injected faults.
+    pub is_enabled: bool,
+    /// Whether a supervisor restarts the node.
+    pub is_supervised: bool,
+    /// The blast-radius limit, unless it is a third.
+    pub max_percent: Option<u32>,
+}
+
+impl Chaos {
+    fn of(settings: &Settings) -> Chaos {
+        Chaos {
+            is_enabled: settings.chaos,
+            is_supervised: settings.supervised,
+            max_percent: (settings.chaos_max_percent).map(|it| it.0.hundredths().into()),
+        }
+    }
+}
+
 impl NodeConfig {
     /// Completes settings by what the machine says.
     ///
     /// # Errors
     /// [`Exit::Usage`] with what to do, or [`Exit::Failed`] if the machine does not tell.
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
-        let roles = NodeRoles::of(&settings.roles);
+        let (roles, chaos) = (NodeRoles::of(&settings.roles), Chaos::of(&settings));
         let data = data_directory(&settings)?;
         let (gossip_tuning, storage, ends) =
             (tuning(&settings), storage(&settings), ends(&settings));
@@ -255,6 +278,7 @@ impl NodeConfig {
             dns_domain: settings.dns_domain,
             bootstrap_expect: settings.bootstrap_expect.map(|size| size.0),
             auto_promote: settings.auto_promote,
+            chaos,
             replace_dead: settings.replace_dead.duration(),
             offer_timeout: settings.offer_timeout.map(|seconds| seconds.duration()),
             unshared: settings.fair_sharing_excluded_resource_names.0,

@@ -128,6 +128,8 @@ settings! {
         "the agent API address that is advertised to nodes and clients";
     bootstrap_expect: Option<QuorumSize>, Unset("do not bootstrap"), Restart,
         "bootstrap a new cluster when this many masters see each other; needed only at the first start";
+    chaos_max_percent: Option<Percent>, Unset("a third"), Restart,
+        "the blast-radius limit: the percentage of a service's instances, of a site's agents and of all agents that may be down after a fault; set it on every master";
     auto_promote: bool, Value("false"), Restart,
         "whether the leader promotes spare masters to voters, keeping an odd number of at most 5; set it on every master";
     replace_dead: Seconds, Value("600"), Restart,
@@ -266,6 +268,10 @@ settings! {
         "an additional address of the API without TLS, for clients that cannot use it; needs `tls`, and still requires tokens, which travel unencrypted";
     dev_secrets_key_file: Option<PathBuf>, Unset("cluster secrets need `tls`"), Restart,
         "a key that enables cluster secrets without TLS or tokens; set by `shoal dev`, and refused unless the node listens on loopback only";
+    chaos: bool, Value("false"), Restart,
+        "whether this node accepts the faults of `shoal chaos`";
+    supervised: bool, Value("false"), Restart,
+        "whether a supervisor such as systemd restarts this node after it is killed; `shoal chaos` kills only such nodes";
     dev_cut_file: Option<PathBuf>, Unset("none"), Restart,
         "a file with the ids of the remote nodes that `shoal dev cut` has cut off; set by `shoal dev`, and refused unless the node gossips on loopback";
     require_executor_tokens: bool, Value("true"), Restart,
