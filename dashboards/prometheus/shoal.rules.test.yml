@@ -401,6 +401,40 @@ tests:
       - eval_time: 40m
         alertname: ShoalBackupFailing
         exp_alerts: []
+  - name: ShoalBackupOld fires
+    interval: 15s
+    input_series:
+      - series: "shoal_backup_last_success_timestamp_seconds{job=\"shoal\",instance=\"m1\"}"
+        values: "60x160"
+      - series: "shoal_backup_interval_seconds{job=\"shoal\",instance=\"m1\"}"
+        values: "600x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalBackupOld
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "m1"
+            exp_annotations:
+              summary: "The newest backup on m1 is older than two backup intervals"
+              description: "A restore from this master's backups would lose every change since then."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupOld"
+  - name: ShoalBackupOld is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_backup_last_success_timestamp_seconds{job=\"shoal\",instance=\"m1\"}"
+        values: "60x160"
+      - series: "shoal_backup_interval_seconds{job=\"shoal\",instance=\"m1\"}"
+        values: "3600x160"
+      - series: "shoal_backup_last_success_timestamp_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "0x160"
+      - series: "shoal_backup_interval_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalBackupOld
+        exp_alerts: []
   - name: ShoalAgentsUnreachable fires
     interval: 15s
     input_series:
@@ -1181,6 +1215,35 @@ tests:
       - eval_time: 40m
         alertname: ShoalCertificateExpiring
         exp_alerts: []
+  - name: ShoalCaExpiring fires
+    interval: 15s
+    input_series:
+      - series: "shoal_ca_expiry_timestamp_seconds{job=\"shoal\",instance=\"m1\"}"
+        values: "864000x160"
+      - series: "shoal_ca_expiry_timestamp_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "864000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalCaExpiring
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+            exp_annotations:
+              summary: "The cluster's CA expires in less than 90 days"
+              description: "The leader rotates the CA after half of its lifetime, so rotation has failed. After it expires, nodes and clients refuse the cluster's certificates."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCaExpiring"
+  - name: ShoalCaExpiring is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_ca_expiry_timestamp_seconds{job=\"shoal\",instance=\"m1\"}"
+        values: "86400000x160"
+      - series: "shoal_ca_expiry_timestamp_seconds{job=\"shoal\",instance=\"a\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalCaExpiring
+        exp_alerts: []
   - name: ShoalTrustBundleStale fires
     interval: 15s
     input_series:
@@ -1296,4 +1359,238 @@ tests:
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalLaneQueueLong
+        exp_alerts: []
+  - name: ShoalServiceDown fires
+    interval: 15s
+    input_series:
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/web\",state=\"down\"}"
+        values: "1x155 stale"
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m2\",service=\"/web\",state=\"down\"}"
+        values: "1x157 stale 1 1"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalServiceDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "shoal"
+              service: "/web"
+            exp_annotations:
+              summary: "Service /web is down"
+              description: "It has no healthy instance. A suspended service and one in a dark site do not count as down."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalServiceDown"
+  - name: ShoalServiceDown is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/web\",state=\"down\"}"
+        values: "_x156 1 stale"
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/idle\",state=\"suspended\"}"
+        values: "1x160"
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/till\",state=\"dark\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalServiceDown
+        exp_alerts: []
+  - name: ShoalServiceDegraded fires
+    interval: 15s
+    input_series:
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/web\",state=\"degraded\"}"
+        values: "1x160"
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m2\",service=\"/web\",state=\"degraded\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalServiceDegraded
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              service: "/web"
+            exp_annotations:
+              summary: "Service /web is degraded"
+              description: "It still serves, but has fewer healthy instances than desired, or its instances keep crashing."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalServiceDegraded"
+  - name: ShoalServiceDegraded is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/web\",state=\"degraded\"}"
+        values: "1x160"
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m2\",service=\"/web\",state=\"down\"}"
+        values: "1x160"
+      - series: "shoal_service_state{job=\"shoal\",instance=\"m1\",service=\"/new\",state=\"deploying\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalServiceDegraded
+        exp_alerts: []
+  - name: ShoalServiceCrashLooping fires
+    interval: 15s
+    input_series:
+      - series: "shoal_service_crash_looping{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "0x160"
+      - series: "shoal_service_restarts_total{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "0+0.125x160"
+      - series: "shoal_service_desired_instances{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalServiceCrashLooping
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              service: "/web"
+            exp_annotations:
+              summary: "Service /web is in a crash loop"
+              description: "Its instances fail soon after each start, or have failed three times each on average in 10 minutes."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalServiceCrashLooping"
+  - name: ShoalServiceCrashLooping is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_service_crash_looping{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "0x160"
+      - series: "shoal_service_restarts_total{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "0+0.125x160"
+      - series: "shoal_service_desired_instances{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "50x160"
+      - series: "shoal_service_restarts_total{job=\"shoal\",instance=\"m1\",service=\"/idle\"}"
+        values: "9x160"
+      - series: "shoal_service_desired_instances{job=\"shoal\",instance=\"m1\",service=\"/idle\"}"
+        values: "0x160"
+      - series: "shoal_service_restarts_total{job=\"shoal\",instance=\"m1\",service=\"/fixed\"}"
+        values: "0+1x155 0x4"
+      - series: "shoal_service_desired_instances{job=\"shoal\",instance=\"m1\",service=\"/fixed\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalServiceCrashLooping
+        exp_alerts: []
+  - name: ShoalDeploymentStuck fires
+    interval: 15s
+    input_series:
+      - series: "shoal_service_rollout_age_seconds{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "0+15x150 stale"
+      - series: "shoal_service_rollout_age_seconds{job=\"shoal\",instance=\"m2\",service=\"/web\"}"
+        values: "0+15x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalDeploymentStuck
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              service: "/web"
+            exp_annotations:
+              summary: "The deployment of /web has not finished in 15 minutes"
+              description: "It is paused, waits for its canaries to be promoted, or its new instances do not become healthy."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDeploymentStuck"
+  - name: ShoalDeploymentStuck is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_service_rollout_age_seconds{job=\"shoal\",instance=\"m1\",service=\"/web\"}"
+        values: "0+15x100 0x59"
+      - series: "shoal_service_rollout_age_seconds{job=\"shoal\",instance=\"m1\",service=\"/new\"}"
+        values: "0x120 0+15x39"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalDeploymentStuck
+        exp_alerts: []
+  - name: ShoalJobFailed fires
+    interval: 15s
+    input_series:
+      - series: "shoal_job_consecutive_failures{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "0x150 1x9"
+      - series: "shoal_job_consecutive_failures{job=\"shoal\",instance=\"m2\",job_name=\"backup\"}"
+        values: "0x150 1x9"
+      - series: "shoal_job_state{job=\"shoal\",instance=\"m1\",job_name=\"backup\",state=\"running\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalJobFailed
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              job_name: "backup"
+            exp_annotations:
+              summary: "Job backup failed"
+              description: "Its last run failed after all retries. The alert ends when a run succeeds or the job is disabled."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobFailed"
+  - name: ShoalJobFailed is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_job_consecutive_failures{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "2x150 0x9"
+      - series: "shoal_job_consecutive_failures{job=\"shoal\",instance=\"m1\",job_name=\"old\"}"
+        values: "1x160"
+      - series: "shoal_job_state{job=\"shoal\",instance=\"m1\",job_name=\"old\",state=\"disabled\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalJobFailed
+        exp_alerts: []
+  - name: ShoalJobLate fires
+    interval: 15s
+    input_series:
+      - series: "shoal_job_lateness_seconds{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "90x160"
+      - series: "shoal_job_last_start_timestamp_seconds{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "100x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalJobLate
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              job_name: "backup"
+            exp_annotations:
+              summary: "Job backup started more than a minute late"
+              description: "The alert ends after an hour, or when a scheduled run starts on time."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobLate"
+  - name: ShoalJobLate is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_job_lateness_seconds{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "2x160"
+      - series: "shoal_job_last_start_timestamp_seconds{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "100x160"
+      - series: "shoal_job_lateness_seconds{job=\"shoal\",instance=\"m1\",job_name=\"old\"}"
+        values: "90x160"
+      - series: "shoal_job_last_start_timestamp_seconds{job=\"shoal\",instance=\"m1\",job_name=\"old\"}"
+        values: "-2000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalJobLate
+        exp_alerts: []
+  - name: ShoalJobOverdue fires
+    interval: 15s
+    input_series:
+      - series: "shoal_job_overdue_seconds{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "0x100 0+15x59"
+      - series: "shoal_job_overdue_seconds{job=\"shoal\",instance=\"m2\",job_name=\"backup\"}"
+        values: "0x100 0+15x59"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalJobOverdue
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              job_name: "backup"
+            exp_annotations:
+              summary: "Job backup is due and has not started"
+              description: "No agent has room for the run, its start deadline has passed, or an earlier run still blocks it."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobOverdue"
+  - name: ShoalJobOverdue is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_job_overdue_seconds{job=\"shoal\",instance=\"m1\",job_name=\"backup\"}"
+        values: "0x150 0+15x9"
+      - series: "shoal_job_overdue_seconds{job=\"shoal\",instance=\"m1\",job_name=\"often\"}"
+        values: "0.2x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalJobOverdue
         exp_alerts: []

@@ -130,6 +130,15 @@ groups:
           summary: "{{ $labels.instance }} cannot take its scheduled backups"
           description: "It retries every minute, and keeps its older backups."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupFailing"
+      - alert: ShoalBackupOld
+        expr: "time() - shoal_backup_last_success_timestamp_seconds > 2 * (shoal_backup_interval_seconds > 0)"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The newest backup on {{ $labels.instance }} is older than two backup intervals"
+          description: "A restore from this master's backups would lose every change since then."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupOld"
   - name: shoal-agents
     rules:
       - alert: ShoalAgentsUnreachable
@@ -390,6 +399,15 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in less than 30 days"
           description: "A master renews a certificate 60 days before it expires, so renewal has failed for a month. After expiry, masters refuse the node's sessions until it has renewed, and HTTPS clients refuse the node."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCertificateExpiring"
+      - alert: ShoalCaExpiring
+        expr: "max by (job) (shoal_ca_expiry_timestamp_seconds > 0) - time() < 90 * 86400"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster's CA expires in less than 90 days"
+          description: "The leader rotates the CA after half of its lifetime, so rotation has failed. After it expires, nodes and clients refuse the cluster's certificates."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCaExpiring"
       - alert: ShoalTrustBundleStale
         expr: "shoal_trust_bundle_age_seconds > 300"
         for: 5m
@@ -428,3 +446,70 @@ groups:
           summary: "Lane {{ $labels.lane }} has more queued reservations than slots"
           description: "Tasks arrive faster than the lane finishes them. They start late, and a full queue refuses new ones."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalLaneQueueLong"
+  - name: shoal-services
+    rules:
+      - alert: ShoalServiceDown
+        expr: "max by (job, service) (max_over_time(shoal_service_state{state=\"down\"}[1m]))"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Service {{ $labels.service }} is down"
+          description: "It has no healthy instance. A suspended service and one in a dark site do not count as down."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalServiceDown"
+      - alert: ShoalServiceDegraded
+        expr: "max by (job, service) (max_over_time(shoal_service_state{state=\"degraded\"}[1m])) unless max by (job, service) (max_over_time(shoal_service_state{state=\"down\"}[1m]))"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Service {{ $labels.service }} is degraded"
+          description: "It still serves, but has fewer healthy instances than desired, or its instances keep crashing."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalServiceDegraded"
+      - alert: ShoalServiceCrashLooping
+        expr: "max by (job, service) (shoal_service_crash_looping) == 1 or (max by (job, service) (increase(shoal_service_restarts_total[10m])) >= 3 * (max by (job, service) (shoal_service_desired_instances) > 0) and max by (job, service) (shoal_service_restarts_total) >= 3)"
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Service {{ $labels.service }} is in a crash loop"
+          description: "Its instances fail soon after each start, or have failed three times each on average in 10 minutes."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalServiceCrashLooping"
+      - alert: ShoalDeploymentStuck
+        expr: "max by (job, service) (shoal_service_rollout_age_seconds) > 900"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The deployment of {{ $labels.service }} has not finished in 15 minutes"
+          description: "It is paused, waits for its canaries to be promoted, or its new instances do not become healthy."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalDeploymentStuck"
+  - name: shoal-jobs
+    rules:
+      - alert: ShoalJobFailed
+        expr: "max by (job, job_name) (shoal_job_consecutive_failures) > 0 unless max by (job, job_name) (shoal_job_state{state=\"disabled\"})"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Job {{ $labels.job_name }} failed"
+          description: "Its last run failed after all retries. The alert ends when a run succeeds or the job is disabled."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobFailed"
+      - alert: ShoalJobLate
+        expr: "max by (job, job_name) (shoal_job_lateness_seconds) > 60 and time() - max by (job, job_name) (shoal_job_last_start_timestamp_seconds) < 3600"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Job {{ $labels.job_name }} started more than a minute late"
+          description: "The alert ends after an hour, or when a scheduled run starts on time."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobLate"
+      - alert: ShoalJobOverdue
+        expr: "max by (job, job_name) (shoal_job_overdue_seconds) > 10"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Job {{ $labels.job_name }} is due and has not started"
+          description: "No agent has room for the run, its start deadline has passed, or an earlier run still blocks it."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobOverdue"

@@ -380,6 +380,12 @@ catalogue! {
         "Open file descriptors.";
     PROCESS_MAX_FILES = Kind::Scraped, "process_max_fds", [],
         "Maximum number of open file descriptors.";
+    CHAOS_FAULTS_ACTIVE = Kind::Gauge, "shoal_chaos_faults_active", ["action"],
+        "Injected faults that have not ended, by action. Every master reports all faults.";
+    CHAOS_FAULTS = Kind::Counter, "shoal_chaos_faults_total", ["action"],
+        "Faults that this master injected, by action.";
+    CHAOS_EXPERIMENTS = Kind::Counter, "shoal_chaos_experiments_total", ["verdict"],
+        "Reports of experiments that this master stored, by verdict: held, violated, aborted, not_injected, not_steady or interrupted.";
     SITE_ROLLOUTS = Kind::Gauge, "shoal_site_rollouts", ["state"],
         "Definitions with `sites`, by the state of their rollout: running, awaiting_promotion, paused, halted, complete or removing. Only the leader counts them.";
     SITE_ROLLOUT_SITES = Kind::Gauge, "shoal_site_rollout_sites", ["state"],

@@ -36,6 +36,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         | Endpoint::Maintenance(_)
         | Endpoint::Marathon(_)
         | Endpoint::Rollouts(_)
+        | Endpoint::Chaos(_)
         | Endpoint::Chronos(_)
         | Endpoint::Apply
         | Endpoint::Editor(EditorRoute::Export(_))
@@ -264,6 +265,7 @@ mod tests {
                 Endpoint::Health
                     | Endpoint::Version
                     | Endpoint::Redirect
+                    | Endpoint::Chaos(crate::route::chaos::ChaosRoute::Guard)
                     | Endpoint::Own(Own::Executor)
             );
             let refused = match open {

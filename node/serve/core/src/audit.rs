@@ -9,6 +9,7 @@ use shoal_audit::request;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 
+use crate::route::chaos::ChaosRoute;
 use crate::route::chronos::Chronos;
 use crate::route::marathon::{Marathon, Pods};
 use crate::route::orders::TrashRoute;
@@ -64,10 +65,12 @@ fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool
             )
     );
     let is_write = || method != Method::GET && endpoint.methods().contains(&method.as_str());
-    // A plan is sent by POST and changes nothing.
+    // A plan is sent by POST and changes nothing. A fault has its own entries on the master and on each node.
     let is_query = matches!(
         endpoint,
-        Endpoint::Ours(Ours::Status(_)) | Endpoint::Editor(_)
+        Endpoint::Ours(Ours::Status(_))
+            | Endpoint::Editor(_)
+            | Endpoint::Chaos(ChaosRoute::Guard | ChaosRoute::Node)
     );
     !has_calls
         && !is_query

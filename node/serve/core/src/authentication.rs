@@ -143,6 +143,7 @@ fn passes_anonymously<Body>(
             api.authenticator.count(why);
             Err(Box::new(identity::stranger()))
         }
+        Need::Chaos => Ok(false),
         // The agent accepts the token only for containers within that executor.
         Need::Scoped(_) | Need::Cluster(_) => {
             Ok(is_executor && *endpoint == Endpoint::Own(Own::Operator))
@@ -184,6 +185,7 @@ fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Opti
             role: TokenRole::Admin,
             prefix: None,
             allow_root: false,
+            allow_chaos: false,
             publish_ports: None,
             expires: None,
             version: (0, 0),

@@ -35,6 +35,7 @@ fn is_native(endpoint: &Endpoint) -> bool {
         endpoint,
         Endpoint::Ours(_)
             | Endpoint::Apply
+            | Endpoint::Chaos(_)
             | Endpoint::Editor(_)
             | Endpoint::Service(..)
             | Endpoint::Leader
@@ -60,7 +61,7 @@ fn is_between(masters: &[String], origin: &str, target: &str) -> bool {
 pub fn preflight(origin: HeaderValue) -> Reply {
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
     for (name, value) in [
-        (ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, DELETE"),
+        (ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, PUT, DELETE"),
         (
             ACCESS_CONTROL_ALLOW_HEADERS,
             "authorization, content-type, last-event-id",

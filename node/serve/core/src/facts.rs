@@ -11,6 +11,8 @@ pub struct Facts {
     pub domain: Option<FaultDomain>,
     /// The host names under which browsers may call the node, in lower case; see the key `http_hosts`.
     pub hosts: Vec<String>,
+    /// The blast-radius limit of faults, unless it is a third.
+    pub chaos_max_percent: Option<u32>,
     /// Of a master, in order of name.
     pub master_flags: Vec<(&'static str, String)>,
     /// Of an agent, in order of name.

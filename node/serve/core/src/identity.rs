@@ -10,6 +10,7 @@ use shoal_auth::credentials::{Realm, Unproven};
 use shoal_auth::tokens::Presented;
 use shoal_http::reply::{self, Reply};
 
+use crate::route::chaos::ChaosRoute;
 use crate::route::{Door, Endpoint, Ours, Own};
 use crate::state::Api;
 
@@ -69,6 +70,7 @@ fn realm(endpoint: &Endpoint, method: &Method) -> Option<Realm> {
         | Endpoint::Version
         | Endpoint::Redirect
         | Endpoint::Driver(_)
+        | Endpoint::Chaos(ChaosRoute::Guard)
         | Endpoint::Own(Own::Executor) => None,
         Endpoint::Scheduler => Some(Realm::Frameworks),
         // A backup is everything that a cluster knows, and a terminal runs commands.

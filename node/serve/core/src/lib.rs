@@ -9,6 +9,7 @@ pub mod authentication;
 pub mod authenticator;
 pub mod authorization;
 pub mod basics;
+pub mod chaos;
 pub mod cors;
 pub mod counters;
 pub mod discovery;

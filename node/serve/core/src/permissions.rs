@@ -6,6 +6,7 @@ use http::Method;
 use shoal_auth::authorize::{Caller, Denied};
 use shoal_auth::grant::TokenRole;
 
+use crate::route::chaos::ChaosRoute;
 use crate::route::chronos::Chronos;
 use crate::route::marathon::Marathon;
 use crate::route::orders::{Members, TrashRoute};
@@ -24,6 +25,8 @@ pub enum Need {
     Scoped(TokenRole),
     /// At least this role, without a prefix: the handler shows or changes the whole cluster.
     Cluster(TokenRole),
+    /// The permission to inject faults.
+    Chaos,
 }
 
 const ANY: Need = Need::Scoped(TokenRole::Metrics);
@@ -55,6 +58,9 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
             Files::Browse | Files::Read | Files::Download => VIEW_ALL,
             Files::Debug => ADMIN,
         },
+        // A guard has no token. Its fault's key permits it only to learn of a halt, and to report the end.
+        Endpoint::Chaos(ChaosRoute::Guard) => Need::Public,
+        Endpoint::Chaos(_) => by_method(VIEW_ALL, Need::Chaos),
         Endpoint::Lanes(route) if route.is_query() => VIEW,
         Endpoint::Lanes(_) => DEPLOY,
         Endpoint::Sites(_) | Endpoint::Editor(EditorRoute::Export(_)) => VIEW,
@@ -239,6 +245,7 @@ pub fn check(
     let action = format_args!("call {method} {path:.200}");
     match need(endpoint, method) {
         Need::Public | Need::Executor => Ok(()),
+        Need::Chaos => grant.require_chaos(),
         Need::Scoped(role) => grant.require(role, action),
         Need::Cluster(role) => {
             grant.require(role, action)?;

@@ -80,6 +80,10 @@ pub struct Api {
     pub routes: Arc<Hub>,
     /// The placers of the lane tasks that were submitted to this node.
     pub placers: Placers,
+    /// Injects faults on this node, from its start on.
+    pub chaos: OnceLock<Arc<shoal_chaos::Injector>>,
+    /// The faults that were halted at this master, or whose end was reported to it.
+    pub halts: shoal_chaos::Halts,
 }
 
 impl Api {
@@ -122,6 +126,8 @@ impl Api {
             tunnels,
             routes: Arc::default(),
             placers: Placers::default(),
+            chaos: OnceLock::new(),
+            halts: shoal_chaos::Halts::default(),
         }
     }
 }

@@ -22,7 +22,8 @@ use crate::facts::Facts;
 use crate::lease::Lease;
 use crate::route::{paths, route};
 
-const PUBLIC: [&str; 7] = [
+const PUBLIC: [&str; 8] = [
+    "/shoal/v1/chaos/guard",
     "/",
     "/health",
     "/page.css",

@@ -4,6 +4,7 @@
 use shoal_chronos::Dialect;
 use shoal_mesos::operator::form::Form;
 
+use super::chaos::ChaosRoute;
 use super::chronos::Chronos;
 use super::lanes::LaneRoute;
 use super::marathon::Marathon;
@@ -76,6 +77,8 @@ pub enum Endpoint {
     Service(ServiceVerb, String),
     /// Ours: definitions as TOML.
     Editor(EditorRoute),
+    /// Ours: fault injection.
+    Chaos(ChaosRoute),
     /// Ours: lanes.
     Lanes(LaneRoute),
     /// Ours: members of the gossip.
@@ -323,6 +326,7 @@ impl Endpoint {
         "traefik",
         "chronos",
         "lanes",
+        "chaos",
         "apply",
         "flags",
         "system",
@@ -381,6 +385,7 @@ impl Endpoint {
             Endpoint::Teardown => "teardown",
             Endpoint::Maintenance(_) => "maintenance",
             Endpoint::Flags => "flags",
+            Endpoint::Chaos(_) => "chaos",
             Endpoint::Lanes(_) => "lanes",
             Endpoint::System => "system",
             Endpoint::Logging => "logging",
@@ -461,6 +466,7 @@ impl Endpoint {
             | Endpoint::Keyring(KeyringRoute::Install | KeyringRoute::Use | KeyringRoute::Remove) => {
                 &["POST"]
             }
+            Endpoint::Chaos(which) => which.methods(),
             Endpoint::Lanes(which) => which.methods(),
             Endpoint::Rollouts(route) if route.changes() => &["POST"],
             Endpoint::Rollouts(_) => &["GET"],

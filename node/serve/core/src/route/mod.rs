@@ -4,6 +4,7 @@
 //! slashes and the process' name do not count) holds for Mesos' routes only; ours are exact, and
 //! what belongs to another dialect is never caught by a Mesos route above it.
 
+pub mod chaos;
 pub mod chronos;
 pub mod endpoint;
 mod lanes;
@@ -152,8 +153,8 @@ pub fn paths() -> impl Iterator<Item = (Door, String)> {
     let of_agent = AGENT_ROUTES
         .iter()
         .map(|(path, _)| (Door::Agent, format!("/{path}")));
-    let ours = OURS.iter().map(|(path, _)| path);
-    let ours = ours
+    let ours = ours()
+        .map(|(path, _)| path)
         .chain(security::ROUTES.iter().map(|(path, _)| path))
         .map(|path| (Door::Node, format!("/shoal/v1/{path}")));
     let exact = EXACT
@@ -410,6 +411,10 @@ const OURS: &[(&str, MakeEndpoint)] = &[
     }),
 ];
 
+fn ours() -> impl Iterator<Item = &'static (&'static str, MakeEndpoint)> {
+    OURS.iter().chain(chaos::ROUTES)
+}
+
 fn order(verb: AgentVerb, agent: String) -> Endpoint {
     Endpoint::Ours(Ours::AgentOrder(verb, agent))
 }
@@ -436,14 +441,16 @@ fn maintain(verb: MachineVerb, machine: String) -> Endpoint {
 
 fn shoal(rest: &str) -> Option<Endpoint> {
     let secure = || find(security::ROUTES, rest).map(|route| Endpoint::Ours(Ours::Security(route)));
-    find(OURS, rest).or_else(secure)
+    find(OURS, rest)
+        .or_else(|| find(chaos::ROUTES, rest))
+        .or_else(secure)
 }
 
 /// The name in a path below `/shoal/v1/`, without its percent signs.
 pub fn name_in(path: &str) -> Option<String> {
     let rest = path.trim_matches('/').strip_prefix("shoal/v1/")?;
     let secure = security::ROUTES.iter().map(|(pattern, _)| pattern);
-    let mut patterns = OURS.iter().map(|(pattern, _)| pattern).chain(secure);
+    let mut patterns = ours().map(|(pattern, _)| pattern).chain(secure);
     decode(patterns.find_map(|pattern| matched(pattern, rest))?)
 }
 
@@ -615,7 +622,7 @@ mod tests {
 
     #[test]
     fn every_label_is_listed() {
-        let ours = OURS.iter().map(|(_, endpoint)| endpoint("x".to_owned()));
+        let ours = ours().map(|(_, endpoint)| endpoint("x".to_owned()));
         let mesos = MASTER_ROUTES.iter().map(|(_, endpoint)| endpoint.clone());
         for endpoint in ours.chain(mesos).chain([Endpoint::Page(Page::Runbooks)]) {
             let label = endpoint.label();
@@ -627,7 +634,7 @@ mod tests {
     fn the_reference_describes_every_route_and_no_other() {
         let page = include_str!("../../../../../docs/api.md");
         let secure = security::ROUTES.iter().map(|(pattern, _)| pattern);
-        let mut routes: Vec<String> = (OURS.iter().map(|(pattern, _)| pattern).chain(secure))
+        let mut routes: Vec<String> = (ours().map(|(pattern, _)| pattern).chain(secure))
             .map(|pattern| {
                 let method = shoal(pattern).unwrap().methods()[0];
                 format!("{method} /shoal/v1/{pattern}")

@@ -101,6 +101,9 @@ impl Relayed {
             "/port-forward" => {
                 port_forward::forward(&self.window, &self.forwards, task_of(asked), request).await
             }
+            shoal_serve_core::chaos::TUNNEL_PATH => {
+                shoal_serve_core::chaos::serve_tunnel(&self.api, request).await
+            }
             "/audit" => shoal_serve_core::audit::serve_own(asked).await,
             "/trash" => trash::list(&self.window).await,
             "/trash/archive" => trash::export(&self.window, asked).await,
