@@ -162,22 +162,14 @@ async fn dispatch(
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
         Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
         Endpoint::Keyring(route) => keyring::answer(api, route, request).await,
-        Endpoint::Rollouts(route) => match master {
-            Some(master) => rollouts::answer(api, caller, master, route, request).await,
-            None => no_master(),
-        },
-        Endpoint::Service(verb, name) => match master {
-            Some(master) => service::answer(api, caller, master, (verb, &name), request).await,
-            None => no_master(),
-        },
-        Endpoint::Editor(route) => match master {
-            Some(master) => editor::answer(api, caller, master, route, request).await,
-            None => no_master(),
-        },
         Endpoint::Leader if master.is_some() => v1::leader(api),
         Endpoint::Leader => no_master(),
-        Endpoint::Apply => match master {
-            Some(master) => apply::answer(api, caller, master, request).await,
+        Endpoint::Rollouts(_)
+        | Endpoint::Service(..)
+        | Endpoint::Chaos(_)
+        | Endpoint::Editor(_)
+        | Endpoint::Apply => match master {
+            Some(master) => of_master(api, caller, master, endpoint, request).await,
             None => no_master(),
         },
         Endpoint::Ours(ours) => match master.filter(|_| door == Door::Node) {
@@ -236,6 +228,15 @@ async fn of_master(
         Endpoint::Redirect => v0::redirect(api, &request),
         Endpoint::Chronos(which) => chronos::answer(api, caller, master, which, request).await,
         Endpoint::Marathon(which) => marathon::answer(api, caller, master, which, request).await,
+        Endpoint::Rollouts(route) => rollouts::answer(api, caller, master, route, request).await,
+        Endpoint::Service(verb, name) => {
+            service::answer(api, caller, master, (verb, &name), request).await
+        }
+        Endpoint::Chaos(route) => {
+            shoal_serve_chaos::answer(api, caller, master, route, request).await
+        }
+        Endpoint::Editor(route) => editor::answer(api, caller, master, route, request).await,
+        Endpoint::Apply => apply::answer(api, caller, master, request).await,
         Endpoint::Page(_)
         | Endpoint::Health
         | Endpoint::Metrics
@@ -247,13 +248,9 @@ async fn of_master(
         | Endpoint::Own(_)
         | Endpoint::Members(_)
         | Endpoint::Sites(_)
-        | Endpoint::Rollouts(_)
         | Endpoint::Keyring(_)
         | Endpoint::Lanes(_)
         | Endpoint::Leader
-        | Endpoint::Apply
-        | Endpoint::Service(..)
-        | Endpoint::Editor(_)
         | Endpoint::Ours(_) => unreachable!("every node answers it, or our own API does"),
     }
 }

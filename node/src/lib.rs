@@ -6,6 +6,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod chaos;
 pub mod commands;
 pub mod dev;
 pub mod dispatch;

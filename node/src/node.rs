@@ -70,6 +70,7 @@ pub async fn run(
     let (mut node, handlers) = Node::open(config, isolation, found, trust).await?;
     shoal_telemetry::log::file::start(&facts::log_dir(&node.config));
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
+    crate::chaos::start(&node.api, &node.config, lifeline.as_ref());
     let outcome = node.live(lifeline, stop).await;
     node.close().await;
     outcome
@@ -454,6 +455,11 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
+        tokio::spawn(shoal_serve_chaos::janitor::run(
+            Arc::clone(&self.api),
+            master.clone(),
+            stop.clone(),
+        ));
         tokio::spawn(autoscaler::run(
             Arc::clone(&self.api),
             master.clone(),
@@ -626,6 +632,7 @@ fn introduce(
         trust,
         dev_secrets_key: security::dev_secrets_key(config)?,
         uplink: uplink::open(config, identity.node),
+        address: Some(config.gossip.ip()),
     })
 }
 

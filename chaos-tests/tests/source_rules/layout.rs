@@ -53,6 +53,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("gossip-shell", "peer"),
     ("seccomp", ""),
     ("network", "telemetry"),
+    ("chaos", "http network"),
     ("secrets", "client peer"),
     ("proxy", "client peer"),
     ("agent-shell", "fetch network peer seccomp secrets trash"),
@@ -60,16 +61,21 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("security", "master-shell secrets"),
     ("site-shell", "agent-shell gossip-shell proxy"),
     ("lane-shell", "agent-shell client gossip-shell"),
-    ("serve-core", "lane-shell security site-shell"),
+    ("serve-core", "chaos lane-shell security site-shell"),
+    ("serve-chaos", "serve-core v1"),
     ("serve-mesos", "serve-core v1"),
     ("serve-marathon", "serve-core v1"),
     ("serve-native", "serve-core v1"),
     ("serve-edge", "serve-marathon serve-native"),
     ("config", "serve-native"),
     ("cli", "trash v1"),
+    ("experiment", "chaos cli"),
     ("bench", "cli serve-core"),
     ("setup", "cli config"),
-    ("node", "bench console serve-edge serve-mesos setup"),
+    (
+        "node",
+        "bench console experiment serve-chaos serve-edge serve-mesos setup",
+    ),
 ];
 
 /// Test crates. They may depend on anything, and no product crate may depend on them.

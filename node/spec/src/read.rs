@@ -88,6 +88,19 @@ pub fn read(
     objects.collect()
 }
 
+/// Reads another kind of document as strictly as a service, and reports each problem with its position.
+pub fn table<T: serde::de::DeserializeOwned>(
+    document: &Node,
+    errors: &mut Vec<Diagnostic>,
+) -> Option<T> {
+    let references = &Default::default();
+    typed::Reading {
+        root: &[],
+        references,
+    }
+    .read(document, errors)
+}
+
 /// The table that an object is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Table {

@@ -3,12 +3,13 @@
 //! task would wait. Words that these flags do not know are left to the whole command line.
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args, Command};
 use shoal_cli::inside_flags::EnterFlags;
 use shoal_config::settings::flags::NodeFlags;
-use shoal_host::failure::Failure;
+use shoal_host::failure::{Exit, Failure};
 
 use crate::commands::name_completion;
 use crate::commands::tree::KeeperFlags;
@@ -23,9 +24,22 @@ pub fn run() -> Option<Result<ExitCode, Failure>> {
         "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
         "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
         "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
+        shoal_chaos::guard::COMMAND => Some(guard(Path::new(&words.next()?))),
+        shoal_chaos::stress::COMMAND => Some(Ok(stress(words.next()?.to_str()?))),
         name_completion::COMMAND => Some(Ok(name_completion::run(words))),
         _ => None,
     }
+}
+
+fn guard(plan: &Path) -> Result<ExitCode, Failure> {
+    shoal_host::program::take_name();
+    let ended = shoal_chaos::guard::run(plan).map(|()| ExitCode::SUCCESS);
+    ended.map_err(|why| Failure::new(Exit::Failed, why, ""))
+}
+
+fn stress(load: &str) -> ExitCode {
+    shoal_host::program::take_name();
+    shoal_chaos::stress::work(load)
 }
 
 /// Whether the environment names a credential, which the whole command line reads.

@@ -17,6 +17,31 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
              --gossip-key-file .shoal/dev-5050/gossip-key",
         ],
     ),
+    (
+        &["chaos", "inject"],
+        &[
+            "shoal chaos inject pause tasks --service web --duration 20s",
+            "shoal chaos inject outage agents --group-by rack --dry-run",
+            "shoal chaos inject partition sites --site shop-17 --peers masters --override-limit",
+        ],
+    ),
+    (&["chaos", "list"], &["shoal chaos list"]),
+    (
+        &["chaos", "halt"],
+        &["shoal chaos halt", "shoal chaos halt --data /var/lib/shoal"],
+    ),
+    (
+        &["chaos", "run"],
+        &[
+            "shoal chaos run --builtin lose-agent --service web",
+            "shoal chaos run experiment.toml --junit report.xml",
+        ],
+    ),
+    (&["chaos", "builtins"], &["shoal chaos builtins"]),
+    (
+        &["chaos", "reports"],
+        &["shoal chaos reports", "shoal chaos reports 3"],
+    ),
     (&["site", "list"], &["shoal site list"]),
     (
         &["site", "status"],

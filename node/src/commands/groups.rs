@@ -15,6 +15,7 @@ const GROUPS: &[(&str, &str)] = &[
         "Tasks",
         "tasks port-forward fs stats top explain kill events",
     ),
+    ("Resilience", "chaos"),
     ("Secrets and volumes", "secret volumes trash"),
     (
         "Agents",

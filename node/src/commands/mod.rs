@@ -103,6 +103,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Task(command) => return command.run(&client()?, form),
         Command::Doctor(flags) => return doctor::run(target, form, flags),
         Command::Cluster { command } => return cluster::run(&client, form, command),
+        Command::Chaos { command } => return command.run(&client, form),
         Command::Config { command } => return config::run(form, command),
         Command::Context { command } => context::run(target, &typed, form, command),
         Command::Dashboards(flags) => dashboards::write(&client()?, flags),

@@ -115,6 +115,12 @@ pub enum Command {
         #[command(subcommand)]
         command: shoal_cli::tokens::TokenCommand,
     },
+    /// Inject faults, and run chaos experiments.
+    Chaos {
+        /// What to do.
+        #[command(subcommand)]
+        command: Box<shoal_experiment::ChaosCommand>,
+    },
     /// Run a whole cluster on this machine, for development.
     Dev(DevFlags),
     /// Serve the web service of `shoal dev --demo`.

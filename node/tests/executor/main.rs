@@ -118,6 +118,7 @@ fn identity(node: u128, roles: u32) -> Identity {
         level: Default::default(),
         trust: None,
         dev_secrets_key: None,
+        address: None,
         uplink: None,
     }
 }

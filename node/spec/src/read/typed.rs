@@ -61,9 +61,15 @@ impl Reading<'_> {
         let found = node.describe().replace("an object", "a table");
         let problem = match (&error.problem, error.path.split_last()) {
             (Problem::UnknownKey(known), Some((Step::Key(key), parent))) => {
-                let hint = hints::in_object(key, known, self.root, parent);
-                let parent = path::display(self.root, parent);
-                let message = format!("unknown key `{key}` in `{parent}`; {hint}");
+                let hint = match self.root {
+                    [] => hints::key(key, known)
+                        .unwrap_or_else(|| format!("expected one of `{}`", known.join("`, `"))),
+                    root => hints::in_object(key, known, root, parent),
+                };
+                let message = match path::display(self.root, parent).as_str() {
+                    "" => format!("unknown key `{key}`; {hint}"),
+                    parent => format!("unknown key `{key}` in `{parent}`; {hint}"),
+                };
                 return Diagnostic::new(node.position, message);
             }
             (Problem::UnknownValue(known), _) => {

@@ -1,0 +1,22 @@
+//! `shoal chaos`: injects and halts faults, and runs experiments.
+//!
+//! An experiment runs in this process and uses only the public API. If the process dies, each fault still ends at its
+//! time limit.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+mod builtin;
+mod command;
+mod faults;
+mod file;
+mod flags;
+pub mod limits;
+mod local;
+mod monitor;
+mod probe;
+mod report;
+mod runner;
+mod series;
+
+pub use flags::ChaosCommand;
