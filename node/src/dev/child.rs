@@ -166,6 +166,8 @@ impl Node {
             // A process that is gone already needs no signal; it stays a zombie until waited for,
             // so the pid is nobody else's.
             let _gone = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
+            // An injected fault may have paused it.
+            let _gone = rustix::process::kill_process(pid, rustix::process::Signal::CONT);
         }
     }
 

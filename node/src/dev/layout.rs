@@ -184,6 +184,9 @@ fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -
         prometheus: flags.prometheus.clone(),
         dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
         tls: flags.tls,
+        chaos: true,
+        // A single node runs in the process of `shoal dev`. All others are its children.
+        supervised: flags.masters > 1 || flags.agents > 1 || flags.sites > 0,
         ..Settings::default()
     }
 }

@@ -225,6 +225,7 @@ async fn run_children(
     let sites = sites::instructions(flags, &nodes);
     let (end, ended) = stop::pair();
     let mut lives = JoinSet::new();
+    tokio::spawn(orphans::reap());
     for settings in nodes {
         let mut node =
             Node::new(settings).map_err(|error| system("create a socket pair", &error))?;
@@ -257,8 +258,7 @@ async fn run_children(
 
 fn start(node: &mut Node) -> Result<(), Failure> {
     tls::provision(node.settings())?;
-    let pid = node
-        .start()
+    let pid = orphans::exempt(node.settings().data.clone(), || node.start())
         .map_err(|error| system("start a node", &error))?;
     Switch::of(&node.settings().data).report(Some(pid))?;
     announce(node.settings(), pid)

@@ -1,10 +1,14 @@
 //! Processes whose parent ended before them: they become children of this one, and end with it.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitOptions};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// How often what is left over is looked at. Each look ends one more generation.
 const LOOKS: u32 = 200;
@@ -17,6 +21,43 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub fn adopt() -> io::Result<()> {
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     Ok(())
+}
+
+/// The newest process of each node, by its data directory. Its supervisor waits for it.
+static NODES: Mutex<BTreeMap<PathBuf, u32>> = Mutex::new(BTreeMap::new());
+
+/// Starts the process of a node, which [`reap`] then leaves alone.
+///
+/// # Errors
+/// That of `start`.
+pub fn exempt(data: PathBuf, start: impl FnOnce() -> io::Result<u32>) -> io::Result<u32> {
+    let mut nodes = NODES.lock().unwrap_or_else(PoisonError::into_inner);
+    let pid = start()?;
+    nodes.insert(data, pid);
+    Ok(pid)
+}
+
+/// Reaps the adopted processes that exit, such as the guard of a fault that killed its node. All other children of
+/// this process must be [`exempt`].
+pub async fn reap() {
+    let Ok(mut exited) = signal(SignalKind::child()) else {
+        return;
+    };
+    while exited.recv().await.is_some() {
+        let nodes = NODES.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_node = |pid: &Pid| {
+            nodes
+                .values()
+                .any(|node| node.cast_signed() == pid.as_raw_pid())
+        };
+        for pid in children()
+            .unwrap_or_default()
+            .into_iter()
+            .filter(|pid| !is_node(pid))
+        {
+            let _running = rustix::process::waitpid(Some(pid), WaitOptions::NOHANG);
+        }
+    }
 }
 
 /// Ends all children that are left and takes in their exit codes. Only once nobody else in this
