@@ -15,7 +15,8 @@ pub fn file(path: &str, masters: &[String]) -> Option<Reply> {
         return Some(page(index(), masters));
     }
     let (content_type, file) = (content_type(path)?, WEB.get_file(path)?);
-    let reply = reply::whole(StatusCode::OK, content_type, file.contents());
+    let mut reply = reply::whole(StatusCode::OK, content_type, file.contents());
+    reply.extensions_mut().insert(shoal_http::gzip::Static);
     Some(protected(reply, masters))
 }
 
@@ -90,7 +91,7 @@ mod tests {
     #[test]
     fn all_files_together_are_under_300_kb_as_they_are_served() {
         let sizes = files(&WEB).into_iter().map(|file| {
-            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
             encoder.write_all(file.contents()).unwrap();
             encoder.finish().unwrap().len()
         });

@@ -19,6 +19,10 @@ const LEAST_BYTES: u64 = 1024;
 /// What is handed on at once.
 const PIECE_BYTES: usize = 64 * 1024;
 
+/// Marks the response with a file of the console, which is small enough for a higher level of compression.
+#[derive(Clone, Copy, Debug)]
+pub struct Static;
+
 /// Whether a client takes `gzip`.
 pub fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).iter();
@@ -51,7 +55,12 @@ pub async fn packed(reply: Reply) -> Reply {
         }
         other => return Response::from_parts(parts, other),
     };
-    let packing = tokio::task::spawn_blocking(move || body.rewritten(compress));
+    let level = match parts.extensions.get::<Static>() {
+        Some(Static) => Compression::default(),
+        None => Compression::fast(),
+    };
+    let packing =
+        tokio::task::spawn_blocking(move || body.rewritten(|pieces| compress(pieces, level)));
     let packed = packing.await.expect("compressing does not panic");
     let coding = HeaderValue::from_static("gzip");
     parts.headers.insert(CONTENT_ENCODING, coding);
@@ -59,10 +68,10 @@ pub async fn packed(reply: Reply) -> Reply {
 }
 
 /// Gives back each piece's memory as soon as it is compressed.
-fn compress(pieces: VecDeque<Bytes>) -> Vec<Bytes> {
+fn compress(pieces: VecDeque<Bytes>, level: Compression) -> Vec<Bytes> {
     const MEMORY: &str = "memory takes what is written";
     let mut packed = Vec::new();
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut encoder = GzEncoder::new(Vec::new(), level);
     for piece in pieces {
         for part in piece.chunks(PIECE_BYTES) {
             encoder.write_all(part).expect(MEMORY);
