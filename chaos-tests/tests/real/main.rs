@@ -21,6 +21,7 @@ mod wire;
 
 mod agents_killed;
 mod bad_input;
+mod chaos_toolkit;
 mod command_line;
 mod conformance;
 mod containers;
@@ -31,7 +32,9 @@ mod dev_ends;
 mod docker;
 mod documents;
 mod executors;
+mod experiments;
 mod failpoints;
+mod faults;
 mod five_masters;
 mod follower_killed;
 mod images;

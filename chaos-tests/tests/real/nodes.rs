@@ -18,7 +18,7 @@ use crate::wait::{check, seconds, until};
 
 /// The file with the key of a test's nodes, and the key.
 const KEY_FILE: &str = "gossip-key";
-const KEY: &str = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=\n";
+pub const KEY: &str = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=\n";
 /// How many addresses a test's nodes may use.
 const ADDRESSES: u8 = 9;
 /// How long a quorum may take for what it does by itself, on a busy machine.

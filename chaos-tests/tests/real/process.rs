@@ -24,7 +24,8 @@ impl ProcessId {
         }
     }
 
-    fn is_stopped(self) -> Result<(), String> {
+    /// Succeeds if all its threads are stopped.
+    pub fn is_stopped(self) -> Result<(), String> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.0));
         let threads = threads.into_iter().flatten().flatten();
         let mut stats = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
