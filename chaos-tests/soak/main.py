@@ -1,0 +1,154 @@
+"""The soak test. Start it with `run`; docs/internals/testing.md describes the method."""
+
+import argparse
+import os
+import shutil
+import sys
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+from statistics import median
+
+import growth
+import leftovers
+import watcher
+from cluster import NODES, ApiError, Cluster
+from findings import Findings, Periodic, lasting
+from load import LaneClient, Writer
+from runner import Runner
+from scenarios import Generator
+
+FAULTS_PER_MINUTE = 5
+# How many seconds a process or a file may remain after an experiment. A standby stops after `takeover_after`.
+LEFTOVER_PATIENCE = 30
+
+
+class Soak:
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self.cluster = cluster
+        self.findings = Findings()
+        self.watcher = watcher.Watcher(cluster.data, self.findings)
+        self.runner = Runner(cluster, self.watcher, self.findings, directory / "experiments")
+        self.writer = Writer(cluster, self.findings)
+        self.lane = LaneClient(cluster, directory / "lane-marks")
+        self.growth = growth.Growth(cluster)
+        self.leftovers: set[str] = set()
+        self.job_successes = 0
+
+    def run(self, minutes: float, seed: int) -> None:
+        threads = [
+            Periodic(self.findings, watcher.INTERVAL, self.watcher.sample),
+            Periodic(self.findings, growth.INTERVAL, self.growth.sample),
+            Periodic(self.findings, 0.5, self.writer.write),
+            Periodic(self.findings, 1, self.lane.submit),
+        ]
+        delay = self.cluster.run("chaos", "inject", "delay", "agents", "--latency", "50ms", "--dry-run")
+        if delay.returncode != 0:
+            print(f"SKIP the action `delay`: {delay.stderr.strip()}")
+        for scenario in Generator(seed, has_delay=delay.returncode == 0):
+            if time.monotonic() - self.findings.started > minutes * 60 or self.cluster.dev.poll() is not None:
+                break
+            try:
+                self.runner.run(scenario)
+                self.check_leftovers()
+                self.writer.verify_new()
+            except ApiError as error:
+                self.findings.fail(f"no master answers between two experiments: {error}")
+        for thread in threads:
+            thread.stop()
+        try:
+            self.writer.verify_new()
+            self.writer.verify_retained()
+            self.job_successes = self.cluster.get("jobs/tick/runs")["histogram"]["count"]
+        except ApiError as error:
+            self.findings.fail(f"no master answers after the last experiment: {error}")
+
+    def check_leftovers(self) -> None:
+        """Reports each leftover once."""
+        for found in lasting(lambda: leftovers.between_experiments(self.cluster) - self.leftovers, LEFTOVER_PATIENCE):
+            self.leftovers.add(found)
+            self.findings.fail(f"left after experiment {self.runner.outcomes.total()}: {found}")
+
+    def shut_down(self) -> None:
+        if status := self.cluster.stop():
+            self.findings.fail(f"`shoal dev` exited with {status}")
+        for found in lasting(lambda: leftovers.after_shutdown(self.cluster), LEFTOVER_PATIENCE):
+            self.findings.fail(f"left after the shutdown: {found}")
+        for log in self.cluster.data.rglob("*.log"):
+            if b"panicked at" in log.read_bytes():
+                self.findings.fail(f"{log} has a panic")
+
+    def judge(self, minutes: float) -> None:
+        """Checks the totals, and prints the summary."""
+        figures, problems = self.growth.judge()
+        problems += self.lane.problems()
+        faults, lane = self.runner.faults, Counter(self.lane.results.values())
+        restarts = sum(len(self.cluster.starts(node)) - 1 for node in NODES)
+        # `kill masters` hits two nodes.
+        kills = sum(faults[f"kill {target}"] for target in ["agents", "leader", "followers", "masters", "masters"])
+        if restarts > kills:
+            problems.append(f"nodes restarted {restarts} times, and faults killed only {kills}")
+        for what, count, least in [
+            ("faults", faults.total(), minutes * FAULTS_PER_MINUTE),
+            ("acknowledged writes", len(self.writer.acknowledged), self.writer.attempts / 2),
+            ("successful lane tasks", lane["succeeded"], lane.total() / 2),
+            # The job is due 12 times a minute.
+            ("successful job runs", self.job_successes, minutes * 6),
+        ]:
+            if count < least:
+                problems.append(f"only {count} {what}; at least {least:.0f} are required")
+        for problem in problems:
+            self.findings.fail(problem)
+        recoveries = self.runner.recoveries or [0]
+        overruns = ", ".join(f"{kind} {it:.2f} s" for kind, it in sorted(self.watcher.worst_overrun.items()))
+        print(f"\nexperiments      {listed(self.runner.outcomes)}")
+        print(f"faults           {listed(faults)}")
+        print(f"effects seen     {listed(self.watcher.seen)}")
+        print(f"worst overrun    {overruns}")
+        print(f"time to recover  p50 {median(recoveries):.1f} s, maximum {max(recoveries):.1f} s")
+        print(f"node restarts    {restarts}")
+        writer = self.writer
+        print(f"writes           {writer.attempts}: {len(writer.acknowledged)} acknowledged, {len(writer.lost)} lost")
+        print(f"lane tasks       {listed(lane)}")
+        print(f"job runs         {self.job_successes} succeeded")
+        print(f"\nmedian anonymous memory and fewest descriptors in each of {growth.PERIODS} periods", *figures, sep="\n")
+        print(f"\n{len(self.findings.failures)} failures", *self.findings.failures, sep="\n")
+
+
+def listed(counts: Counter[str]) -> str:
+    return f"{counts.total()}: " + ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="chaos-tests/soak/run")
+    parser.add_argument("shoal", type=Path, help="the binary to test")
+    parser.add_argument("--minutes", type=float, default=60, help="how long to inject faults (default: 60)")
+    parser.add_argument("--seed", type=int, default=int(time.time()), help="selects the experiments (default: the time)")
+    parser.add_argument("--dir", type=Path, help="where to create the test's directory, which is kept after a failure")
+    flags = parser.parse_args()
+    if os.getppid() != 1:
+        parser.error("start the test with chaos-tests/soak/run, which creates its namespaces")
+    directory = Path(tempfile.mkdtemp(prefix="shoal-soak-", dir=flags.dir)).resolve()
+    print(f"soak for {flags.minutes:g} minutes with seed {flags.seed} in {directory}")
+    # A build may replace the binary during the test.
+    cluster = Cluster(Path(shutil.copy(flags.shoal, directory / "shoal")), directory)
+    try:
+        applied = cluster.run("apply", "--wait", Path(__file__).with_name("workloads.toml"))
+        if applied.returncode != 0:
+            raise SystemExit(f"cannot deploy the workloads:\n{applied.stdout}{applied.stderr}")
+        soak = Soak(cluster, directory)
+        soak.run(flags.minutes, flags.seed)
+        soak.shut_down()
+    finally:
+        cluster.stop()
+    soak.judge(flags.minutes)
+    if soak.findings.failures:
+        print(f"the experiments and the logs of the nodes are in {directory}")
+        return 1
+    shutil.rmtree(directory)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
