@@ -70,7 +70,9 @@ pub async fn run(
     let (mut node, handlers) = Node::open(config, isolation, found, trust).await?;
     shoal_telemetry::log::file::start(&facts::log_dir(&node.config));
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
-    crate::chaos::start(&node.api, &node.config, lifeline.as_ref());
+    let for_guards = lifeline.as_ref().and_then(|it| it.try_clone().ok());
+    let for_guards = for_guards.map(Arc::new);
+    crate::chaos::start(&node.api, &node.config, for_guards.as_ref());
     let outcome = node.live(lifeline, stop).await;
     node.close().await;
     outcome

@@ -6,7 +6,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -37,8 +37,9 @@ pub struct Host {
     pub ports: Vec<u16>,
     /// The hosts at which it is configured to dial the masters.
     pub masters: Vec<String>,
-    /// The lifeline of `shoal dev`. A guard ends its fault when it is cut.
-    pub lifeline: Option<OwnedFd>,
+    /// The lifeline of `shoal dev`. A guard ends its fault when it is cut. The injector outlives its node, and
+    /// `shoal dev` waits until all copies are closed, so the reference is weak.
+    pub lifeline: Weak<OwnedFd>,
 }
 
 /// Injects faults on one node.
@@ -126,12 +127,8 @@ impl Injector {
 
     /// Returns the guard's first line.
     async fn spawn_guard(&self, path: &Path) -> std::io::Result<String> {
-        let lifeline = self
-            .host
-            .lifeline
-            .as_ref()
-            .map(OwnedFd::try_clone)
-            .transpose()?;
+        let lifeline = self.host.lifeline.upgrade();
+        let lifeline = lifeline.map(|it| it.try_clone()).transpose()?;
         let mut command = Command::new(shoal_host::program::path());
         command
             .arg0(shoal_host::program::NAME)
@@ -167,7 +164,7 @@ impl Injector {
             let plan = Plan {
                 links: injector.links(&order.effect)?,
                 node: Process::of(std::process::id()).ok_or("cannot read /proc")?,
-                has_lifeline: injector.host.lifeline.is_some(),
+                has_lifeline: injector.host.lifeline.strong_count() > 0,
                 order,
                 tasks,
                 trust,
