@@ -14,6 +14,9 @@ use shoal_api::RaftId;
 use crate::membership::Membership;
 use crate::wire;
 
+/// Shorter entries are copied. A longer one fills most of its buffer.
+const COPIED_BYTES: usize = 128 << 10;
+
 /// A snapshot that may be sent.
 #[derive(Clone, Debug)]
 pub(crate) struct Sendable {
@@ -114,7 +117,12 @@ impl Tail {
                 "quorum tail: entries have a gap"
             );
             self.bytes += entry.data.len();
-            self.entries.push_back(entry.clone());
+            // Received data is a slice of a read buffer, which it would keep allocated beyond `self.bytes`.
+            let mut entry = entry.clone();
+            if entry.data.len() < COPIED_BYTES {
+                entry.data = bytes::Bytes::copy_from_slice(&entry.data);
+            }
+            self.entries.push_back(entry);
         }
     }
 
@@ -270,6 +278,17 @@ mod tests {
         );
         tail.append(&[entry(6, 1), entry(7, 2), entry(8, 2)]);
         tail
+    }
+
+    #[test]
+    fn an_entry_does_not_keep_its_read_buffer() {
+        let (mut tail, buffer) = (tail(), bytes::Bytes::from(vec![0; 4096]));
+        let data = buffer.slice(..10);
+        tail.append(&[Entry {
+            data,
+            ..entry(9, 2)
+        }]);
+        assert!(buffer.is_unique());
     }
 
     #[test]
