@@ -24,8 +24,9 @@ pub const STEP_COMMAND: Duration = Duration::from_secs(600);
 pub const SETTLE: Duration = Duration::from_secs(30);
 /// The default of `recover_within`. Ours.
 pub const RECOVER_WITHIN: Duration = Duration::from_secs(120);
-/// How long an experiment repeats a fault that exceeds the blast-radius limit. Ours: what the last fault killed counts for 3 seconds.
-pub const BLAST_RADIUS_WAIT: Duration = Duration::from_secs(5);
+/// How long an experiment repeats a fault that exceeds the blast-radius limit, or whose targets are down or lag. Ours: what
+/// the last fault killed counts for 3 seconds.
+pub const REFUSAL_WAIT: Duration = Duration::from_secs(5);
 /// How often an experiment checks that a fault is still active. Ours.
 pub const FAULT_POLL: Duration = Duration::from_millis(250);
 /// How long after its time limit a fault counts as ended if no master says so. Ours.

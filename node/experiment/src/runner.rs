@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_spec::model::{self, Command};
-use shoal_v1::chaos::{BLAST_RADIUS_EXCEEDED, FaultSpec};
+use shoal_v1::chaos::{BLAST_RADIUS_EXCEEDED, FaultSpec, MASTER_LAGS, TOO_FEW_TARGETS};
 use shoal_v1::experiments::{ExperimentReport, ExperimentSummary, ProbeReport, Verdict};
 
 use crate::file::Experiment;
@@ -140,10 +140,11 @@ impl Runner<'_> {
                 Instant::now(),
                 faults::inject(self.client, &name, spec, false),
             );
-            let is_exceeded = response
+            let transient = [BLAST_RADIUS_EXCEEDED, TOO_FEW_TARGETS, MASTER_LAGS];
+            let may_pass = response
                 .as_ref()
-                .is_err_and(|it| it.error.starts_with(BLAST_RADIUS_EXCEEDED));
-            if !is_exceeded || began.elapsed() >= limits::BLAST_RADIUS_WAIT {
+                .is_err_and(|it| transient.iter().any(|part| it.error.contains(part)));
+            if !may_pass || began.elapsed() >= limits::REFUSAL_WAIT {
                 break (sent, response);
             }
             self.monitor.wait(limits::INTERVAL, |_| false)?;

@@ -15,7 +15,7 @@ use shoal_serve_core::chaos::{self, NodeCall};
 use shoal_serve_core::page;
 use shoal_serve_core::route::chaos::ChaosRoute;
 use shoal_serve_core::state::Api;
-use shoal_v1::chaos::{FaultList, FaultSpec};
+use shoal_v1::chaos::{FaultList, FaultSpec, MASTER_LAGS};
 
 use crate::inject::Injection;
 use crate::ledger::{applied, best_view};
@@ -243,6 +243,9 @@ async fn from_master(api: &Api, call: NodeCall) -> Result<(), String> {
         let caught_up = ledger.wait_for(|it| it.records.revision() >= order.revision);
         let _late =
             tokio::time::timeout(limits::NODE_CALL / 2, async { caught_up.await.map(drop) }).await;
+        if applied(api).revision() < order.revision {
+            return Err(MASTER_LAGS.to_owned());
+        }
         let record = halt::find(&applied(api), order.key).filter(|record| !record.is_halted);
         record.ok_or("the fault is not in its ledger")?;
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::Dice;
 use shoal_chaos::TaskName;
-use shoal_v1::chaos::{FaultAction, FaultSpec, FaultTarget};
+use shoal_v1::chaos::{FaultAction, FaultSpec, FaultTarget, TOO_FEW_TARGETS};
 
 use crate::fleet::{Fleet, Instance, Node, NodeKey, Service, service_id};
 use crate::limits;
@@ -104,7 +104,7 @@ fn candidates(
     };
     if available < wanted.max(1) {
         return Err(Refusal::NoTarget(format!(
-            "the fault needs {} of the matching {}, and {available} are up and under no other fault",
+            "the fault needs {} of the matching {}, and {available} {TOO_FEW_TARGETS}",
             wanted.max(1),
             spec.target,
         )));
