@@ -11,6 +11,8 @@ INTERVAL = 2
 # The run is cut into this many periods. The first is the warm-up, and the last is compared with the second.
 PERIODS = 6
 ALLOWED_DESCRIPTORS = 4
+# An agent holds two log files and up to three cgroup events for each task, and faults move tasks between agents.
+DESCRIPTORS_PER_TASK = 5
 ALLOWED_MIB = 4
 # A master keeps Raft entries, events and completed tasks up to limits that an hour of this load does not reach.
 ALLOWED_MASTER_MIB = 16
@@ -26,8 +28,10 @@ class Growth:
         self._mib: dict[str, list[float]] = {name: [] for name in self._pids}
         self._descriptors: dict[str, list[int]] = {name: [] for name in self._pids}
         self._exited: set[str] = set()
+        self._tasks: dict[str, list[int]] = {name: [] for name in self._pids}
 
     def sample(self) -> None:
+        parents = [process.parent for process in host.processes()]
         for name, pid in self._pids.items():
             # The rest of the resident set is the binary, which the kernel pages in and out.
             anonymous = re.search(r"RssAnon:\s*(\d+)", host.read(pid, "status"))
@@ -36,6 +40,7 @@ class Growth:
                 continue
             self._mib[name].append(int(anonymous[1]) / 1024)
             self._descriptors[name].append(len(os.listdir(f"/proc/{pid}/fd")))
+            self._tasks[name].append(parents.count(self._pids.get(f"{name} keeper", -1)))
 
     def judge(self) -> tuple[list[str], list[str]]:
         """Returns the figures and the problems."""
@@ -54,6 +59,7 @@ class Growth:
             )
             if mib[-1] - mib[1] > (ALLOWED_MASTER_MIB if name in MASTERS else ALLOWED_MIB):
                 problems.append(f"the memory of {name} grew from {mib[1]:.1f} to {mib[-1]:.1f} MiB")
-            if descriptors[-1] - descriptors[1] > ALLOWED_DESCRIPTORS:
+            gained_tasks = max(0, min(self._tasks[name][periods[-1]]) - min(self._tasks[name][periods[1]]))
+            if descriptors[-1] - descriptors[1] > ALLOWED_DESCRIPTORS + DESCRIPTORS_PER_TASK * gained_tasks:
                 problems.append(f"the descriptors of {name} grew from {descriptors[1]} to {descriptors[-1]}")
         return figures, problems
