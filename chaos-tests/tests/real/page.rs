@@ -19,8 +19,20 @@ fn the_console_and_the_api_pass_their_suite() {
     }
     let turn = Turn::take();
     let ports = [6, 4].map(|nodes| machine::free_api_port(nodes).to_string());
-    let output = Command::new("node")
-        .arg("--test-reporter=spec")
+    // Chromium aborts its requests when a network interface changes, and other tests create interfaces.
+    let mut command = Command::new("env");
+    if crate::islands::possible().is_ok() {
+        command.args([
+            "unshare",
+            "--net",
+            "sh",
+            "-c",
+            r#"ip link set lo up && exec "$@""#,
+            "sh",
+        ]);
+    }
+    let output = command
+        .args(["node", "--test-reporter=spec"])
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/console/tests/run.js"))
         .env("SHOAL_BIN", machine::shoal())
         .env("CARGO_TARGET_DIR", machine::target())

@@ -75,9 +75,10 @@ fn events_are_the_same_at_every_master_and_go_on_from_any() {
             "json",
         ],
     );
-    assert_eq!(
-        lines(&of_agent.stdout).len(),
-        1,
+    // An agent connects again if it moves to its home master.
+    let connects = lines(&of_agent.stdout);
+    assert!(
+        !connects.is_empty() && connects.iter().all(|it| it["type"] == "agent_connected"),
         "{}",
         text(&of_agent.stderr)
     );
