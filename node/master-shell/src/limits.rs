@@ -6,6 +6,8 @@ pub(crate) use shoal_host::limits::NODE_END;
 pub(crate) use shoal_http::limits::{HTTP_REQUEST, UNREAD};
 pub(crate) use shoal_peer::limits::{PEER_BATCH, PEER_HANDSHAKE, PEER_QUEUE};
 
+/// Changes of the coordination store that a watcher may lag. More: ZooKeeper clients must reconnect.
+pub const KV_FEED: usize = 512;
 /// Requests that wait for an agent to open a tunnel. More: refused. Ours.
 pub const TUNNELS: usize = 1024;
 /// How long a request waits for its tunnel. Ours: the agent may be reconnecting to another master.

@@ -8,7 +8,7 @@ use shoal_api::{Incarnation, Index, Timestamp};
 use shoal_ledger::StateHash;
 use shoal_ledger::records::Records;
 use shoal_master::{Leadership, MasterInfo, State};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
 use crate::events::ring::Ring;
 
@@ -36,6 +36,7 @@ pub struct Board {
     has_leader: watch::Sender<bool>,
     applied: watch::Sender<Index>,
     definitions: watch::Sender<StateHash>,
+    kv: broadcast::Sender<Arc<shoal_kv::Applied>>,
 }
 
 impl Board {
@@ -54,6 +55,7 @@ impl Board {
             has_leader: watch::Sender::new(false),
             applied: watch::Sender::new(Index(0)),
             definitions: watch::Sender::new(StateHash::EMPTY),
+            kv: broadcast::Sender::new(crate::limits::KV_FEED),
         }
     }
 
@@ -110,6 +112,16 @@ impl Board {
             publish(&self.applied, index);
         }
         publish(&self.definitions, state.services.definitions_hash());
+    }
+
+    /// Follows the changes of the coordination store, as the master on this node applies them.
+    pub fn watch_kv(&self) -> broadcast::Receiver<Arc<shoal_kv::Applied>> {
+        self.kv.subscribe()
+    }
+
+    /// Publishes a change of the coordination store.
+    pub fn publish_kv(&self, applied: Arc<shoal_kv::Applied>) {
+        let _unwatched = self.kv.send(applied);
     }
 
     /// Recent events of the ledger, as the master on this node applied it.

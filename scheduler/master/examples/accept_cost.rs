@@ -137,6 +137,8 @@ impl Cluster {
                         | Output::Book(_)
                         | Output::Events(_)
                         | Output::EventsSkipped(_)
+                        | Output::KvAnswer { .. }
+                        | Output::KvApplied(_)
                         | Output::LevelRaised(_)
                         | Output::CommandSkipped { .. }
                         | Output::Stopped => {}

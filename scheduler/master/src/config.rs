@@ -67,6 +67,10 @@ pub struct Tuning {
     /// Names of resources that do not count for the shares of roles and frameworks. Default: none. Source:
     /// Mesos `--fair_sharing_excluded_resource_names`.
     pub unshared: Vec<Arc<str>>,
+    /// The size limit of the coordination store, in bytes. Default 64 MiB.
+    pub kv_quota: u64,
+    /// Writes per second that this master accepts for that store. Default 50,000.
+    pub kv_write_rate: u32,
 }
 
 impl Default for Tuning {
@@ -85,6 +89,8 @@ impl Default for Tuning {
             orphaned_streams: Duration::from_secs(30),
             replace_dead: Duration::from_secs(600),
             unshared: Vec::new(),
+            kv_quota: 64 << 20,
+            kv_write_rate: 50_000,
         }
     }
 }

@@ -79,6 +79,7 @@ impl Master {
             | Outcome::Deployed(_)
             | Outcome::JobsChanged(_)
             | Outcome::RecordsChanged(_)
+            | Outcome::Kv(_)
             | Outcome::RunKilled(_)
             | Outcome::SlotsTaken
             | Outcome::Charter

@@ -98,6 +98,13 @@ pub enum Input {
         /// What.
         request: Request,
     },
+    /// A request to the coordination store. [`Output::KvAnswer`] follows.
+    Kv {
+        /// Echoed in the answer.
+        ask: Ask,
+        /// The request.
+        request: KvRequest,
+    },
     /// The gossip saw a change.
     Member(MemberEvent),
     /// Hand over what can be handed over; [`Output::Stopped`] follows.
@@ -185,6 +192,17 @@ pub enum Request {
     PromoteMaster(RaftId),
     /// Raise the ledger to the newest format level. Only the leader does this.
     FinalizeUpgrade,
+}
+
+/// A request to the coordination store.
+#[derive(Clone, Debug)]
+pub enum KvRequest {
+    /// Commit a change.
+    Change(shoal_kv::Action),
+    /// The store's zxid, by a linearizable read.
+    Sync,
+    /// Restart the timeouts of these sessions at the leader. The outcome lists those that are still open.
+    Touch(Vec<i64>),
 }
 
 /// The answer to a [`Request`].
@@ -396,6 +414,15 @@ pub enum Output {
         /// The answer.
         answer: Answer,
     },
+    /// Answer a request to the coordination store.
+    KvAnswer {
+        /// Of the request.
+        ask: Ask,
+        /// The answer.
+        answer: Result<shoal_kv::Outcome, Refused>,
+    },
+    /// The coordination store has changed.
+    KvApplied(Arc<shoal_kv::Applied>),
     /// Who leads or votes is another.
     Status(Leadership),
     /// Where the masters are; the whole list, when it changes.

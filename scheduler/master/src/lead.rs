@@ -51,6 +51,7 @@ pub(crate) struct Lead {
     pub(crate) guests: Guests,
     pub(crate) migrations: Supervisor,
     pub(crate) edge: crate::edge::Supervisor,
+    pub(crate) kv_expiry: shoal_kv::Expiry,
     allocator: Option<Allocator>,
     dice: Dice,
     promised: BTreeMap<RequestId, Vec<AgentId>>,
@@ -88,6 +89,7 @@ impl Lead {
             guests: Guests::default(),
             migrations: Supervisor::default(),
             edge: crate::edge::Supervisor::default(),
+            kv_expiry: shoal_kv::Expiry::default(),
             allocator: None,
             dice,
             promised: BTreeMap::new(),
@@ -220,6 +222,7 @@ impl Master {
             self.remove_overdue();
             self.keep_leases();
             self.keep_drains();
+            self.expire_kv();
             self.keep_built_in();
             self.hear_masters();
             self.doubt_runs();

@@ -12,6 +12,7 @@ use crate::config::{Config, MasterInfo};
 use crate::files::{FileAsker, Files};
 use crate::hashes::Hashes;
 use crate::input::{Answer, Ask, Input, Leadership, Output, Refused};
+use crate::kv::Toucher;
 use crate::lazy::Lazy;
 use crate::lead::Lead;
 use crate::limits;
@@ -49,6 +50,7 @@ pub struct Master {
     pub(crate) streams: Streams,
     pub(crate) reads: Reads,
     pub(crate) files: Files,
+    pub(crate) kv: crate::kv::KvRequests,
     pub(crate) members: Members,
     pub(crate) hashes: Hashes,
     pub(crate) lead: Option<Box<Lead>>,
@@ -150,6 +152,7 @@ impl Master {
             streams: Streams::default(),
             reads: Reads::default(),
             files: Files::default(),
+            kv: crate::kv::KvRequests::default(),
             members: Members::default(),
             hashes: Hashes::default(),
             lead: None,
@@ -230,6 +233,7 @@ impl Master {
             Input::Subscribe { conn, framework } => self.subscribe(conn, *framework),
             Input::StreamClosed(conn) => self.stream_closed(conn),
             Input::Request { ask, request } => self.request(ask, request),
+            Input::Kv { ask, request } => self.kv_request(ask, request),
             Input::Member(event) => self.member_changed(event),
             Input::Shutdown => self.shut_down(),
         }
@@ -352,7 +356,7 @@ impl Master {
     pub(crate) fn submit_at_any_level(&mut self, command: LedgerCommand, waiter: Waiter) {
         self.flush_lazy();
         let expires = match waiter {
-            Waiter::Ask(_) | Waiter::Session(_) | Waiter::Stream(_) => {
+            Waiter::Ask(_) | Waiter::Kv(_) | Waiter::Session(_) | Waiter::Stream(_) => {
                 self.now + self.config.tuning.request_timeout
             }
             Waiter::Fact | Waiter::Decision(_) => Instant::NEVER,
@@ -404,6 +408,7 @@ impl Master {
                 }
                 self.answer(ask, Answer::Refused(refused));
             }
+            Waiter::Kv(ask) => self.kv_answer(ask, Err(refused)),
             Waiter::Session(conn) => self.refuse_session(conn),
             Waiter::Stream(conn) => self.refuse_stream(conn, &refused),
             Waiter::Fact | Waiter::Decision(_) => {}
@@ -478,6 +483,10 @@ impl Master {
                 // Whoever wants it asks again.
                 let _here = self.open_tunnel_here(agent, tunnel);
             }
+            LedgerMessage::KvTouch { request, sessions } => {
+                self.when_certain(Then::KvTouch(Toucher::Peer(from, request), sessions));
+            }
+            LedgerMessage::KvTouched { request, sessions } => self.touched(request, sessions),
             LedgerMessage::Hash { index, hash } => self.compare_hash(from, index, hash),
             LedgerMessage::Removed { raft, incarnation } => {
                 self.told_removed(from, raft, incarnation);
@@ -494,6 +503,7 @@ impl Master {
             self.refuse(expired.waiter, Refused::Unanswered);
         }
         self.expire_explanations();
+        self.expire_touches();
         self.keep_files();
         self.keep_sessions();
         self.send_site_plans();

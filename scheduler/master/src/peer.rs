@@ -114,6 +114,20 @@ pub enum LedgerMessage {
         /// Where to.
         tunnel: Tunnel,
     },
+    /// As the leader: renew these sessions of the coordination store.
+    KvTouch {
+        /// The sender's generation and a number, echoed in the answer.
+        request: (shoal_api::Generation, u64),
+        /// The sessions.
+        sessions: Vec<i64>,
+    },
+    /// The answer.
+    KvTouched {
+        /// Of the request.
+        request: (shoal_api::Generation, u64),
+        /// Those that were renewed.
+        sessions: Vec<i64>,
+    },
 }
 
 /// One command on its way to the leader.

@@ -22,6 +22,8 @@ const RETRY: Duration = Duration::from_millis(500);
 pub enum Waiter {
     /// A request from outside.
     Ask(Ask),
+    /// A request to the coordination store.
+    Kv(Ask),
     /// An agent's session that is to open.
     Session(Conn),
     /// A framework's stream that is to open.

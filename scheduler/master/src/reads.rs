@@ -33,6 +33,10 @@ pub(crate) enum Then {
     ReadFile(Ask, FrameworkId, TaskId, FileRead),
     /// Look again for a task to kill.
     Kill(Ask, FrameworkId, TaskId, Option<Duration>),
+    /// Report the zxid of the coordination store.
+    KvSync(Ask),
+    /// As leader, renew sessions of the coordination store.
+    KvTouch(crate::kv::Toucher, Vec<i64>),
 }
 
 /// Everything that waits for certainty or for the leader.
@@ -88,6 +92,8 @@ impl Master {
                 let view = self.view();
                 self.answer(ask, Answer::State(view));
             }
+            Then::KvSync(ask) => self.kv_synced(ask),
+            Then::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
             Then::Call(ask, call) => self.call_again(ask, call),
             Then::Reconcile(ask, framework, stream, tasks) => {
                 self.reconcile_certain(ask, framework, stream, tasks);
@@ -119,6 +125,8 @@ impl Master {
             | Then::Kill(ask, ..) => ask,
             // Whoever asked was told that it is on its way, and asks again when nothing comes.
             Then::ReconcileHere(..) => return,
+            Then::KvSync(ask) => return self.kv_answer(ask, Err(refused)),
+            Then::KvTouch(toucher, _) => return self.refuse_touch(toucher, refused),
         };
         self.refuse(crate::proposals::Waiter::Ask(ask), refused);
     }

@@ -107,6 +107,7 @@ impl Master {
         self.bytes_since_image += data.len() as u64;
         // An accept of one task tells two. Growing step by step would copy them, each time into fresh memory.
         let mut events = Vec::with_capacity(2 * entry.commands.len());
+        let zxid = self.state.kv.zxid();
         for (position, command) in (0..).zip(entry.commands) {
             // What follows from a command is done while what it touched is still at hand.
             let (level, module) = (self.state.level(), command.module);
@@ -120,6 +121,9 @@ impl Master {
             self.report_level(level);
             self.command_applied(applied);
             self.applied_at = self.now;
+        }
+        if self.state.kv.zxid() != zxid {
+            self.publish_kv();
         }
         if !events.is_empty() {
             self.outputs
@@ -170,8 +174,10 @@ impl Master {
             encoded,
             effects,
             charter,
+            mut kv,
             undecodable: _,
         } = command;
+        self.kv.changes.append(&mut kv);
         // The waiter first: SUBSCRIBED and the welcome precede what follows from them.
         if let Some(outcome) = &outcome {
             match self.proposals.settle(request) {
@@ -211,6 +217,10 @@ impl Master {
                     self.answer(ask, answer_of(outcome));
                 }
             }
+            Waiter::Kv(ask) => match outcome {
+                Outcome::Kv(outcome) => self.kv_answer(ask, Ok(outcome.0)),
+                _ => self.kv_answer(ask, Err(Refused::Offers(shoal_offers::Refusal::Malformed))),
+            },
             Waiter::Session(conn) => self.session_settled(conn, outcome),
             Waiter::Stream(conn) => self.stream_settled(conn, outcome),
             Waiter::Fact => {}
@@ -314,6 +324,10 @@ impl Master {
             }
         }
         self.outputs.push_back(Output::EventsSkipped(index));
+        if self.state.kv.node_count() > 0 {
+            self.kv.changes.push(shoal_kv::Change::Unknown);
+            self.publish_kv();
+        }
         self.image_at = index;
         self.image_bytes = length_of(chunks);
         self.bytes_since_image = 0;
@@ -410,7 +424,7 @@ fn answer_of(outcome: Outcome) -> Answer {
         Outcome::Deployed(Err(refusal)) => Answer::Refused(Refused::Service(refusal)),
         Outcome::RecordsChanged(true) => Answer::Done,
         Outcome::RecordsChanged(false) => Answer::Refused(Refused::Conflict),
-        Outcome::SlotsTaken | Outcome::Malformed => {
+        Outcome::SlotsTaken | Outcome::Malformed | Outcome::Kv(_) => {
             Answer::Refused(Refused::Offers(shoal_offers::Refusal::Malformed))
         }
     }

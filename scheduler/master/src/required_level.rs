@@ -28,9 +28,10 @@ impl LedgerCommand {
             LedgerCommand::Jobs(command) => of_jobs(command),
             LedgerCommand::Charter(command) => of_charter(command),
             LedgerCommand::LevelRaised(level) => *level,
-            LedgerCommand::Drains(_) | LedgerCommand::Records(_) | LedgerCommand::PinsWanted(_) => {
-                FormatLevel(2)
-            }
+            LedgerCommand::Drains(_)
+            | LedgerCommand::Kv(_)
+            | LedgerCommand::Records(_)
+            | LedgerCommand::PinsWanted(_) => FormatLevel(2),
         }
     }
 }
@@ -52,6 +53,7 @@ impl LedgerMessage {
             | LedgerMessage::ToExecutor { .. }
             | LedgerMessage::ToFramework { .. }
             | LedgerMessage::OpenTunnel { .. } => FormatLevel::FIRST,
+            LedgerMessage::KvTouch { .. } | LedgerMessage::KvTouched { .. } => FormatLevel(2),
         }
     }
 }

@@ -19,6 +19,7 @@ use shoal_api::{
     RequestId, RunId, RunRefusal, ServiceRefusal, StreamId,
 };
 use shoal_builtin::{Jobs, JobsCommand, Runs, RunsCommand, Services, ServicesCommand};
+use shoal_kv::Kv;
 use shoal_ledger::hash::append_postcard;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_ledger::{
@@ -64,6 +65,8 @@ pub enum LedgerCommand {
     Records(Transaction),
     /// The framework of pins asks for offers in exactly these roles.
     PinsWanted(std::collections::BTreeSet<shoal_api::Role>),
+    /// The coordination store.
+    Kv(shoal_kv::Action),
 }
 
 impl LedgerCommand {
@@ -87,6 +90,10 @@ impl LedgerCommand {
                 .ok()
                 .map(LedgerCommand::Records),
             PINS_MODULE => decoded(level, body).map(LedgerCommand::PinsWanted),
+            Kv::NUMBER => shoal_kv::Command::decode(body.clone())
+                .ok()?
+                .action
+                .map(LedgerCommand::Kv),
             ModuleNumber(_) => None,
         };
         // The release of that level cannot decode a newer command, and all replicas must agree.
@@ -128,6 +135,7 @@ impl LedgerCommand {
             LedgerCommand::Drains(command) => (Drains::NUMBER, command.encode()),
             LedgerCommand::Records(writes) => (Records::NUMBER, writes.encode_to_vec().into()),
             LedgerCommand::PinsWanted(roles) => (PINS_MODULE, encoded(&roles)),
+            LedgerCommand::Kv(action) => (Kv::NUMBER, action.into_bytes()),
         }
     }
 }
@@ -169,6 +177,8 @@ pub enum Outcome {
     JobsChanged(Result<(), JobRefusal>),
     /// Whether a transaction of records was applied.
     RecordsChanged(bool),
+    /// Of the coordination store.
+    Kv(shoal_ledger::Proto<shoal_kv::Outcome>),
 }
 
 /// One applied command.
@@ -184,6 +194,8 @@ pub struct AppliedCommand {
     pub effects: Vec<Effect>,
     /// What it changed in the charter.
     pub charter: CharterChange,
+    /// What it changed in the coordination store.
+    pub kv: Vec<shoal_kv::Change>,
     /// Whether its body could not be decoded. From level 2 the replica must stop.
     pub undecodable: bool,
 }
@@ -205,6 +217,8 @@ pub struct State {
     pub drains: Drains,
     /// Certificates, tokens and secrets.
     pub records: Records,
+    /// The coordination store.
+    pub kv: Kv,
     format: Format,
     outcomes: Outcomes,
     pub(crate) plants: Plants,
@@ -263,6 +277,7 @@ impl State {
             .with(self.format.hash())
             .with(self.drains.hash())
             .with(self.records.hash())
+            .with(self.kv.hash())
             .with(self.outcomes.hash())
     }
 
@@ -286,6 +301,7 @@ impl State {
         self.format.check()?;
         self.check_drains()?;
         self.records.check()?;
+        self.kv.check()?;
         self.outcomes.check()
     }
 
@@ -360,6 +376,7 @@ impl State {
         self.format.write(&mut writer);
         self.drains.write(&mut writer);
         self.records.write(&mut writer);
+        self.kv.write(&mut writer);
         writer.finish(self.hash())
     }
 
@@ -380,6 +397,7 @@ impl State {
             charter: Charter::read(&mut snapshot)?,
             drains: Drains::read(&mut snapshot)?,
             records: Records::read(&mut snapshot)?,
+            kv: Kv::read(&mut snapshot)?,
             plants,
             scratch: Vec::new(),
             room: BytesMut::new(),
@@ -446,6 +464,7 @@ impl State {
             encoded: Bytes::new(),
             effects: Vec::new(),
             charter: CharterChange::Nothing,
+            kv: Vec::new(),
             undecodable: false,
         };
         let is_new = match self.outcomes.admit(header) {
@@ -521,6 +540,14 @@ impl Join<'_> {
             Some(LedgerCommand::Drains(command)) => self.apply_drains(command),
             Some(LedgerCommand::Records(writes)) => {
                 Outcome::RecordsChanged(self.state.records.apply(writes))
+            }
+            Some(LedgerCommand::Kv(action)) => {
+                let at = (self.state.incarnation(), self.header.wall);
+                Outcome::Kv(shoal_ledger::Proto(self.state.kv.apply(
+                    action,
+                    at,
+                    &mut self.applied.kv,
+                )))
             }
             Some(LedgerCommand::PinsWanted(roles)) => self.want_pins(roles),
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
@@ -708,6 +735,7 @@ impl Join<'_> {
                 let incarnation = self.state.incarnation();
                 let last = life::last_run(incarnation);
                 self.state.runs.begin_life(last);
+                (self.state.kv).begin_incarnation(incarnation, &mut self.applied.kv);
                 self.state.services.begin_life(last);
                 self.begin_recovery(last);
                 let now = self.moment();

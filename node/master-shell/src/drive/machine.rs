@@ -25,7 +25,7 @@ use super::addresses::Addresses;
 use super::disk::Disk;
 use super::export::Export;
 use super::level::LevelGuard;
-use super::mailbox::{Mail, Opened, Outbound, Reply, Waiting};
+use super::mailbox::{KvReply, Mail, Opened, Outbound, Reply, Waiting};
 use super::outbox::Letters;
 use crate::limits;
 use crate::status_cache::Board;
@@ -58,6 +58,7 @@ pub struct Machine {
     subscribing: BTreeMap<Conn, oneshot::Sender<Result<Opened, Refused>>>,
     streams: BTreeMap<Conn, Outbound<Notice>>,
     asks: BTreeMap<Ask, oneshot::Sender<Answer>>,
+    kv_asks: BTreeMap<Ask, KvReply>,
     next_ask: u64,
     /// What doing an output led to; stepped with the next batch.
     again: VecDeque<Input>,
@@ -76,6 +77,9 @@ struct Counts {
     term: Gauge,
     leading: Gauge,
     slow_streams: Counter,
+    kv_nodes: Gauge,
+    kv_bytes: Gauge,
+    kv_sessions: Gauge,
 }
 
 impl Counts {
@@ -87,6 +91,9 @@ impl Counts {
             term: gauge(&catalogue::RAFT_TERM, &[]),
             leading: gauge(&catalogue::RAFT_LEADING, &[]),
             slow_streams: counter(&catalogue::STREAMS_SLOW, &[]),
+            kv_nodes: gauge(&catalogue::KV_NODES, &[]),
+            kv_bytes: gauge(&catalogue::KV_BYTES, &[]),
+            kv_sessions: gauge(&catalogue::KV_SESSIONS, &[]),
         }
     }
 }
@@ -151,6 +158,7 @@ impl Machine {
             subscribing: BTreeMap::new(),
             streams: BTreeMap::new(),
             asks: BTreeMap::new(),
+            kv_asks: BTreeMap::new(),
             next_ask: 1,
             again: VecDeque::new(),
             forgotten: Vec::new(),
@@ -184,6 +192,10 @@ impl Machine {
             if started >= self.export_at {
                 self.export_at = started + limits::EXPORT;
                 self.export.show(&self.master);
+                let kv = &self.master.state().kv;
+                self.counts.kv_nodes.set(kv.node_count() as f64);
+                self.counts.kv_bytes.set(kv.bytes() as f64);
+                self.counts.kv_sessions.set(kv.session_count() as f64);
             }
         }
     }
@@ -307,13 +319,14 @@ impl Machine {
                 Input::StreamClosed(conn)
             }
             Mail::Request { request, reply } => {
-                let ask = Ask(self.next_ask);
-                self.next_ask += 1;
+                let (ask, request) = (self.new_ask(), *request);
                 self.asks.insert(ask, reply);
-                Input::Request {
-                    ask,
-                    request: *request,
-                }
+                Input::Request { ask, request }
+            }
+            Mail::Kv(request, reply) => {
+                let (ask, request) = (self.new_ask(), *request);
+                self.kv_asks.insert(ask, reply);
+                Input::Kv { ask, request }
             }
             Mail::CountFilters(tell) => {
                 // Who asked may be gone.
@@ -327,6 +340,11 @@ impl Machine {
             Mail::Shutdown => Input::Shutdown,
         };
         self.master.step(now, input);
+    }
+
+    fn new_ask(&mut self) -> Ask {
+        self.next_ask += 1;
+        Ask(self.next_ask - 1)
     }
 
     /// Does everything that the machine wants done.
@@ -391,6 +409,10 @@ impl Machine {
                     pass(Point::MasterAnswered);
                 }
             }
+            Output::KvAnswer { ask, answer } => {
+                drop(self.kv_asks.remove(&ask).map(|it| it.send(answer)))
+            }
+            Output::KvApplied(applied) => self.board.publish_kv(applied),
             Output::Status(leadership) => self.status(leadership),
             Output::Book(masters) => {
                 self.addresses.book(&masters);

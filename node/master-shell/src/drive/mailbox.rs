@@ -16,12 +16,15 @@ use shoal_api::notice::Notice;
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::{FrameworkId, Index, NodeId, Protocol, RaftId, Role, StreamId};
 use shoal_host::backlog::Backlog;
-use shoal_master::{Answer, Conn, PeerMessage, Refused, Request};
+use shoal_master::{Answer, Conn, KvRequest, PeerMessage, Refused, Request};
 use shoal_quorum::Ticket;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::limits::{self, Bound};
+
+/// Takes the answer to a [`KvRequest`].
+pub type KvReply = oneshot::Sender<Result<shoal_kv::Outcome, Refused>>;
 
 /// Something for the machine.
 #[derive(Debug)]
@@ -82,6 +85,8 @@ pub enum Mail {
         /// Told once.
         reply: oneshot::Sender<Answer>,
     },
+    /// A request to the coordination store.
+    Kv(Box<KvRequest>, KvReply),
     /// Somebody counts the filters of declined offers, by role.
     CountFilters(oneshot::Sender<BTreeMap<Role, usize>>),
     /// The gossip saw a change.
@@ -263,6 +268,22 @@ impl Mailbox {
             Ok(Some(answer)) => answer,
             Ok(None) | Err(_) => Answer::Refused(Refused::Unanswered),
         }
+    }
+
+    /// Sends a request to the coordination store.
+    ///
+    /// # Errors
+    /// The master refused it, or its outcome is unknown.
+    pub async fn kv(&self, request: KvRequest) -> Result<shoal_kv::Outcome, Refused> {
+        let (reply, answer) = oneshot::channel();
+        let asking = async {
+            match self.send(Mail::Kv(Box::new(request), reply)).await {
+                true => answer.await.unwrap_or(Err(Refused::Unanswered)),
+                false => Err(Refused::Unavailable),
+            }
+        };
+        let answer = tokio::time::timeout(limits::HTTP_REQUEST, asking).await;
+        answer.unwrap_or(Err(Refused::Unanswered))
     }
 
     /// How many filters of declined offers stand, by role. Only a leader has any.

@@ -134,14 +134,12 @@ impl Cluster {
                     match output {
                         Output::Send { to, message } => {
                             let node = NodeId(u128::from(id.0));
-                            inputs.push((
-                                to,
-                                Input::Peer {
-                                    from: *id,
-                                    node,
-                                    message,
-                                },
-                            ));
+                            let input = Input::Peer {
+                                from: *id,
+                                node,
+                                message,
+                            };
+                            inputs.push((to, input));
                         }
                         Output::Persist { ticket, .. } => {
                             inputs.push((*id, Input::Persisted(ticket)));
@@ -177,6 +175,8 @@ impl Cluster {
                         | Output::Status(_)
                         | Output::Book(_)
                         | Output::EventsSkipped(_)
+                        | Output::KvAnswer { .. }
+                        | Output::KvApplied(_)
                         | Output::LevelRaised(_)
                         | Output::CommandSkipped { .. }
                         | Output::Stopped => {}
