@@ -167,6 +167,7 @@ async fn dispatch(
         Endpoint::Rollouts(_)
         | Endpoint::Service(..)
         | Endpoint::Chaos(_)
+        | Endpoint::Kv(_)
         | Endpoint::Editor(_)
         | Endpoint::Apply => match master {
             Some(master) => of_master(api, caller, master, endpoint, request).await,
@@ -235,6 +236,7 @@ async fn of_master(
         Endpoint::Chaos(route) => {
             shoal_serve_chaos::answer(api, caller, master, route, request).await
         }
+        Endpoint::Kv(route) => shoal_serve_kv::answer(api, caller, master, route, request).await,
         Endpoint::Editor(route) => editor::answer(api, caller, master, route, request).await,
         Endpoint::Apply => apply::answer(api, caller, master, request).await,
         Endpoint::Page(_)

@@ -14,6 +14,7 @@ use shoal_serve_core::authentication::TokenOptional;
 use shoal_serve_core::identity;
 use shoal_serve_core::route::{self, Door, Endpoint, Own};
 use shoal_serve_core::state::Api;
+use shoal_serve_kv::zookeeper::Port;
 use shoal_serve_native::dns;
 use tokio::net::TcpListener;
 
@@ -24,6 +25,8 @@ use crate::dispatch;
 pub struct Listeners {
     http: Vec<(Door, Vec<Listener>)>,
     dns: Option<dns::Sockets>,
+    /// The ZooKeeper port, which is served once the master has started.
+    pub zookeeper: Option<Port>,
 }
 
 impl Listeners {
@@ -37,6 +40,7 @@ impl Listeners {
             let error = format!("cannot use the node's key for HTTPS: {error}");
             Failure::new(Exit::Failed, error, "")
         })?;
+        let zookeeper = bind_zookeeper(config, https.as_ref())?;
         let listen =
             |flag, address, https| bind(flag, address).map(|socket| Listener { socket, https });
         let mut api = Vec::new();
@@ -61,7 +65,11 @@ impl Listeners {
             let sockets = dns::bind(address).await;
             dns = Some(sockets.map_err(|error| cannot_listen("--dns", address, &error))?);
         }
-        Ok(Listeners { http, dns })
+        Ok(Listeners {
+            http,
+            dns,
+            zookeeper,
+        })
     }
 
     /// Starts to answer. The result stops the HTTP listeners.
@@ -85,6 +93,36 @@ impl Listeners {
         }
         stopper
     }
+}
+
+/// Binds the ZooKeeper port, if this node is a master that has one.
+fn bind_zookeeper(config: &NodeConfig, https: Option<&Https>) -> Result<Option<Port>, Failure> {
+    let Some(address) = config.kv.zookeeper.filter(|_| config.roles.master) else {
+        return Ok(None);
+    };
+    if config.kv.uses_tls && https.is_none() {
+        let hint = "set `tls = true`, or remove `zookeeper_tls`";
+        return Err(Failure::new(
+            Exit::Usage,
+            "`zookeeper_tls` needs the certificate of a TLS cluster",
+            hint,
+        ));
+    }
+    if !(address.ip().is_loopback() || config.tls || config.insecure) {
+        let error =
+            format!("`zookeeper` is {address}, but a node without TLS serves only its own machine");
+        return Err(Failure::new(
+            Exit::Usage,
+            error,
+            "set `tls = true` or `insecure = true`, or use a loopback address",
+        ));
+    }
+    let socket = server::bind(address).and_then(|socket| socket.into_std());
+    Ok(Some(Port {
+        socket: socket.map_err(|error| cannot_listen("--zookeeper", address, &error))?,
+        tls: https.filter(|_| config.kv.uses_tls).map(Https::acceptor),
+        anonymous: config.kv.anonymous.clone(),
+    }))
 }
 
 /// Whether a request is a Mesos executor's call from this machine. Executors speak plain HTTP to their agent. They

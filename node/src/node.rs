@@ -191,6 +191,7 @@ struct Node {
     masters: uplink::Masters,
     changes: Option<mpsc::Receiver<gossip::Change>>,
     peer: Option<TcpListener>,
+    zookeeper: Option<shoal_serve_kv::zookeeper::Port>,
     /// Somebody wants the node to leave.
     leaving: Stop,
     /// Ends the listeners, after everything else.
@@ -226,11 +227,10 @@ impl Node {
         let me = introduce(&config, &data, trust)?;
         let socket = gossip::bind(config.gossip);
         let socket = socket.map_err(|error| cannot_listen("--gossip", config.gossip, &error))?;
-        let peer = match config.roles.master {
-            true => Some(bind("--peer", config.peer.bind)?),
-            false => None,
-        };
-        let listeners = Listeners::bind(&config, me.trust.as_ref()).await?;
+        let peer = (config.roles.master).then(|| bind("--peer", config.peer.bind));
+        let peer = peer.transpose()?;
+        let mut listeners = Listeners::bind(&config, me.trust.as_ref()).await?;
+        let zookeeper = listeners.zookeeper.take();
         let memory = Memory::load(&config.data);
         let mut told = gossip_config(&config, &data, &me, started, &dice)?;
         told.clocks = memory.clocks();
@@ -266,6 +266,7 @@ impl Node {
             keys,
             changes: Some(changes),
             peer,
+            zookeeper,
             leaving,
             listeners,
             memory,
@@ -396,6 +397,8 @@ impl Node {
             unreachable!("a node has one master");
         }
         self.start_leader_tasks(&running.mailbox, &stop);
+        shoal_serve_kv::zookeeper::start(self.zookeeper.take(), &self.api, &running.mailbox, &stop)
+            .map_err(|error| refused(&error))?;
         security::start_master(
             &self.api,
             self.local.as_ref(),

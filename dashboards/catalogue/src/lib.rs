@@ -380,6 +380,18 @@ catalogue! {
         "Open file descriptors.";
     PROCESS_MAX_FILES = Kind::Scraped, "process_max_fds", [],
         "Maximum number of open file descriptors.";
+    KV_NODES = Kind::Gauge, "shoal_kv_nodes", [],
+        "Nodes in the coordination store.";
+    KV_BYTES = Kind::Gauge, "shoal_kv_size_bytes", [],
+        "The size of the coordination store, which `kv_quota` limits.";
+    KV_SESSIONS = Kind::Gauge, "shoal_kv_sessions", [],
+        "Open sessions of the coordination store.";
+    ZOOKEEPER_CONNECTIONS = Kind::Gauge, "shoal_zookeeper_connections", [],
+        "Connections to this master's ZooKeeper port.";
+    ZOOKEEPER_WATCHES = Kind::Gauge, "shoal_zookeeper_watches", [],
+        "Watches of those connections.";
+    ZOOKEEPER_REQUESTS = Kind::Counter, "shoal_zookeeper_requests_total", [],
+        "Requests on this master's ZooKeeper port, pings included.";
     CHAOS_FAULTS_ACTIVE = Kind::Gauge, "shoal_chaos_faults_active", ["action"],
         "Injected faults that have not ended, by action. Every master reports all faults.";
     CHAOS_FAULTS = Kind::Counter, "shoal_chaos_faults_total", ["action"],

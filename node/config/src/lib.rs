@@ -24,6 +24,8 @@ pub mod https;
 pub mod images;
 pub mod isolation;
 pub mod key;
+pub mod kv;
+mod kv_values;
 pub mod limits;
 pub mod network;
 pub mod node;

@@ -33,6 +33,7 @@ use shoal_membership::{Label, Profile, Tuning};
 use shoal_serve_native::dns::zone::Zone;
 
 use crate::images::Providers;
+use crate::kv::KvSettings;
 use crate::limits::ACLS_BYTES;
 use crate::settings::Settings;
 use crate::site_name::SiteName;
@@ -104,6 +105,8 @@ pub struct NodeConfig {
     pub auto_promote: bool,
     /// Fault injection.
     pub chaos: Chaos,
+    /// The coordination store.
+    pub kv: KvSettings,
     /// How long a master must be dead until a spare takes its place.
     pub replace_dead: Duration,
     /// A master's scheduled backups.
@@ -176,6 +179,8 @@ impl NodeConfig {
                 offer_timeout: self.offer_timeout,
                 removal_rate: self.removal_rate,
                 unshared: self.unshared.clone(),
+                kv_quota: self.kv.quota,
+                kv_write_rate: self.kv.write_rate,
                 ..shoal_master::Tuning::default()
             },
         }
@@ -243,20 +248,21 @@ impl NodeConfig {
     /// # Errors
     /// [`Exit::Usage`] with what to do, or [`Exit::Failed`] if the machine does not tell.
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
-        let (roles, chaos) = (NodeRoles::of(&settings.roles), Chaos::of(&settings));
         let data = data_directory(&settings)?;
-        let (gossip_tuning, storage, ends) =
-            (tuning(&settings), storage(&settings), ends(&settings));
-        let (keys, credentials) = (settings.keys(), read_credentials(&settings)?);
         let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
         let https_certificate = crate::https::read_certificate(&settings)?.into();
         let resources = offered(&settings, &data, &isolation)?;
-        let rate_limits = settings.rate_limits.map(read_limits).transpose()?;
-        let acls = settings.acls.map(|source| read_acls(&source)).transpose()?;
         Ok(NodeConfig {
+            kv: KvSettings::of(&settings),
+            chaos: Chaos::of(&settings),
+            roles: NodeRoles::of(&settings.roles),
+            storage: storage(&settings),
+            ends: ends(&settings),
+            gossip_tuning: tuning(&settings),
+            keys: settings.keys(),
+            credentials: read_credentials(&settings)?,
             name: settings.name.map_or_else(host_name, Ok)?,
             data,
-            roles,
             join: settings.join,
             join_file: settings.join_file.map(|file| file.0),
             mdns: settings.mdns.0,
@@ -278,34 +284,28 @@ impl NodeConfig {
             dns_domain: settings.dns_domain,
             bootstrap_expect: settings.bootstrap_expect.map(|size| size.0),
             auto_promote: settings.auto_promote,
-            chaos,
             replace_dead: settings.replace_dead.duration(),
             offer_timeout: settings.offer_timeout.map(|seconds| seconds.duration()),
             unshared: settings.fair_sharing_excluded_resource_names.0,
             removal_rate: settings.agent_removal_rate_limit.map(|limit| limit.rate),
             backups,
-            credentials,
-            acls,
+            acls: settings.acls.map(|source| read_acls(&source)).transpose()?,
             notify: read_channels(settings.notify)?,
             prometheus: settings.prometheus.map(|server| server.0),
-            rate_limits,
+            rate_limits: settings.rate_limits.map(read_limits).transpose()?,
             resources,
             isolation,
-            storage,
-            ends,
             oversubscribe: settings.oversubscribe.map(|percent| percent.0),
             attributes: settings.attributes.map_or(vec![], |it| it.list().to_vec()),
             domain: settings.domain,
             cluster: settings.cluster,
             gossip_profile: settings.gossip_profile.map(|profile| profile.0),
-            gossip_tuning,
             gossip_keep_failed: settings.gossip_keep_failed.duration(),
             gossip_keep_left: settings.gossip_keep_left.duration(),
             tags: settings.tags.get().clone(),
             event_handlers: settings.event_handlers,
             replay_events: settings.replay_events,
             rejoin_after_leave: settings.rejoin_after_leave,
-            keys,
             insecure: settings.insecure,
             http_hosts: settings.http_hosts.0.clone(),
             audit_log_bytes: settings.audit_log_size.0,

@@ -18,6 +18,9 @@ use tokio::process::{Child, Command};
 
 use super::layout;
 
+/// The keys that nodes take from the environment of `shoal dev`, by the start of their names.
+const INHERITED: [&str; 3] = ["log_", "kv_", "zookeeper_"];
+
 /// The two ends of the line.
 #[derive(Debug)]
 pub struct Lifeline {
@@ -129,7 +132,8 @@ impl Node {
             .append(true)
             .open(&self.log)?;
         let mut command = Command::new(std::env::current_exe()?);
-        for key in KEYS.iter().filter(|key| !key.name.starts_with("log_")) {
+        let is_inherited = |name: &str| INHERITED.iter().any(|start| name.starts_with(start));
+        for key in KEYS.iter().filter(|key| !is_inherited(key.name)) {
             command.env_remove(key.variable());
         }
         let process = command

@@ -56,6 +56,9 @@ pub struct DevFlags {
     /// Whether tasks run as the user that they name, as for `shoal node`.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     pub switch_user: bool,
+    /// Serve ZooKeeper clients on port 2181 of each master. The port moves with --http.
+    #[arg(long)]
+    pub zookeeper: bool,
     /// Enforce TLS and tokens, for benchmarks and tests; `admin.toml` in the data directory is the context.
     #[arg(long, hide = true, conflicts_with = "demo")]
     pub tls: bool,

@@ -20,6 +20,7 @@ const API_PORT: u16 = 5050;
 const GOSSIP_PORT: u16 = 7946;
 const PEER_PORT: u16 = 7947;
 const DNS_PORT: u16 = 9953;
+const ZOOKEEPER_PORT: u16 = 2181;
 
 /// The suffixes of the names of a site's agents.
 const SITE_AGENTS: [char; 3] = ['a', 'b', 'c'];
@@ -37,6 +38,8 @@ pub struct Ports {
     pub peer: u16,
     /// DNS, unless it would be out of range.
     pub dns: Option<u16>,
+    /// ZooKeeper, unless it would be out of range.
+    pub zookeeper: Option<u16>,
 }
 
 impl Ports {
@@ -58,6 +61,7 @@ impl Ports {
                 gossip: shifted(GOSSIP_PORT)?,
                 peer: shifted(PEER_PORT)?,
                 dns: shifted(DNS_PORT),
+                zookeeper: shifted(ZOOKEEPER_PORT),
             })
         });
         ports.ok_or_else(|| {
@@ -138,6 +142,8 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             dns: ports
                 .dns
                 .filter(|_| master)
+                .map(|port| SocketAddr::new(*ip, port)),
+            zookeeper: (ports.zookeeper.filter(|_| master && flags.zookeeper))
                 .map(|port| SocketAddr::new(*ip, port)),
             // For frameworks without TLS. A node that is no agent does not use that port.
             plain_http: (flags.tls && agent.is_none())

@@ -13,6 +13,7 @@ pub mod frameworks;
 pub mod jobs;
 pub mod join_tokens;
 pub mod keyring;
+pub mod kv;
 pub mod lifecycle;
 pub mod limits;
 pub mod maintenance;

@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn an_unknown_key_is_refused_with_line_and_neighbour() {
-        let list = problems("name = \"a\"\n\n  gosip = \"127.0.0.1:7946\"\nzookeeper = 1\n");
+        let list = problems("name = \"a\"\n\n  gosip = \"127.0.0.1:7946\"\nquux = 1\n");
         assert_eq!(list.len(), 2);
         let text = list[0].to_string();
         assert!(

@@ -22,6 +22,7 @@ use shoal_gossip_shell::handlers::HandlerSpec;
 use shoal_gossip_shell::keyring;
 use shoal_host::roles::NodeRole;
 use shoal_images::Place;
+use shoal_kv::Scope;
 use shoal_membership::Label;
 use shoal_serve_native::dns::zone::Zone;
 use shoal_telemetry::log::{LogFilter, LogFormat};
@@ -39,6 +40,7 @@ use crate::key::{
     LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds, ServerUrl,
     Setting, Standard,
 };
+use crate::kv_values::WriteRate;
 use crate::problem::Problem;
 use crate::resource_names::ResourceNames;
 use crate::site_name::SiteName;
@@ -118,6 +120,16 @@ settings! {
         "the listen address of the DNS server for services, members and tasks, UDP and TCP; only masters resolve services and tasks";
     dns_domain: Zone, Value("shoal"), Restart,
         "the domain of the DNS names";
+    zookeeper: Option<SocketAddr>, Unset("the port is closed"), Restart,
+        "the listen address for ZooKeeper clients, on a master; set it on every master";
+    zookeeper_tls: bool, Value("false"), Restart,
+        "whether that port uses TLS, with the certificate of the API; needs `tls`";
+    zookeeper_anonymous: Vec<Scope>, Unset("nothing with `tls`, `credentials` or `acls`, and otherwise everything"), Restart,
+        "the subtrees that ZooKeeper clients may read or write without an API token";
+    kv_quota: Size, Value("64MB"), Restart,
+        "the size limit of the coordination store; must be the same on every master";
+    kv_write_rate: WriteRate, Value("50000"), Restart,
+        "the writes per second that this master accepts for the coordination store; each kilobyte counts as a further write";
     advertise_gossip: Option<SocketAddr>, Unset("`gossip`"), Restart,
         "the gossip address that is advertised to other nodes";
     advertise_peer: Option<HostPort>, Unset("`peer`"), Restart,

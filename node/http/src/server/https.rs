@@ -82,6 +82,11 @@ impl Https {
         })
     }
 
+    /// The same TLS for a port with another protocol.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        self.acceptor.clone()
+    }
+
     /// Also serves the plain requests that `is_exempt` selects.
     #[must_use]
     pub fn exempting(

@@ -37,6 +37,7 @@ pub fn wanted(endpoint: &Endpoint) -> Wanted {
         | Endpoint::Marathon(_)
         | Endpoint::Rollouts(_)
         | Endpoint::Chaos(_)
+        | Endpoint::Kv(_)
         | Endpoint::Chronos(_)
         | Endpoint::Apply
         | Endpoint::Editor(EditorRoute::Export(_))

@@ -11,6 +11,7 @@ use shoal_http::reply::{self, Reply};
 
 use crate::route::chaos::ChaosRoute;
 use crate::route::chronos::Chronos;
+use crate::route::kv::KvRoute;
 use crate::route::marathon::{Marathon, Pods};
 use crate::route::orders::TrashRoute;
 use crate::route::security::{SecretRoute, SecurityRoute};
@@ -70,6 +71,7 @@ fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool
         endpoint,
         Endpoint::Ours(Ours::Status(_))
             | Endpoint::Editor(_)
+            | Endpoint::Kv(KvRoute::Renew)
             | Endpoint::Chaos(ChaosRoute::Guard | ChaosRoute::Node)
     );
     !has_calls

@@ -193,6 +193,17 @@ fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Opti
     })
 }
 
+/// Verifies an API token that did not arrive over HTTP.
+pub async fn verify_token(api: &Api, token: &str, from: IpAddr) -> Option<Grant> {
+    let verified = match Token::parse_api(token) {
+        Some(token) => verify(api, api.trust.get()?, &token, from).await,
+        None => Err(api.authenticator.throttle.reject(from, "")),
+    };
+    verified
+        .inspect_err(|why| api.authenticator.count(*why))
+        .ok()
+}
+
 async fn verify(
     api: &Api,
     trust: &TrustStore,

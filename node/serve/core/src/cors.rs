@@ -36,6 +36,7 @@ fn is_native(endpoint: &Endpoint) -> bool {
         Endpoint::Ours(_)
             | Endpoint::Apply
             | Endpoint::Chaos(_)
+            | Endpoint::Kv(_)
             | Endpoint::Editor(_)
             | Endpoint::Service(..)
             | Endpoint::Leader

@@ -8,6 +8,7 @@ use shoal_auth::grant::TokenRole;
 
 use crate::route::chaos::ChaosRoute;
 use crate::route::chronos::Chronos;
+use crate::route::kv::KvRoute;
 use crate::route::marathon::Marathon;
 use crate::route::orders::{Members, TrashRoute};
 use crate::route::security::{SecretRoute, SecurityRoute, TokenRoute};
@@ -61,6 +62,9 @@ pub fn need(endpoint: &Endpoint, method: &Method) -> Need {
         // A guard has no token. Its fault's key permits it only to learn of a halt, and to report the end.
         Endpoint::Chaos(ChaosRoute::Guard) => Need::Public,
         Endpoint::Chaos(_) => by_method(VIEW_ALL, Need::Chaos),
+        Endpoint::Kv(KvRoute::List) => VIEW,
+        Endpoint::Kv(KvRoute::Import) => ADMIN,
+        Endpoint::Kv(_) => DEPLOY,
         Endpoint::Lanes(route) if route.is_query() => VIEW,
         Endpoint::Lanes(_) => DEPLOY,
         Endpoint::Sites(_) | Endpoint::Editor(EditorRoute::Export(_)) => VIEW,

@@ -7,6 +7,7 @@ mod deployments;
 mod edge;
 mod events;
 mod jobs;
+mod kv;
 mod members;
 mod operation;
 mod overview;
@@ -38,6 +39,7 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
         ("agents", agents::operations()),
         ("edge", edge::operations()),
         ("chaos", chaos::operations()),
+        ("kv", kv::operations()),
         ("cluster", cluster::operations()),
         ("members", members::operations()),
         ("security", security::operations()),

@@ -6,6 +6,7 @@ use shoal_mesos::operator::form::Form;
 
 use super::chaos::ChaosRoute;
 use super::chronos::Chronos;
+use super::kv::KvRoute;
 use super::lanes::LaneRoute;
 use super::marathon::Marathon;
 use super::orders::StatusRoute;
@@ -79,6 +80,8 @@ pub enum Endpoint {
     Editor(EditorRoute),
     /// Ours: fault injection.
     Chaos(ChaosRoute),
+    /// Ours: the coordination store.
+    Kv(KvRoute),
     /// Ours: lanes.
     Lanes(LaneRoute),
     /// Ours: members of the gossip.
@@ -327,6 +330,7 @@ impl Endpoint {
         "chronos",
         "lanes",
         "chaos",
+        "kv",
         "apply",
         "flags",
         "system",
@@ -386,6 +390,7 @@ impl Endpoint {
             Endpoint::Maintenance(_) => "maintenance",
             Endpoint::Flags => "flags",
             Endpoint::Chaos(_) => "chaos",
+            Endpoint::Kv(_) => "kv",
             Endpoint::Lanes(_) => "lanes",
             Endpoint::System => "system",
             Endpoint::Logging => "logging",
@@ -467,6 +472,7 @@ impl Endpoint {
                 &["POST"]
             }
             Endpoint::Chaos(which) => which.methods(),
+            Endpoint::Kv(which) => which.methods(),
             Endpoint::Lanes(which) => which.methods(),
             Endpoint::Rollouts(route) if route.changes() => &["POST"],
             Endpoint::Rollouts(_) => &["GET"],

@@ -7,6 +7,7 @@
 pub mod chaos;
 pub mod chronos;
 pub mod endpoint;
+pub mod kv;
 mod lanes;
 pub mod marathon;
 pub mod orders;
@@ -412,7 +413,7 @@ const OURS: &[(&str, MakeEndpoint)] = &[
 ];
 
 fn ours() -> impl Iterator<Item = &'static (&'static str, MakeEndpoint)> {
-    OURS.iter().chain(chaos::ROUTES)
+    OURS.iter().chain(chaos::ROUTES).chain(kv::ROUTES)
 }
 
 fn order(verb: AgentVerb, agent: String) -> Endpoint {
@@ -443,6 +444,7 @@ fn shoal(rest: &str) -> Option<Endpoint> {
     let secure = || find(security::ROUTES, rest).map(|route| Endpoint::Ours(Ours::Security(route)));
     find(OURS, rest)
         .or_else(|| find(chaos::ROUTES, rest))
+        .or_else(|| find(kv::ROUTES, rest))
         .or_else(secure)
 }
 

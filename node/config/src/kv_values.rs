@@ -1,0 +1,52 @@
+//! The values of the keys of the coordination store.
+
+use shoal_kv::{Scope, path};
+
+use crate::key::{Setting, Shape};
+
+/// The value of `kv_write_rate`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteRate(pub u32);
+
+impl Setting for WriteRate {
+    const SHAPE: Shape = Shape::Number;
+    const RANGE: &'static str = "writes per second, at least 1";
+    const PLACEHOLDER: &'static str = "COUNT";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let text = texts.join(",");
+        let rate = text.parse().ok().filter(|rate| *rate > 0).map(WriteRate);
+        rate.ok_or_else(|| format!("'{text}' is not a number of {}", Self::RANGE))
+    }
+
+    fn texts(&self) -> Vec<String> {
+        vec![self.0.to_string()]
+    }
+}
+
+impl Setting for Vec<Scope> {
+    const SHAPE: Shape = Shape::List;
+    const RANGE: &'static str = "`read:PATH` or `write:PATH`, each for a subtree";
+    const PLACEHOLDER: &'static str = "ACCESS:PATH,...";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let items = texts.iter().flat_map(|text| text.split(',')).map(str::trim);
+        let scope = |item: &str| match item.split_once(':') {
+            Some((access @ ("read" | "write"), path)) if path::is_valid(path) => Ok(Scope {
+                path: path.to_owned(),
+                may_write: access == "write",
+            }),
+            _ => Err(format!(
+                "'{item}' is not `read:PATH` or `write:PATH` with an absolute path"
+            )),
+        };
+        items.filter(|item| !item.is_empty()).map(scope).collect()
+    }
+
+    fn texts(&self) -> Vec<String> {
+        let access = |scope: &Scope| if scope.may_write { "write" } else { "read" };
+        self.iter()
+            .map(|scope| format!("{}:{}", access(scope), scope.path))
+            .collect()
+    }
+}

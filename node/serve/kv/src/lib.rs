@@ -1,0 +1,11 @@
+//! Serves the coordination store: `/shoal/v1/kv`, and ZooKeeper's client protocol.
+
+mod access;
+pub mod limits;
+mod listing;
+mod routes;
+mod sessions;
+mod store;
+pub mod zookeeper;
+
+pub use routes::answer;

@@ -1,0 +1,95 @@
+//! The ZooKeeper port. It has a thread of its own, so that its clients cannot delay Raft, gossip or the HTTP API.
+
+mod credentials;
+mod hub;
+mod registration;
+mod socket;
+mod words;
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use shoal_host::limits::ACCEPT_PAUSE;
+use shoal_host::stop::Stop;
+use shoal_kv::Scope;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::state::Api;
+use shoal_telemetry::metrics::{catalogue, counter, gauge};
+use tokio::net::TcpListener;
+use tokio::task::{LocalSet, spawn_local};
+use tokio_rustls::TlsAcceptor;
+
+use hub::Hub;
+
+/// A bound port and its settings.
+pub struct Port {
+    /// The listener, non-blocking.
+    pub socket: std::net::TcpListener,
+    /// Set if clients must use TLS.
+    pub tls: Option<TlsAcceptor>,
+    /// What a client may do without a token.
+    pub anonymous: Vec<Scope>,
+}
+
+impl std::fmt::Debug for Port {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Port").field(&self.socket).finish()
+    }
+}
+
+/// Serves the port, if there is one, and registers this master below `/mesos` until `stop`.
+///
+/// # Errors
+/// The kernel has no thread or descriptor left.
+pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) -> io::Result<()> {
+    gauge(&catalogue::ZOOKEEPER_CONNECTIONS, &[]).set(0);
+    gauge(&catalogue::ZOOKEEPER_WATCHES, &[]).set(0);
+    counter(&catalogue::ZOOKEEPER_REQUESTS, &[]).increment(0);
+    let Some(Port {
+        socket,
+        tls,
+        anonymous,
+    }) = port
+    else {
+        return Ok(());
+    };
+    let (api, master, mut stop) = (Arc::clone(api), master.clone(), stop.clone());
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let listener = {
+        let _entered = runtime.enter();
+        TcpListener::from_std(socket)?
+    };
+    let thread = std::thread::Builder::new().name("shoal-zookeeper".to_owned());
+    thread.spawn(move || {
+        let hub = Rc::new(Hub::new(api, master, anonymous));
+        LocalSet::new().block_on(&runtime, async {
+            tokio::select! {
+                () = hub.run() => {}
+                () = accept(&hub, &listener, tls) => {}
+                () = registration::keep(&hub.api, &hub.master) => {}
+                () = stop.wanted() => {}
+            }
+        });
+    })?;
+    Ok(())
+}
+
+async fn accept(hub: &Rc<Hub>, listener: &TcpListener, tls: Option<TlsAcceptor>) {
+    loop {
+        match listener.accept().await {
+            Ok((stream, from)) => drop(spawn_local(socket::serve(
+                Rc::clone(hub),
+                stream,
+                from,
+                tls.clone(),
+            ))),
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a ZooKeeper connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
