@@ -25,6 +25,22 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal chaos inject partition sites --site shop-17 --peers masters --override-limit",
         ],
     ),
+    (&["kv", "get"], &["shoal kv get /shop/mode"]),
+    (
+        &["kv", "put"],
+        &[
+            "shoal kv put /shop/mode live",
+            "shoal kv put /shop/mode off --if-version 3",
+        ],
+    ),
+    (&["kv", "list"], &["shoal kv list /shop --recursive"]),
+    (&["kv", "delete"], &["shoal kv delete /shop --recursive"]),
+    (&["kv", "watch"], &["shoal kv watch /shop --recursive"]),
+    (&["lock"], &["shoal lock migration -- ./migrate.sh"]),
+    (
+        &["import", "zookeeper"],
+        &["shoal import zookeeper 10.0.0.7:2181 --dry-run"],
+    ),
     (&["chaos", "list"], &["shoal chaos list"]),
     (
         &["chaos", "halt"],

@@ -16,6 +16,7 @@ const GROUPS: &[(&str, &str)] = &[
         "tasks port-forward fs stats top explain kill events",
     ),
     ("Resilience", "chaos"),
+    ("Coordination", "kv lock"),
     ("Secrets and volumes", "secret volumes trash"),
     (
         "Agents",

@@ -25,7 +25,7 @@ use shoal_cli::agents::undrain;
 use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
-    agents, backup, context, dashboards, events, frameworks, import, inspect, jobs, keyring, list,
+    agents, backup, context, dashboards, events, frameworks, inspect, jobs, keyring, list,
     maintenance, members, quorum, resources, restore, roles, run, services, upgrade,
 };
 use shoal_client::client;
@@ -122,7 +122,9 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Get(flags) => shoal_cli::get::get(&client()?, form, flags),
         Command::Files(command) => shoal_cli::files::run(form, command),
         Command::Jobs => jobs::jobs(&client()?, form),
-        Command::Import { command } => import::run(&client()?, form, command),
+        Command::Import { command } => command.run(&client()?, form),
+        Command::Kv { command } => command.run(&client()?, form),
+        Command::Lock(flags) => return flags.run(&client()?),
         Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
         Command::Lanes(command) => command.run(&client()?, form),
         Command::Frameworks => frameworks::list(&client()?, form),

@@ -115,6 +115,14 @@ pub enum Command {
         #[command(subcommand)]
         command: shoal_cli::tokens::TokenCommand,
     },
+    /// Read, write and watch the key-value store.
+    Kv {
+        /// What to do.
+        #[command(subcommand)]
+        command: shoal_kv_cli::KvCommand,
+    },
+    /// Run a command while holding a cluster-wide lock.
+    Lock(shoal_kv_cli::LockFlags),
     /// Inject faults, and run chaos experiments.
     Chaos {
         /// What to do.
@@ -178,11 +186,11 @@ pub enum Command {
         #[command(subcommand)]
         command: JobCommand,
     },
-    /// Import services and jobs from Marathon or Chronos.
+    /// Import services and jobs from Marathon or Chronos, or data from ZooKeeper.
     Import {
         /// The source.
         #[command(subcommand)]
-        command: ImportCommand,
+        command: ImportSource,
     },
     /// List frameworks.
     Frameworks,
@@ -301,6 +309,29 @@ pub struct KeeperFlags {
     /// Stop all tasks and exit when standard input is closed.
     #[arg(long)]
     pub lifeline: bool,
+}
+
+/// What `shoal import` reads.
+#[derive(Debug, Subcommand)]
+pub enum ImportSource {
+    /// Services or jobs.
+    #[command(flatten)]
+    Workloads(ImportCommand),
+    /// Copy the nodes of a running ZooKeeper ensemble into the key-value store.
+    Zookeeper(shoal_kv_cli::ImportFlags),
+}
+
+impl ImportSource {
+    pub(super) fn run(
+        &self,
+        client: &shoal_client::client::Client,
+        form: OutputForm,
+    ) -> Result<(), shoal_host::failure::Failure> {
+        match self {
+            ImportSource::Workloads(command) => shoal_cli::import::run(client, form, command),
+            ImportSource::Zookeeper(flags) => flags.run(client, form),
+        }
+    }
 }
 
 #[cfg(test)]

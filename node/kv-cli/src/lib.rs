@@ -1,0 +1,12 @@
+//! The commands of the coordination store: `shoal kv`, `shoal lock` and `shoal import zookeeper`.
+
+mod api;
+mod command;
+pub mod ensemble;
+mod import;
+pub mod limits;
+mod lock;
+
+pub use command::KvCommand;
+pub use import::ImportFlags;
+pub use lock::LockFlags;
