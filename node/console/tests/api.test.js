@@ -179,6 +179,17 @@ apiTest("faults and the reports of experiments", plainCluster, async (cluster) =
   await cluster.post("services/api-chaos/stop", { force: true });
 });
 
+apiTest("the coordination store", plainCluster, async (cluster) => {
+  const { key } = await cluster.post("kv/sessions/open", { timeout_ms: 40000 });
+  await cluster.post("kv/put", { path: "/api/lock", value: { base64: "/w==" }, session: key });
+  await cluster.post("kv/sessions/renew", { key });
+  const { nodes, revision } = await cluster.get("kv?path=/api&depth=1");
+  await cluster.post("kv/sessions/close", { key });
+  assert.equal((await cluster.get(`kv?path=/api&depth=1&unchanged=${revision}`)).nodes.length, 1);
+  await cluster.post("kv/import", { zxid: revision, nodes: [nodes[1]] });
+  await cluster.post("kv/delete", { path: "/api", recursive: true });
+});
+
 apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluster) => {
   await cluster.post("tokens/create", { name: "api", role: "deployer", prefix: "/api", publish_ports: [8000, 8001] });
   const { id } = await cluster.post("cluster/join-tokens/create");

@@ -13,6 +13,7 @@ import { routes as chaos } from "../views/chaos/routes.js";
 import { routes as cluster } from "../views/cluster/routes.js";
 import { routes as fleet } from "../views/fleet/routes.js";
 import { routes as jobs } from "../views/jobs/routes.js";
+import { routes as kv } from "../views/kv/routes.js";
 import { Overview } from "../views/overview.js";
 import { routes as services } from "../views/services/routes.js";
 import { routes as tasks } from "../views/tasks/routes.js";
@@ -21,7 +22,7 @@ import { Sidebar, TopBar } from "./navigation.js";
 
 const RETRY_MS = 3000;
 /** @type {Route[]} */
-const ROUTES = [{ path: "", view: Overview }, ...services, ...jobs, ...tasks, ...fleet, ...cluster, ...chaos];
+const ROUTES = [{ path: "", view: Overview }, ...services, ...jobs, ...tasks, ...fleet, ...cluster, ...kv, ...chaos];
 
 export function App() {
   const [error, setError] = useState(/** @type {ApiError | null} */ (null));

@@ -13,6 +13,7 @@ const SECTIONS = [
   { group: "Cluster", route: "masters", title: "Masters", needs: "GET quorum" },
   { group: "Cluster", route: "frameworks", title: "Frameworks", needs: "GET frameworks" },
   { group: "Cluster", route: "roles", title: "Roles and quotas", needs: "GET roles" },
+  { group: "Cluster", route: "kv", title: "Key-value store", needs: "GET kv" },
   { group: "Cluster", route: "chaos", title: "Chaos", needs: "GET chaos/faults" },
   { group: "Cluster", route: "audit", title: "Audit log", needs: "GET audit" },
 ];
