@@ -12,7 +12,15 @@ pub fn board() -> Board {
         title: "Shoal: overview",
         about: "Cluster health, workloads and free resources.",
         variable: None,
-        rows: vec![now(), work(), resources(), requests(), processes(), chaos()],
+        rows: vec![
+            now(),
+            work(),
+            resources(),
+            requests(),
+            processes(),
+            coordination(),
+            chaos(),
+        ],
     }
 }
 
@@ -164,6 +172,36 @@ fn processes() -> Row {
                 Unit::Count,
                 "{{version}}",
                 format!("count by (version) ({versions})"),
+            ),
+        ],
+    )
+}
+
+fn coordination() -> Row {
+    let of_store =
+        |title, unit, metric| lines(title, unit, title, format!("max({})", shown(metric, &[])));
+    let of_ports = |title, metric| {
+        lines(
+            title,
+            Unit::Count,
+            title,
+            format!("sum({})", shown(metric, &[])),
+        )
+    };
+    let requests = shown(&catalogue::ZOOKEEPER_REQUESTS, &[]);
+    row(
+        "Coordination store",
+        vec![
+            of_store("Stored nodes", Unit::Count, &catalogue::KV_NODES),
+            of_store("Stored bytes", Unit::Bytes, &catalogue::KV_BYTES),
+            of_store("Open sessions", Unit::Count, &catalogue::KV_SESSIONS),
+            of_ports("ZooKeeper connections", &catalogue::ZOOKEEPER_CONNECTIONS),
+            of_ports("ZooKeeper watches", &catalogue::ZOOKEEPER_WATCHES),
+            lines(
+                "ZooKeeper requests in a minute",
+                Unit::Count,
+                "requests",
+                format!("sum(increase({requests}[1m]))"),
             ),
         ],
     )
