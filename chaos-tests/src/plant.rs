@@ -16,6 +16,7 @@ use crate::invariants::{
     VOLUMES_KEEP_THEIR_INDEX, VOTES_ARE_KEPT,
 };
 use crate::invariants::{DARK_SITES_ARE_SPARED, SITE_TIMES_RUN_ONCE, STANDBYS_START_WHEN_NEEDED};
+use crate::invariants::{ONE_LOCK_HOLDER, SESSIONS_KEEP_ORDER, WRITES_ARE_LINEARIZABLE};
 use crate::lanes::checks::{ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE, SLOTS_ARE_RESERVED};
 use crate::worlds::World;
 
@@ -55,6 +56,12 @@ pub enum Plant {
     ForgetCheckpoints,
     /// Agents are told that an update is durable as soon as a master hears it.
     ConfirmUpdatesEarly,
+    /// A master renews ZooKeeper sessions without asking the leader.
+    KvRenewLocally,
+    /// A master answers `sync` without asking the quorum.
+    KvSyncLocally,
+    /// A write is answered before the server's copy of the store has it.
+    KvAnswerBeforeChange,
 }
 
 /// A bug in a world, and the promises that it breaks: it must be found as what it is.
@@ -182,6 +189,9 @@ pub const PLANTED: &[Planted] = {
             Machine(ForgetJobMarks),
             &[SITE_TIMES_RUN_ONCE],
         ),
+        planted(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
+        planted(World::Kv, KvSyncLocally, &[WRITES_ARE_LINEARIZABLE]),
+        planted(World::Kv, KvAnswerBeforeChange, &[SESSIONS_KEEP_ORDER]),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),

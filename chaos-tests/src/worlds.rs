@@ -23,17 +23,20 @@ pub enum World {
     Services,
     /// Agents that form sites, and that replace each other's instances and run jobs without masters.
     Sites,
+    /// Masters that serve ZooKeeper clients.
+    Kv,
 }
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 6] = [
+    pub const ALL: [World; 7] = [
         World::Replicas,
         World::Lanes,
         World::Cluster,
         World::Alone,
         World::Services,
         World::Sites,
+        World::Kv,
     ];
 
     /// Its name on the command line.
@@ -45,6 +48,7 @@ impl World {
             World::Alone => "alone",
             World::Services => "services",
             World::Sites => "sites",
+            World::Kv => "kv",
         }
     }
 
@@ -61,6 +65,7 @@ impl World {
             World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
             World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
+            World::Kv => Cluster::of_kv(seed, faulty, plant).run(faulty),
             World::Alone => Cluster::alone(seed, faulty, plant).run(faulty),
         }
     }

@@ -419,6 +419,8 @@ impl Cluster {
             }
             Output::ToStream { conn, notice } => self.tell_stream(host, conn, notice),
             Output::Answer { ask, answer } => self.answered(host, ask, &answer),
+            Output::KvAnswer { ask, answer } => self.kv_answered(host, ask, answer.ok()),
+            Output::KvApplied(applied) => self.kv_applied(host, applied),
             Output::Status(status) => {
                 if status.leading {
                     let replica = self.masters[host.0].raft;

@@ -12,6 +12,7 @@ mod encore;
 pub mod framework;
 mod gossip;
 mod handed;
+mod kv;
 mod master;
 mod operator;
 pub mod processes;
@@ -209,6 +210,8 @@ pub struct Cluster {
     workload: Option<services::Workload>,
     /// The sites that the agents form, if they do.
     sites: Option<sites::Sites>,
+    /// ZooKeeper clients, if only they use the cluster.
+    kv: Option<kv::Coordination>,
     /// Faults that are at work, and when the last one began or ended.
     trouble: (usize, Instant),
     settled_at: Instant,
@@ -218,6 +221,10 @@ pub struct Cluster {
 impl Cluster {
     /// A founded cluster and a plan of faults for so long.
     pub fn new(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
+        Cluster::build(seed, Cluster::plan(seed, faulty), plant, (None, None, None))
+    }
+
+    fn plan(seed: u64, faulty: Duration) -> Vec<Planned> {
         let dice = Dice::new(seed).child("cluster");
         let targets = Targets {
             hosts: HOSTS,
@@ -225,13 +232,12 @@ impl Cluster {
             wipeable: MASTERS,
         };
         let begin = Instant::ZERO + Duration::from_secs(5);
-        let plan = faults::draw(
+        faults::draw(
             &mut dice.child("faults"),
             targets,
             begin,
             Instant::ZERO + faulty,
-        );
-        Cluster::build(seed, plan, plant, (None, None, None))
+        )
     }
 
     fn build(
@@ -289,6 +295,7 @@ impl Cluster {
             alone: None,
             workload: None,
             sites: None,
+            kv: None,
             trouble: (0, Instant::ZERO),
             settled_at: Instant::ZERO,
             aimed: Aimed::new(dice.child("ambushes")),
@@ -307,6 +314,7 @@ impl Cluster {
             && self.alone.is_none()
             && self.workload.is_none()
             && self.sites.is_none()
+            && self.kv.is_none()
     }
 
     fn begin(&mut self) {
@@ -359,6 +367,9 @@ impl Cluster {
         if self.workload.is_some() {
             return self.live_with_services(calm);
         }
+        if self.kv.is_some() {
+            return self.live_with_kv(calm);
+        }
         if self.sites.is_some() {
             return self.live_in_sites(calm);
         }
@@ -401,6 +412,7 @@ impl Cluster {
         ];
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));
         counts.extend(self.workload.map(|own| ("restores", own.restores)));
+        counts.extend(self.kv.iter().flat_map(kv::Coordination::counts));
         let mut violation = self.watch.violation().cloned();
         if let Some(sites) = &self.sites {
             counts.retain(|(name, _)| ["events", "faults", "index", "processes"].contains(name));

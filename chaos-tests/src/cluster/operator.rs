@@ -150,6 +150,9 @@ impl Cluster {
         if self.workload.is_some() {
             return self.operate_services();
         }
+        if self.kv.is_some() {
+            return self.operate_kv();
+        }
         if self.sites.is_some() {
             return self.operate_sites();
         }

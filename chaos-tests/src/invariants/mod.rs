@@ -23,6 +23,7 @@ mod offers_disjoint;
 mod offers_have_owners;
 mod one_end;
 mod one_leader;
+mod one_lock_holder;
 mod one_system_instance;
 mod past_times_stay_past;
 mod picture;
@@ -33,6 +34,7 @@ mod reconciliations_are_current;
 mod reports_are_durable;
 mod rescinds_are_told;
 mod restores_wait_and_adopt;
+mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
 mod standbys_start_when_needed;
@@ -48,6 +50,7 @@ mod updates_are_orderly;
 mod volumes_have_one_user;
 mod volumes_keep_their_index;
 mod votes_are_kept;
+mod writes_are_linearizable;
 
 use std::fmt;
 
@@ -88,6 +91,7 @@ pub use offers_disjoint::NAME as OFFERS_DISJOINT;
 pub use offers_have_owners::NAME as OFFERS_HAVE_OWNERS;
 pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
+pub use one_lock_holder::NAME as ONE_LOCK_HOLDER;
 pub use one_system_instance::NAME as ONE_SYSTEM_INSTANCE;
 pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use picture::{JobPicture, MemberPicture, ServicePicture, SiteEvent, SitePicture, TaskPicture};
@@ -98,6 +102,7 @@ pub use reconciliations_are_current::NAME as RECONCILIATIONS_ARE_CURRENT;
 pub use reports_are_durable::NAME as REPORTS_ARE_DURABLE;
 pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
 pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
+pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
 pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
 pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
 pub use standbys_start_when_needed::NAME as STANDBYS_START_WHEN_NEEDED;
@@ -113,6 +118,7 @@ pub use updates_are_orderly::NAME as UPDATES_ARE_ORDERLY;
 pub use volumes_have_one_user::NAME as VOLUMES_HAVE_ONE_USER;
 pub use volumes_keep_their_index::NAME as VOLUMES_KEEP_THEIR_INDEX;
 pub use votes_are_kept::NAME as VOTES_ARE_KEPT;
+pub use writes_are_linearizable::NAME as WRITES_ARE_LINEARIZABLE;
 
 /// What tells apart the runs of jobs that agents run by themselves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -220,6 +226,22 @@ pub enum Fact<'a> {
         key: u64,
         /// Its value.
         value: u64,
+    },
+    /// This many ZooKeeper clients believe that they hold the lock.
+    LockHolders(usize),
+    /// A session has read a node that only it writes.
+    SessionRead {
+        /// What it wrote last before the read.
+        written: i64,
+        /// What it read.
+        read: Option<i64>,
+    },
+    /// A write, or a read after `sync`, has returned the version of a node that all clients write.
+    SharedVersion {
+        /// The lowest version that linearizability allows.
+        least: i32,
+        /// The returned one.
+        version: i32,
     },
     /// After the faults ended and all had time: something is not as it should be.
     Unsettled(String),
@@ -402,6 +424,21 @@ impl Watch {
             ],
             violation: None,
         }
+    }
+
+    /// The invariants of the coordination store, and those of the quorum.
+    pub fn of_kv() -> Watch {
+        let mut watch = Watch::of_replicas();
+        watch
+            .invariants
+            .push(Box::new(one_lock_holder::OneLockHolder));
+        watch
+            .invariants
+            .push(Box::new(sessions_keep_order::SessionsKeepOrder));
+        watch
+            .invariants
+            .push(Box::new(writes_are_linearizable::WritesAreLinearizable));
+        watch
     }
 
     /// The promises of a whole cluster.

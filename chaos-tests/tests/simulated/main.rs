@@ -3,6 +3,7 @@
 mod alone;
 mod cluster;
 mod gossip;
+mod kv;
 mod lanes;
 mod plants;
 mod replicas;

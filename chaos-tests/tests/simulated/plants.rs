@@ -91,3 +91,11 @@ fn bugs_in_sites_are_found() {
     let names = ["DecideRightAfterBoot", "TimersRunInTheDark"];
     find_all(World::Sites, &names);
 }
+
+#[test]
+fn bugs_in_the_coordination_store_are_found() {
+    find_all(
+        World::Kv,
+        &["KvAnswerBeforeChange", "KvRenewLocally", "KvSyncLocally"],
+    );
+}
