@@ -41,6 +41,7 @@ mod images;
 mod inspected;
 mod jepsen;
 mod jobs;
+mod kv;
 mod leader_killed;
 mod local_jobs;
 mod master_wiped;

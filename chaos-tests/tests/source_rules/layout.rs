@@ -19,7 +19,9 @@ const ARROWS: &[(&str, &str)] = &[
     ("quorum", "api"),
     ("site", "api"),
     ("lanes", "api ledger"),
-    ("master", "api ledger quorum offers builtin lanes site"),
+    ("kv", "api ledger"),
+    ("master", "api ledger quorum offers builtin kv lanes site"),
+    ("zookeeper", "api kv master"),
     ("membership", "api"),
     ("agent", "api lanes site"),
     ("failpoint", ""),
@@ -63,6 +65,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("lane-shell", "agent-shell client gossip-shell"),
     ("serve-core", "chaos lane-shell security site-shell"),
     ("serve-chaos", "serve-core v1"),
+    ("serve-kv", "serve-core v1"),
     ("serve-mesos", "serve-core v1"),
     ("serve-marathon", "serve-core v1"),
     ("serve-native", "serve-core v1"),
@@ -70,11 +73,12 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("config", "serve-native"),
     ("cli", "trash v1"),
     ("experiment", "chaos cli"),
+    ("kv-cli", "cli"),
     ("bench", "cli serve-core"),
     ("setup", "cli config"),
     (
         "node",
-        "bench console experiment serve-chaos serve-edge serve-mesos setup",
+        "bench console experiment kv-cli serve-chaos serve-edge serve-kv serve-mesos setup",
     ),
 ];
 

@@ -14,6 +14,7 @@ mod samples;
 mod sites;
 mod texts;
 mod tokens;
+mod zookeeper;
 
 use crate::target::{Memory, Target};
 
@@ -24,7 +25,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 44] = [
+pub const TARGETS: [Target; 45] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -58,6 +59,7 @@ pub const TARGETS: [Target; 44] = [
     peers::AGENT_MESSAGE,
     peers::MASTER_MESSAGE,
     lanes::MESSAGE,
+    zookeeper::FRAME,
     sites::NOTE,
     sites::PLAN,
     joins::JOIN_TOKEN,
