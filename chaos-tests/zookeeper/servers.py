@@ -1,0 +1,178 @@
+"""Starts and breaks the servers under test: a Shoal cluster or a ZooKeeper ensemble."""
+
+import os
+import socket
+import subprocess
+import tempfile
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Self, TypeVar
+
+T = TypeVar("T")
+
+SHOAL = os.environ["TEST_SHOAL"]
+# The password is `test`, as kazoo's tests expect.
+SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+JAVA_FLAGS = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+# All ZooKeeper servers dial from 127.0.0.1, so nftables distinguishes them by their group id.
+FIRST_GROUP = 50_000
+JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
+
+
+def until(what: str, check: Callable[[], T], seconds: float = 60) -> T:
+    deadline = time.monotonic() + seconds
+    while not (found := check()):
+        assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
+        time.sleep(0.1)
+    return found
+
+
+def dial(address: str) -> socket.socket:
+    host, port = address.split(":")
+    return socket.create_connection((host, int(port)), timeout=15)
+
+
+def word(address: str, command: str) -> str:
+    """The answer to a four-letter word, or an empty string."""
+    try:
+        with dial(address) as link:
+            link.sendall(command.encode())
+            return link.makefile().read()
+    except OSError:
+        return ""
+
+
+class Servers(ABC):
+    def __init__(self, size: int, port: int) -> None:
+        self.directory = Path(tempfile.mkdtemp(dir=os.environ["TEST_DIR"]))
+        self.addresses = [f"127.0.0.{index + 1}:{port}" for index in range(size)]
+        self.hosts = ",".join(self.addresses)
+
+    @abstractmethod
+    def kill(self, index: int) -> None: ...
+
+    @abstractmethod
+    def start(self, index: int) -> None: ...
+
+    @abstractmethod
+    def _drop_rules(self, index: int) -> str: ...
+
+    @abstractmethod
+    def __exit__(self, *_: object) -> None: ...
+
+    def __enter__(self) -> Self:
+        return self
+
+    def wait(self) -> None:
+        until("every server", lambda: all("Mode: " in word(address, "srvr") for address in self.addresses))
+
+    def leader(self) -> int:
+        def leaders() -> list[int]:
+            return [index for index, it in enumerate(self.addresses) if "Mode: leader" in word(it, "srvr")]
+
+        return until("a leader", leaders)[0]
+
+    @contextmanager
+    def leader_killed(self) -> Iterator[None]:
+        index = self.leader()
+        self.kill(index)
+        try:
+            yield
+        finally:
+            self.start(index)
+            self.wait()
+
+    @contextmanager
+    def cut_off(self, index: int) -> Iterator[None]:
+        """Drops all of a server's traffic, except on its client port."""
+        port = self.addresses[index].split(":")[1]
+        rules = f"tcp dport {port} accept; tcp sport {port} accept; {self._drop_rules(index)}"
+        table = f"table ip cut {{ chain output {{ type filter hook output priority 0; {rules} }}; }}"
+        subprocess.run(["nft", table], check=True)
+        try:
+            yield
+        finally:
+            subprocess.run(["nft", "delete table ip cut"], check=True)
+            self.wait()
+
+
+class ZooKeeper(Servers):
+    """The main class runs without `zkServer.sh`, which would enable JMX."""
+
+    def __init__(self, size: int, port: int) -> None:
+        super().__init__(size, port)
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        peers = [f"server.{it + 1}=127.0.0.{it + 1}:{port + 700}:{port + 1700}" for it in range(size) if size > 1]
+        for index in range(size):
+            data = self.directory / str(index)
+            data.mkdir()
+            (data / "myid").write_text(str(index + 1))
+            settings = f"""tickTime=2000 initLimit=10 syncLimit=2 dataDir={data} forceSync=no admin.enableServer=false
+                clientPort={port} clientPortAddress=127.0.0.{index + 1} 4lw.commands.whitelist=*"""
+            (data / "zoo.cfg").write_text("\n".join(settings.split() + peers))
+            self.start(index)
+        self.wait()
+
+    def start(self, index: int) -> None:
+        properties = ["extendedTypesEnabled=true", f"DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"]
+        command = ["java", *JAVA_FLAGS, *(f"-Dzookeeper.{it}" for it in properties), "-cp", JARS]
+        command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", f"{self.directory}/{index}/zoo.cfg"]
+        self._processes[index] = subprocess.Popen(command, group=FIRST_GROUP + index)
+
+    def _drop_rules(self, index: int) -> str:
+        return f"meta skgid {FIRST_GROUP + index} drop;"
+
+    def kill(self, index: int) -> None:
+        self._processes[index].kill()
+        self._processes[index].wait()
+
+    def __exit__(self, *_: object) -> None:
+        for index in self._processes:
+            self.kill(index)
+
+
+class Shoal(Servers):
+    def __init__(self, size: int, *flags: str, **settings: str) -> None:
+        """`settings` are keys of the nodes' configuration."""
+        super().__init__(size, 2181)
+        self.data = self.directory / "data"
+        log = self.directory / "dev.log"
+        settings = {"zookeeper_super_digest": SUPER_DIGEST} | settings
+        with log.open("w") as output:
+            self._dev = subprocess.Popen(
+                [SHOAL, "dev", "--zookeeper", "--masters", str(size), "--data", self.data, *flags],
+                env=os.environ | {f"SHOAL_{key.upper()}": value for key, value in settings.items()},
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+        until("the cluster", lambda: "\napi " in log.read_text() or self._dev.poll() is not None)
+        assert self._dev.poll() is None, log.read_text()
+        self._context = {"SHOAL_CONTEXT": str(self.data / "admin.toml")} if "--tls" in flags else {}
+
+    def run(self, *arguments: str | Path) -> str:
+        done = subprocess.run([SHOAL, *arguments], env=os.environ | self._context, capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def kill(self, index: int) -> None:
+        self.run("dev", "kill", f"master{index + 1}", "--data", self.data)
+
+    def start(self, index: int) -> None:
+        self.run("dev", "start", f"master{index + 1}", "--data", self.data)
+
+    def _drop_rules(self, index: int) -> str:
+        host = self.addresses[index].split(":")[0]
+        return f"ip saddr {host} drop; ip daddr {host} drop;"
+
+    def __exit__(self, *_: object) -> None:
+        self._dev.terminate()
+        self._dev.wait(60)
+        assert not [log for log in self.data.glob("*.log") if b"panicked at" in log.read_bytes()]
+
+
+def under_test() -> Servers:
+    return Shoal(3) if SHOAL else ZooKeeper(3, 2181)

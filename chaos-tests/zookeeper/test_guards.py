@@ -1,0 +1,160 @@
+"""Checks limits, partitions, expiry and four-letter words."""
+
+import re
+import socket
+import threading
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+from servers import SHOAL, Servers, Shoal, dial, until, word
+from wire import EPHEMERAL, NO_NODE, OPEN, QUOTA_EXCEEDED, Connection, Long, Op, encode
+
+FRAME_BYTES = 1_048_575
+# The address of a second cluster, for the tests that exhaust it.
+SPARE_HOST = "127.0.5.1"
+needs_shoal = pytest.mark.skipif(not SHOAL, reason="needs Shoal: ZooKeeper has no such limit")
+
+
+def limit(name: str) -> int:
+    page = (Path(__file__).parents[2] / "docs/limits.md").read_text()
+    row = re.search(rf"^\| `{name}` \| ([\d,]+) \|", page, re.MULTILINE)
+    assert row, f"docs/limits.md has no count named {name}"
+    return int(row[1].replace(",", ""))
+
+
+def assert_answers(servers: Servers) -> None:
+    for address in servers.addresses:
+        with Connection(address) as client:
+            assert client.create("/probe", flags=EPHEMERAL) == 0
+            client.call(Op.CLOSE)
+
+
+def test_four_letter_words(servers: Servers) -> None:
+    for address in servers.addresses:
+        assert (word(address, "ruok"), word(address, "isro")) == ("imok", "rw")
+        for command in ["srvr", "stat"]:
+            pattern = r"Zookeeper version: 3\.\d+\.\d+-.*\nZxid: 0x\w+\nMode: \w+\nNode count: \d+\n"
+            assert re.match(pattern, word(address, command), re.DOTALL)
+        assert "zookeeper.version=3." in word(address, "envi")
+    metrics = [dict(line.split("\t", 1) for line in word(it, "mntr").splitlines()) for it in servers.addresses]
+    assert sorted(it["zk_server_state"] for it in metrics) == ["follower", "follower", "leader"]
+    assert all(int(it["zk_znode_count"]) >= 4 for it in metrics)
+
+
+@pytest.mark.parametrize("length", [FRAME_BYTES + 1, 2**31 - 1, -2])
+@pytest.mark.parametrize("has_session", [False, True])
+def test_an_oversized_frame_closes_the_connection(servers: Servers, length: int, has_session: bool) -> None:
+    with Connection(servers.addresses[0]).link if has_session else dial(servers.addresses[0]) as link:
+        link.settimeout(3)
+        link.sendall(encode(length))
+        with suppress(ConnectionResetError):
+            assert link.recv(1) == b""
+    assert_answers(servers)
+
+
+def test_a_large_node_is_stored(servers: Servers) -> None:
+    with Connection(servers.addresses[0]) as client:
+        assert client.create("/large", bytes(1_000_000), EPHEMERAL) == 0
+        assert client.call(Op.GET_DATA, "/large", False).body[0] == bytes(1_000_000)
+
+
+def test_session_timeouts_are_clamped(servers: Servers) -> None:
+    for asked, granted in [(1, 4000), (9000, 9000), (10**6, 40_000)]:
+        with Connection(servers.addresses[0], asked) as client:
+            assert client.timeout == granted
+
+
+def test_connections_of_one_address_are_limited(servers: Servers) -> None:
+    allowed = limit("ZOOKEEPER_CONNECTIONS_PER_ADDRESS") if SHOAL else 60
+    host, port = servers.addresses[0].split(":")
+    accepted = 0
+    with ExitStack() as links:
+        for _ in range(allowed + 20):
+            with suppress(ConnectionError):
+                Connection(links.enter_context(socket.create_connection((host, int(port)), 15, ("127.0.9.9", 0))))
+                accepted += 1
+        assert accepted == allowed
+        assert_answers(servers)
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_server_that_is_cut_off_stops_answering_before_its_lock_is_free(servers: Servers, role: str) -> None:
+    cut = (servers.leader() + (role == "follower")) % 3
+    path = f"/lock-{role}"
+    replies: list[float] = []
+
+    def ping() -> None:
+        with suppress(OSError):
+            while holder.call(Op.PING).error == 0:
+                replies.append(time.monotonic())
+                time.sleep(0.1)
+
+    def take_lock() -> bool:
+        with suppress(OSError), Connection(servers.addresses[(cut + 1) % 3]) as rival:
+            return rival.create(path, flags=EPHEMERAL) == 0
+        return False
+
+    with Connection(servers.addresses[cut], 10_000) as holder:
+        assert holder.create(path, flags=EPHEMERAL) == 0
+        threading.Thread(target=ping, daemon=True).start()
+        until("a reply", lambda: replies)
+        with servers.cut_off(cut):
+            until("the lock", take_lock)
+            # A client gives up its connection after two thirds of its timeout without a reply.
+            assert time.monotonic() - replies[-1] > holder.timeout / 1000 * 2 / 3
+    with Connection(servers.addresses[(cut + 1) % 3], previous=holder) as resumed:
+        assert resumed.session == 0
+
+
+@needs_shoal
+def test_containers_and_ttl_nodes_are_swept(servers: Servers) -> None:
+    with Connection(servers.addresses[0]) as client:
+        for path in ["/unused", "/emptied"]:
+            assert client.call(Op.CREATE_CONTAINER, path, b"", OPEN, 4).error == 0
+        assert client.create("/emptied/child") == client.call(Op.DELETE, "/emptied/child", -1).error == 0
+        assert client.call(Op.CREATE_TTL, "/ttl", b"", OPEN, 5, Long(500)).error == 0
+        paths = ["/emptied", "/ttl"]
+        until("the sweep", lambda: all(client.call(Op.EXISTS, it, False).error == NO_NODE for it in paths), 10)
+        assert client.call(Op.EXISTS, "/unused", False).error == 0
+
+
+@needs_shoal
+def test_watches_are_limited(servers: Servers) -> None:
+    allowed = limit("ZOOKEEPER_WATCHES_PER_CONNECTION")
+    accepted = 0
+    with Connection(servers.addresses[0]) as client, suppress(ConnectionError):
+        while accepted <= allowed and client.call(Op.EXISTS, f"/watched{accepted}", True).error == NO_NODE:
+            accepted += 1
+    assert accepted == allowed
+    assert_answers(servers)
+
+
+@needs_shoal
+def test_sessions_are_limited() -> None:
+    allowed = limit("KV_SESSIONS")
+    with Shoal(1, "--http", f"{SPARE_HOST}:5050") as cluster, Connection(f"{SPARE_HOST}:2181") as first:
+        sessions = 1
+        with suppress(ConnectionError):
+            while sessions <= allowed:
+                with Connection(f"{SPARE_HOST}:2181") as client:
+                    if not client.session:
+                        break
+                sessions += 1
+                assert first.call(Op.PING).error == 0
+        assert sessions == allowed
+        assert first.create("/probe") == 0
+        cluster.run("status", "--addr", f"{SPARE_HOST}:5050")
+
+
+@needs_shoal
+@pytest.mark.parametrize(("key", "value", "size"), [("kv_quota", "1MiB", 50_000), ("kv_write_rate", "5", 1)])
+def test_writes_are_limited(key: str, value: str, size: int) -> None:
+    with Shoal(1, "--http", f"{SPARE_HOST}:5050", **{key: value}), Connection(f"{SPARE_HOST}:2181") as client:
+        errors = [client.create(f"/n{number}", bytes(size)) for number in range(200)]
+        assert set(errors) == {0, QUOTA_EXCEEDED}
+        assert errors.count(0) * size <= 2**20
+        assert client.call(Op.GET_DATA, "/n0", False).error == 0
+        until("a deletion", lambda: client.call(Op.DELETE, "/n0", -1).error == 0, 10)
+        until("a write", lambda: client.create("/again", bytes(size // 2)) == 0, 10)
