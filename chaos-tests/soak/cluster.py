@@ -33,10 +33,10 @@ class Cluster:
         self.log = directory / "dev.log"
         context = self.data / "admin.toml"
         self.environment = os.environ | {"XDG_CONFIG_HOME": str(directory), "XDG_CACHE_HOME": str(directory)}
-        flags = f"--tls --masters {len(MASTERS)} --agents {len(AGENTS)} --sites 1 --resources {RESOURCES}"
+        flags = f"--tls --zookeeper --masters {len(MASTERS)} --agents {len(AGENTS)} --sites 1"
         with self.log.open("w") as log:
             self.dev = subprocess.Popen(
-                [shoal, "dev", *flags.split(), "--data", self.data],
+                [shoal, "dev", *flags.split(), "--resources", RESOURCES, "--data", self.data],
                 env=self.environment,
                 stdin=subprocess.DEVNULL,
                 stdout=log,

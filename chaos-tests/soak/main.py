@@ -16,6 +16,7 @@ import watcher
 from cluster import NODES, ApiError, Cluster
 from findings import Findings, Periodic, lasting
 from load import LaneClient, Writer
+from locks import Contender, Referee
 from runner import Runner
 from scenarios import Generator
 
@@ -32,6 +33,10 @@ class Soak:
         self.runner = Runner(cluster, self.watcher, self.findings, directory / "experiments")
         self.writer = Writer(cluster, self.findings)
         self.lane = LaneClient(cluster, directory / "lane-marks")
+        self.referee = Referee(self.findings)
+        # A client that knows only one master loses its session when that master is lost.
+        hosts = [f"{master.split(':')[0]}:2181" for master in cluster.masters]
+        self.contenders = [Contender(it, self.referee) for it in [*hosts, ",".join(hosts)]]
         self.growth = growth.Growth(cluster)
         self.leftovers: set[str] = set()
         self.job_successes = 0
@@ -42,6 +47,7 @@ class Soak:
             Periodic(self.findings, growth.INTERVAL, self.growth.sample),
             Periodic(self.findings, 0.5, self.writer.write),
             Periodic(self.findings, 1, self.lane.submit),
+            *(Periodic(self.findings, 0.1, contender.contend) for contender in self.contenders),
         ]
         delay = self.cluster.run("chaos", "inject", "delay", "agents", "--latency", "50ms", "--dry-run")
         if delay.returncode != 0:
@@ -57,6 +63,8 @@ class Soak:
                 self.findings.fail(f"no master answers between two experiments: {error}")
         for thread in threads:
             thread.stop()
+        for contender in self.contenders:
+            contender.stop()
         try:
             self.writer.verify_new()
             self.writer.verify_retained()
@@ -95,6 +103,8 @@ class Soak:
             ("successful lane tasks", lane["succeeded"], lane.total() / 2),
             # The job is due 12 times a minute.
             ("successful job runs", self.job_successes, minutes * 6),
+            # Without faults, the lock is acquired about 60 times a minute.
+            ("lock acquisitions", self.referee.acquisitions, minutes * 15),
         ]:
             if count < least:
                 problems.append(f"only {count} {what}; at least {least:.0f} are required")
@@ -111,6 +121,7 @@ class Soak:
         writer = self.writer
         print(f"writes           {writer.attempts}: {len(writer.acknowledged)} acknowledged, {len(writer.lost)} lost")
         print(f"lane tasks       {listed(lane)}")
+        print(f"lock             {self.referee.acquisitions} acquisitions, {self.referee.interrupted} interrupted")
         print(f"job runs         {self.job_successes} succeeded")
         print(f"\nmedian anonymous memory and fewest descriptors in each of {growth.PERIODS} periods", *figures, sep="\n")
         print(f"\n{len(self.findings.failures)} failures", *self.findings.failures, sep="\n")
