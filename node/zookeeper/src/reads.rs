@@ -89,6 +89,9 @@ impl<'a> Reads<'a> {
     fn find(&mut self, opcode: i32, path: &str, is_watched: bool) -> Result<&'a Node, Error> {
         let (kv, caller) = (self.kv, self.caller);
         if opcode == opcode::EXISTS {
+            if path.contains('\0') {
+                return Err(Error::BadArguments);
+            }
             caller.may_see(path).then_some(()).ok_or(Error::NoAuth)?;
             is_watched
                 .then(|| self.watch(path, Watch::Data))

@@ -188,6 +188,8 @@ impl Editor<'_> {
         let path = operation.path.as_str();
         let parent = path::parent(path).filter(|_| !path::BUILT_IN.contains(&path));
         let parent = parent.ok_or(Error::BadArguments)?;
+        // For other invalid paths, ZooKeeper reports that the node is missing.
+        require(!path.contains('\0'), Error::BadArguments)?;
         require(self.caller.may_write(path), Error::NoAuth)?;
         let parent = self.kv.node(parent).ok_or(Error::NoNode)?;
         self.caller.require(&parent.acl, Permission::Delete)?;
