@@ -6,8 +6,8 @@ import time
 from typing import Any
 
 from findings import Findings
-from kazoo.client import KazooClient, KazooState  # type: ignore[import-not-found]
-from kazoo.exceptions import KazooException  # type: ignore[import-not-found]
+from kazoo.client import KazooClient, KazooState
+from kazoo.exceptions import KazooException
 
 SESSION_SECONDS = 6
 # Every tenth holder keeps the lock long enough for a fault to expire its session.

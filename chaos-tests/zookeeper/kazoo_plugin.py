@@ -4,7 +4,7 @@ import logging
 from collections.abc import Iterator
 
 import pytest
-from kazoo.testing import harness  # type: ignore[import-not-found]
+from kazoo.testing import harness
 from servers import Servers, under_test
 
 EXPECTED_FAILURES = {

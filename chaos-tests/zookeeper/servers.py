@@ -14,7 +14,7 @@ from typing import Self, TypeVar
 T = TypeVar("T")
 
 SHOAL = os.environ["TEST_SHOAL"]
-# The password is `test`, as kazoo's tests expect.
+# ZooKeeper's super user, with the password `test`.
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 JAVA_FLAGS = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
 # All ZooKeeper servers dial from 127.0.0.1, so nftables distinguishes them by their group id.
@@ -140,10 +140,9 @@ class Shoal(Servers):
         super().__init__(size, 2181)
         self.data = self.directory / "data"
         log = self.directory / "dev.log"
-        settings = {"zookeeper_super_digest": SUPER_DIGEST} | settings
         with log.open("w") as output:
             self._dev = subprocess.Popen(
-                [SHOAL, "dev", "--zookeeper", "--masters", str(size), "--data", self.data, *flags],
+                [SHOAL, "dev", "--zookeeper", "--masters", str(size), "--agents", "2", "--data", self.data, *flags],
                 env=os.environ | {f"SHOAL_{key.upper()}": value for key, value in settings.items()},
                 stdin=subprocess.DEVNULL,
                 stdout=output,

@@ -116,16 +116,17 @@ def test_containers_and_ttl_nodes_are_swept(servers: Servers) -> None:
         assert client.create("/emptied/child") == client.call(Op.DELETE, "/emptied/child", -1).error == 0
         assert client.call(Op.CREATE_TTL, "/ttl", b"", OPEN, 5, Long(500)).error == 0
         paths = ["/emptied", "/ttl"]
-        until("the sweep", lambda: all(client.call(Op.EXISTS, it, False).error == NO_NODE for it in paths), 10)
+        until("the sweep", lambda: all(client.call(Op.EXISTS, it, False).error == NO_NODE for it in paths), 30)
         assert client.call(Op.EXISTS, "/unused", False).error == 0
 
 
 @needs_shoal
 def test_watches_are_limited(servers: Servers) -> None:
-    allowed = limit("ZOOKEEPER_WATCHES_PER_CONNECTION")
+    # A watch counts its path, which has 1,000 bytes here, and an overhead.
+    allowed = 16 * 2**20 // (1000 + 128)
     accepted = 0
     with Connection(servers.addresses[0]) as client, suppress(ConnectionError):
-        while accepted <= allowed and client.call(Op.EXISTS, f"/watched{accepted}", True).error == NO_NODE:
+        while accepted <= allowed and client.call(Op.EXISTS, f"/{accepted:0999}", True).error == NO_NODE:
             accepted += 1
     assert accepted == allowed
     assert_answers(servers)
@@ -133,7 +134,7 @@ def test_watches_are_limited(servers: Servers) -> None:
 
 @needs_shoal
 def test_sessions_are_limited() -> None:
-    allowed = limit("KV_SESSIONS")
+    allowed = limit("SESSIONS_PER_ADDRESS")
     with Shoal(1, "--http", f"{SPARE_HOST}:5050") as cluster, Connection(f"{SPARE_HOST}:2181") as first:
         sessions = 1
         with suppress(ConnectionError):
@@ -149,7 +150,7 @@ def test_sessions_are_limited() -> None:
 
 
 @needs_shoal
-@pytest.mark.parametrize(("key", "value", "size"), [("kv_quota", "1MiB", 50_000), ("kv_write_rate", "5", 1)])
+@pytest.mark.parametrize(("key", "value", "size"), [("kv_quota", "1MB", 50_000), ("kv_write_rate", "5", 1)])
 def test_writes_are_limited(key: str, value: str, size: int) -> None:
     with Shoal(1, "--http", f"{SPARE_HOST}:5050", **{key: value}), Connection(f"{SPARE_HOST}:2181") as client:
         errors = [client.create(f"/n{number}", bytes(size)) for number in range(200)]

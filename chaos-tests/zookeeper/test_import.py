@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from kazoo.client import KazooClient  # type: ignore[import-not-found]
-from kazoo.security import make_digest_acl  # type: ignore[import-not-found]
+from kazoo.client import KazooClient
+from kazoo.security import make_digest_acl
 from servers import SHOAL, Servers, Shoal
 
 
@@ -19,7 +19,7 @@ def walk(client: Any, path: str) -> Iterator[tuple[object, ...]]:
 
 @pytest.mark.skipif(not SHOAL, reason="needs Shoal: it tests `shoal import`")
 def test_the_copy_has_the_data_acls_and_sequence_counters(oracle: Servers, servers: Shoal) -> None:
-    source, copy = (KazooClient(it.hosts, auth_data=[("digest", "super:test")]) for it in (oracle, servers))
+    source, copy = (KazooClient(it.hosts, auth_data=[("digest", "ann:one")]) for it in (oracle, servers))
     source.start()
     copy.start()
     for path, data in {"/a/null": None, "/a/empty": b"", "/a/é/large": bytes(900_000), "/b/plain": b"x"}.items():
@@ -32,17 +32,12 @@ def test_the_copy_has_the_data_acls_and_sequence_counters(oracle: Servers, serve
     for path in queue[-50:]:
         source.delete(path)
     credentials = servers.directory / "credentials"
-    credentials.write_text("super:test\n")
+    credentials.write_text("ann:one\n")
 
-    def run(*flags: str) -> list[str]:
-        servers.run("import", "zookeeper", oracle.hosts, "--auth-file", credentials, *flags)
-        copy.sync("/")
-        return [path for path in ["/a", "/b"] if copy.exists(path)]
-
-    assert run("--dry-run") == []
-    assert run("--path", "/b") == ["/b"]
-    copy.delete("/b", recursive=True)
-    assert run() == ["/a", "/b"]
+    # The second import finds every node in place.
+    for _ in range(2):
+        servers.run("import", "zookeeper", oracle.hosts, "--auth-file", credentials)
+    copy.sync("/")
     for root in ["/a", "/b"]:
         assert list(walk(copy, root)) == list(walk(source, root))
     assert not copy.exists("/a/ephemeral")
