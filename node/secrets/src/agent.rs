@@ -8,7 +8,6 @@ use shoal_agent::Record;
 use shoal_api::task::Assignment;
 use shoal_api::{HostPort, TaskKey};
 use shoal_auth::purpose::Purpose;
-use shoal_client::secrets::SecretName;
 use shoal_peer::Identity;
 use shoal_pki::ClusterKey;
 use shoal_telemetry::metrics::{catalogue, counter};
@@ -18,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::copies::{Copies, lock};
 use crate::limits;
-use crate::protocol::{Outcome, Request, Response, Values};
+use crate::protocol::{Name, Outcome, Request, Response, Values};
 
 /// The directory of the copies, in the agent's directory.
 pub const DIRECTORY: &str = "secret-copies";
@@ -160,7 +159,7 @@ impl<S: Source> TaskSecrets<S> {
     ///
     /// # Errors
     /// There is no copy, and the masters refuse or do not answer.
-    pub async fn load(&self, task: &Assignment, needed: &[SecretName]) -> Result<Values, String> {
+    pub async fn load(&self, task: &Assignment, needed: &[Name]) -> Result<Values, String> {
         let holder = pin_of(task).unwrap_or(&task.key);
         let (copies, key) = (Arc::clone(&self.fetcher.copies), holder.clone());
         let copy = spawn_blocking(move || copies.read(&key)).await;
@@ -259,7 +258,7 @@ mod tests {
 
     fn delivered(value: &str) -> Outcome {
         let mut values = Values::default();
-        values.insert(&"db".parse().unwrap(), value.as_bytes());
+        values.insert(&Name::Secret("db".parse().unwrap()), value.as_bytes());
         Outcome::Delivered(values)
     }
 
@@ -270,7 +269,7 @@ mod tests {
     }
 
     async fn load(agent: &TaskSecrets<Script>, task: &Assignment) -> Result<String, String> {
-        let name: SecretName = "db".parse().unwrap();
+        let name = Name::Secret("db".parse().unwrap());
         let values = agent.load(task, std::slice::from_ref(&name)).await?;
         Ok(String::from_utf8_lossy(values.expose(&name).unwrap()).into_owned())
     }

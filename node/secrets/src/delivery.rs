@@ -3,25 +3,32 @@
 use std::collections::BTreeSet;
 
 use shoal_api::{AgentId, NodeId};
-use shoal_client::secrets::SecretName;
+use shoal_kv::{Caller, Kv, Scope, path};
 use shoal_ledger::records::Records;
 use shoal_master::State;
 use shoal_offers::{Standing, TaskRow};
 use shoal_pki::ClusterKey;
 
 use crate::limits::TASK_BYTES;
-use crate::protocol::{Outcome, Request, Values};
+use crate::protocol::{Name, Outcome, Request, Values};
 use crate::store::{self, StoreError};
 
 /// Answers the agent whose certificate names `node`. `state` must come from a linearizable read, so that it contains
 /// every launch that the agent has received.
 pub fn answer(state: &State, key: &ClusterKey, node: NodeId, request: &Request) -> Outcome {
     let task = request.task().and_then(|task| state.offers.task(&task));
-    deliver(&state.records, key, state.offers.agent_of(node), task)
+    deliver(
+        &state.records,
+        &state.kv,
+        key,
+        state.offers.agent_of(node),
+        task,
+    )
 }
 
 fn deliver(
     records: &Records,
+    kv: &Kv,
     key: &ClusterKey,
     agent: Option<AgentId>,
     task: Option<&TaskRow>,
@@ -35,22 +42,42 @@ fn deliver(
         return Outcome::Refused(why.to_owned());
     };
     let names = task.assignment.spec.secrets();
-    let names: BTreeSet<SecretName> = names.filter_map(|one| one.name.parse().ok()).collect();
+    let names: BTreeSet<Name> = names.filter_map(Name::of).collect();
     let (mut values, mut bytes) = (Values::default(), 0);
     for name in names {
-        let value = match store::get(records, key, &name, None) {
-            Ok(revealed) => revealed.value,
-            // The agent may have it in `secrets_dir`.
-            Err(StoreError::NotFound(_)) => continue,
-            Err(error) => return Outcome::Unavailable(error.to_string()),
-        };
-        bytes += value.expose().len();
-        if bytes > TASK_BYTES {
-            return Outcome::Refused(format!("a task has at most {TASK_BYTES} bytes of secrets"));
+        match &name {
+            Name::Secret(secret) => match store::get(records, key, secret, None) {
+                Ok(revealed) => values.insert(&name, revealed.value.expose()),
+                // The agent may have it in `secrets_dir`.
+                Err(StoreError::NotFound(_)) => {}
+                Err(error) => return Outcome::Unavailable(error.to_string()),
+            },
+            Name::Kv(path) => {
+                if let Ok(node) = kv.readable(&anyone(), path) {
+                    values.insert(&name, node.data.as_deref().unwrap_or_default());
+                }
+            }
         }
-        values.insert(&name, value.expose());
+        bytes += values.expose(&name).map_or(0, <[u8]>::len);
+        if bytes > TASK_BYTES {
+            return Outcome::Refused(format!(
+                "a task has at most {TASK_BYTES} bytes of secrets and stored values"
+            ));
+        }
     }
     Outcome::Delivered(values)
+}
+
+/// A task has no identity for ACLs. The prefix of its author's token was checked when it was submitted.
+fn anyone() -> Caller {
+    let everywhere = Scope {
+        path: path::ROOT.to_owned(),
+        may_write: false,
+    };
+    Caller {
+        scopes: vec![everywhere],
+        ..Caller::default()
+    }
 }
 
 #[cfg(test)]
@@ -124,8 +151,8 @@ pub(crate) mod tests {
         store(&mut records, &key, "bank/db", b"two").unwrap();
         let task = row(&["shop/db", "shop/../bank/db", "shop/missing"]);
         let mut expected = Values::default();
-        expected.insert(&"/shop/db".parse().unwrap(), b"one");
-        let outcome = deliver(&records, &key, Some(agent(1)), Some(&task));
+        expected.insert(&Name::Secret("/shop/db".parse().unwrap()), b"one");
+        let outcome = deliver(&records, &Kv::default(), &key, Some(agent(1)), Some(&task));
         assert_eq!(format!("{outcome:?}"), r#"Delivered({"/shop/db"})"#);
         assert_eq!(outcome, Outcome::Delivered(expected));
 
@@ -139,7 +166,7 @@ pub(crate) mod tests {
             (Some(agent(1)), Some(&orphan)),
             (Some(agent(1)), None),
         ] {
-            let outcome = deliver(&records, &key, agent, task);
+            let outcome = deliver(&records, &Kv::default(), &key, agent, task);
             assert!(matches!(outcome, Outcome::Refused(_)), "{agent:?} {task:?}");
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use prost::{Message, Oneof};
+use shoal_api::secret::Secret;
 use shoal_api::{FrameworkId, LaunchIndex, TaskId, TaskKey};
 use shoal_client::secrets::SecretName;
 
@@ -59,6 +60,31 @@ pub enum Outcome {
     Unavailable(String),
 }
 
+/// What a task refers to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Name {
+    /// A cluster secret.
+    Secret(SecretName),
+    /// A node of the key-value store, by its absolute path.
+    Kv(String),
+}
+
+impl Name {
+    /// `None` for a secret whose name is valid only in `secrets_dir`.
+    pub fn of(secret: &Secret) -> Option<Name> {
+        let kv = secret.kv_path().map(Name::Kv);
+        kv.or_else(|| secret.name.parse().ok().map(Name::Secret))
+    }
+
+    /// The name of a secret starts with a slash, so the two kinds cannot collide.
+    fn key(&self) -> String {
+        match self {
+            Name::Secret(name) => name.to_string(),
+            Name::Kv(path) => format!("kv:{path}"),
+        }
+    }
+}
+
 /// Plaintext values by name. Debug output shows only the names.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
@@ -69,12 +95,12 @@ pub struct Values {
 
 impl Values {
     /// The plaintext of a secret. Never log it.
-    pub fn expose(&self, name: &SecretName) -> Option<&[u8]> {
-        self.by_name.get(name.as_str()).map(Vec::as_slice)
+    pub fn expose(&self, name: &Name) -> Option<&[u8]> {
+        self.by_name.get(&name.key()).map(Vec::as_slice)
     }
 
-    pub(crate) fn insert(&mut self, name: &SecretName, value: &[u8]) {
-        self.by_name.insert(name.to_string(), value.to_vec());
+    pub(crate) fn insert(&mut self, name: &Name, value: &[u8]) {
+        self.by_name.insert(name.key(), value.to_vec());
     }
 }
 

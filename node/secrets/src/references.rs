@@ -35,7 +35,8 @@ impl fmt::Display for Reference {
 
 /// The services, jobs and unfinished runs that refer to a secret; without any, the live tasks that do.
 pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
-    let is_it = |secret: &Secret| secret.name.parse().as_ref() == Ok(name);
+    let is_it =
+        |secret: &Secret| secret.kv_path().is_none() && secret.name.parse().as_ref() == Ok(name);
     let uses = |spec: &ServiceSpec| {
         let containers = spec.containers().iter().flat_map(|one| &one.demands);
         let mut demands = spec.demands.iter().chain(containers);

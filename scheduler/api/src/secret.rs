@@ -26,6 +26,8 @@ pub enum SecretPlace {
     PullConfig,
     /// Only in its rendered templates. Requires format level 2.
     Template,
+    /// It is a value of the key-value store for its templates, which is delivered like a secret. Requires format level 2.
+    KvValue,
 }
 
 impl Secret {
@@ -34,9 +36,17 @@ impl Secret {
         self.place == SecretPlace::PullConfig
     }
 
+    /// The absolute path of its node, if it refers to the key-value store.
+    pub fn kv_path(&self) -> Option<String> {
+        (self.place == SecretPlace::KvValue).then(|| format!("/{}", self.name))
+    }
+
     /// Whether release 0.1.0 cannot decode it.
     pub fn needs_level_2(&self) -> bool {
-        matches!(self.place, SecretPlace::PullConfig | SecretPlace::Template)
+        matches!(
+            self.place,
+            SecretPlace::PullConfig | SecretPlace::Template | SecretPlace::KvValue
+        )
     }
 
     /// Validates the name and the place.
@@ -64,7 +74,8 @@ impl Secret {
             SecretPlace::Variable(_)
             | SecretPlace::File(_)
             | SecretPlace::PullConfig
-            | SecretPlace::Template => Ok(()),
+            | SecretPlace::Template
+            | SecretPlace::KvValue => Ok(()),
         }
     }
 }

@@ -16,10 +16,10 @@ use shoal_api::TaskSpec;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::task::{Assignment, Demand};
-use shoal_client::secrets::SecretName;
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::Identity;
 use shoal_secrets::limits::TASK_BYTES as BYTES;
+use shoal_secrets::protocol::Name;
 use tokio::runtime::Handle;
 
 use super::isolation::Isolation;
@@ -52,7 +52,7 @@ impl Surroundings {
         let (mut mounted, mut variables) = (Vec::new(), Vec::new());
         let secrets: Vec<&Secret> = spec.secrets().filter(|one| !one.is_pull_config()).collect();
         let values = self.load_secrets(task, &secrets, owner, cancel)?;
-        let mut in_templates = BTreeMap::new();
+        let (mut in_templates, mut kv) = (BTreeMap::new(), BTreeMap::new());
         for (secret, bytes) in secrets.into_iter().zip(values) {
             match &secret.place {
                 SecretPlace::File(at) => mounted.push(Mounted {
@@ -62,6 +62,7 @@ impl Surroundings {
                 }),
                 SecretPlace::PullConfig => {}
                 SecretPlace::Template => drop(in_templates.insert(&*secret.name, bytes)),
+                SecretPlace::KvValue => drop(kv.insert(&*secret.name, bytes)),
                 SecretPlace::Variable(name) => {
                     variables.push((name.to_string(), as_text(secret, &bytes)?))
                 }
@@ -74,6 +75,7 @@ impl Surroundings {
                 environment: &command::environment(task, seen, &self.http),
                 secret_variables: &variables,
                 secrets: in_templates,
+                kv,
             };
             mounted.extend(templates::provide(
                 &lifecycle.templates,
@@ -108,7 +110,10 @@ impl Surroundings {
             .secrets()
             .filter_map(|secret| match &secret.place {
                 SecretPlace::Variable(name) => Some((name.to_string(), secret)),
-                SecretPlace::File(_) | SecretPlace::PullConfig | SecretPlace::Template => None,
+                SecretPlace::File(_)
+                | SecretPlace::PullConfig
+                | SecretPlace::Template
+                | SecretPlace::KvValue => None,
             });
         let (names, secrets): (Vec<String>, Vec<&Secret>) = variables.unzip();
         let values = self.load_secrets(task, &secrets, owner, cancel)?;
@@ -129,11 +134,11 @@ impl Surroundings {
         cancel: &Cancel,
     ) -> Result<Vec<Vec<u8>>, String> {
         let cluster_name = |secret: &&Secret| {
-            let is_remote = self.secrets.is_some() && !self.isolation.has_secret(&secret.name);
-            secret.name.parse().ok().filter(|_| is_remote)
+            let is_local = secret.kv_path().is_none() && self.isolation.has_secret(&secret.name);
+            Name::of(secret).filter(|_| self.secrets.is_some() && !is_local)
         };
-        let names: Vec<Option<SecretName>> = secrets.iter().map(cluster_name).collect();
-        let needed: Vec<SecretName> = names.iter().flatten().cloned().collect();
+        let names: Vec<Option<Name>> = secrets.iter().map(cluster_name).collect();
+        let needed: Vec<Name> = names.iter().flatten().cloned().collect();
         let remote = match self.secrets.as_ref().filter(|_| !needed.is_empty()) {
             Some(cluster) => Handle::current()
                 .block_on(cancel.interrupt(cluster.load(task, &needed)))
@@ -144,9 +149,11 @@ impl Surroundings {
         let (mut values, mut room) = (Vec::new(), BYTES);
         for (secret, name) in secrets.iter().zip(names) {
             let value = match name {
-                Some(name) => remote.expose(&name).map(<[u8]>::to_vec).ok_or_else(|| {
-                    format!("it does not exist; create it with `shoal secret set {name}`")
+                Some(name) => remote.expose(&name).map(<[u8]>::to_vec).ok_or_else(|| match name {
+                    Name::Secret(name) => format!("it does not exist; create it with `shoal secret set {name}`"),
+                    Name::Kv(path) => format!("it does not exist, or its ACL forbids reading; create it with `shoal kv put {path} VALUE`"),
                 }),
+                None if secret.kv_path().is_some() => Err("masters deliver values only over TLS".to_owned()),
                 None => self.isolation.secret(&secret.name, owner, room),
             };
             let value = value.map_err(|why| cannot_load(secret, &why))?;
@@ -170,7 +177,10 @@ fn as_text(secret: &Secret, bytes: &[u8]) -> Result<String, String> {
 }
 
 fn cannot_load(secret: &Secret, why: &str) -> String {
-    format!("cannot load secret '{}': {why}", secret.name)
+    match secret.kv_path() {
+        Some(path) => format!("cannot load {path} from the key-value store: {why}"),
+        None => format!("cannot load secret '{}': {why}", secret.name),
+    }
 }
 
 fn too_large() -> String {

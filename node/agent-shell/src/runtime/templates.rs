@@ -33,6 +33,8 @@ pub struct Values<'a> {
     pub secret_variables: &'a [(String, String)],
     /// The secrets of its templates, by name.
     pub secrets: BTreeMap<&'a str, Vec<u8>>,
+    /// Their values of the key-value store, by path.
+    pub kv: BTreeMap<&'a str, Vec<u8>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -85,6 +87,7 @@ impl Values<'_> {
                     let of_pod = self.variable(&format!("ENDPOINT_{name}"));
                     of_pod.or_else(|| self.variable(&format!("PORT_{name}")))
                 }
+                Piece::Kv(name) => self.kv.get(name).map(|value| (&value[..], false)),
                 Piece::Secret(name) => self.secrets.get(name).map(|value| {
                     // As for a variable: editors and `echo` end files with a newline.
                     let line = value.strip_suffix(b"\r\n").or(value.strip_suffix(b"\n"));
@@ -177,6 +180,7 @@ mod tests {
         let values = Values {
             environment: &environment,
             secret_variables: &pairs(&[("TOKEN", "{{ host }}")]),
+            kv: BTreeMap::from([("a/b", b"live".to_vec())]),
             secrets: BTreeMap::from([("a/b", b"pw\n".to_vec()), ("big", vec![0; RENDERED_BYTES])]),
         };
         let (path, content, mode) = (path.into(), content.into(), 0o750);
@@ -191,10 +195,10 @@ mod tests {
     #[test]
     fn a_plain_template_is_a_file_in_the_sandbox() {
         let sandbox = tempfile::tempdir().unwrap();
-        let content = "{{ host }}:{{ port.my-ui }} {{ index }}";
+        let content = "{{ host }}:{{ port.my-ui }} {{ index }} {{ kv \"a/b\" }}";
         assert_eq!(one("etc/a", content, sandbox.path()), Ok(Vec::new()));
         let path = sandbox.path().join("etc/a");
-        assert_eq!(fs::read_to_string(&path).unwrap(), "h:80 2");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "h:80 2 live");
         let mode = fs::metadata(path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o750);
         let error = one("a", "{{ env.PORT_X }}", sandbox.path()).unwrap_err();

@@ -118,7 +118,7 @@ fn secrets(spec: &JobSpec, job: &mut Job) {
                 ..Volume::default()
             }),
             // Templates name their own secrets, and a job has no `auth_secret`.
-            SecretPlace::Template | SecretPlace::PullConfig => {}
+            SecretPlace::Template | SecretPlace::KvValue | SecretPlace::PullConfig => {}
         }
     }
 }

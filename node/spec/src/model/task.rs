@@ -212,7 +212,7 @@ words! {
 table! {
     /// A file that is rendered for each task. Set `content` or `source`.
     pub struct Template {
-        /// The text. It can contain `{{ port.NAME }}`, `{{ index }}`, `{{ env.NAME }}` and `{{ secret "NAME" }}`.
+        /// The text. It can contain `{{ port.NAME }}`, `{{ index }}`, `{{ env.NAME }}`, `{{ secret "NAME" }}` and `{{ kv "PATH" }}`.
         pub content: Option<String>,
         /// A file that holds the text, relative to the file that names it.
         pub source: Option<String>,

@@ -41,7 +41,7 @@ pub(super) fn read(
         problems.push(Invalid::new("templates", why));
         return (Vec::new(), Vec::new());
     }
-    let (mut templates, mut names) = (Vec::new(), BTreeSet::new());
+    let (mut templates, mut names) = (Vec::new(), References::default());
     for (path, text) in all {
         let checked = check_path(path, extension, subject);
         match checked.and_then(|()| content(text, subject, &mut names)) {
@@ -53,14 +53,21 @@ pub(super) fn read(
             Err(why) => problems.push(Invalid::new(format!("templates/{path}"), why)),
         }
     }
-    (templates, names.into_iter().map(in_template).collect())
+    let secrets = (names.secrets.iter()).map(|name| reference(name, SecretPlace::Template));
+    let values = (names.kv.iter()).map(|name| reference(name, SecretPlace::KvValue));
+    (templates, secrets.chain(values).collect())
 }
 
-fn in_template(name: &str) -> Secret {
-    Secret {
-        name: Arc::from(name),
-        place: SecretPlace::Template,
-    }
+/// The paths that templates refer to.
+#[derive(Default)]
+struct References<'a> {
+    secrets: BTreeSet<&'a str>,
+    kv: BTreeSet<&'a str>,
+}
+
+fn reference(name: &str, place: SecretPlace) -> Secret {
+    let name = Arc::from(name);
+    Secret { name, place }
 }
 
 fn check_path(path: &str, extension: &Extension, subject: Subject<'_>) -> Result<(), String> {
@@ -86,11 +93,11 @@ fn check_path(path: &str, extension: &Extension, subject: Subject<'_>) -> Result
     }
 }
 
-/// The content for the agent. It adds the paths of secrets to `secrets`.
+/// The content for the agent. It adds the paths that it refers to to `names`.
 fn content<'a>(
     text: &'a TemplateText,
     subject: Subject<'_>,
-    secrets: &mut BTreeSet<&'a str>,
+    names: &mut References<'a>,
 ) -> Result<String, String> {
     let (mut content, mut is_secret) = (String::new(), false);
     for token in parse(&text.content)? {
@@ -115,9 +122,19 @@ fn content<'a>(
                 return Err(at_line(why));
             }
             Piece::Secret(name) => {
-                in_template(name).check().map_err(at_line)?;
-                secrets.insert(name);
+                reference(name, SecretPlace::Template)
+                    .check()
+                    .map_err(at_line)?;
+                names.secrets.insert(name);
                 is_secret = true;
+            }
+            Piece::Kv(name) => {
+                let why =
+                    || at_line("a `kv` path must not contain empty parts, `.` or `..`".to_owned());
+                reference(name, SecretPlace::KvValue)
+                    .check()
+                    .map_err(|_| why())?;
+                names.kv.insert(name);
             }
             Piece::Text(_) | Piece::Index | Piece::Host | Piece::Env(_) => {}
         }

@@ -15,6 +15,8 @@ pub enum Piece<'a> {
     Env(&'a str),
     /// `{{ secret "path" }}`: a secret, by its path without the leading slash.
     Secret(&'a str),
+    /// `{{ kv "path" }}`: a value of the key-value store, by its path without the leading slash.
+    Kv(&'a str),
 }
 
 /// A piece, and where it is written.
@@ -28,8 +30,7 @@ pub struct Token<'a> {
     pub line: usize,
 }
 
-const USAGE: &str =
-    r#"use port.NAME, index, host, env.NAME or secret "PATH"; write {{ "{{" }} for literal braces"#;
+const USAGE: &str = r#"use port.NAME, index, host, env.NAME, secret "PATH" or kv "PATH"; write {{ "{{" }} for literal braces"#;
 /// Bytes of an invalid placeholder that an error quotes.
 const QUOTED_BYTES: usize = 60;
 
@@ -86,6 +87,11 @@ fn expression(text: &str) -> Option<Piece<'_>> {
         let path = string(path.trim_start())?;
         return Some(Piece::Secret(path.trim_start_matches('/')));
     }
+    if let Some(path) = text.strip_prefix("kv") {
+        return Some(Piece::Kv(
+            string(path.trim_start())?.trim_start_matches('/'),
+        ));
+    }
     let port = text.strip_prefix("port.").filter(is_name).map(Piece::Port);
     let env = text.strip_prefix("env.").filter(is_name).map(Piece::Env);
     match text {
@@ -118,6 +124,7 @@ mod tests {
         let rest = [Text(" "), Env("A_B"), Secret("a/b")];
         let expected = [[Text("é="), Port("http"), Index, Host].as_slice(), &rest];
         assert_eq!(pieces(content), expected.concat());
+        assert_eq!(pieces(r#"{{kv "/a/b"}}"#), [Piece::Kv("a/b")]);
     }
 
     #[test]
