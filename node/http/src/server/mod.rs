@@ -5,6 +5,7 @@
 //! bounded per phase (`pace`); what a body may cost is bounded where bodies are read.
 
 mod certificate;
+mod held;
 mod https;
 mod pace;
 mod slots;
@@ -40,6 +41,7 @@ use crate::{limits, offload};
 use pace::{Pace, Paced, Phase};
 
 pub use certificate::{CertificateCell, CustomCertificate};
+pub use held::{Held, local_address};
 pub use https::{Encrypted, Ends, Https};
 pub use pace::body;
 
@@ -220,6 +222,9 @@ async fn connection<H, F>(
     if let Err(error) = prepare(&stream) {
         tracing::debug!(%error, "cannot set up an http connection");
         return;
+    }
+    if let Ok(local) = stream.local_addr() {
+        seat.pace().set_local(local);
     }
     // On the heap, since a connection has room for one answer in itself, idle or not.
     let answer = move |request| Box::pin(handler(from, request));

@@ -4,9 +4,10 @@
 //! find the connection that has waited longest. No lock is taken and no timer is set per request.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -88,6 +89,10 @@ pub struct Pace {
     /// Milliseconds since the base, times eight, plus the phase.
     state: AtomicU64,
     evicted: Notify,
+    /// The number of [`super::Held`] guards.
+    pub(super) holds: AtomicUsize,
+    is_closed: AtomicBool,
+    local: OnceLock<SocketAddr>,
 }
 
 impl Pace {
@@ -97,9 +102,42 @@ impl Pace {
             base,
             state: AtomicU64::new(0),
             evicted: Notify::new(),
+            holds: AtomicUsize::new(0),
+            is_closed: AtomicBool::new(false),
+            local: OnceLock::new(),
         };
         pace.state.store(pace.packed(Phase::New), Ordering::Relaxed);
         pace
+    }
+
+    /// Of the connection whose request is being answered.
+    pub(super) fn current() -> Option<Arc<Pace>> {
+        CURRENT.try_with(Arc::clone).ok()
+    }
+
+    pub(super) fn set_local(&self, local: SocketAddr) {
+        self.local.get_or_init(|| local);
+    }
+
+    pub(super) fn local(&self) -> Option<SocketAddr> {
+        self.local.get().copied()
+    }
+
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
+    }
+
+    fn is_held(&self) -> bool {
+        self.holds.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a request is in progress that must complete even if its client has gone.
+    fn must_finish(&self) -> bool {
+        self.is_held() && matches!(self.now().0, Phase::Body | Phase::Busy)
     }
 
     /// A phase that begins now; what nobody asks the beginning of has none.
@@ -163,14 +201,17 @@ impl Pace {
     /// When the phase is over at the latest.
     fn deadline(&self) -> Option<Instant> {
         let (phase, since) = self.now();
-        phase.patience().map(|patience| since + patience)
+        let patience = phase
+            .patience()
+            .filter(|_| phase != Phase::Idle || !self.is_held());
+        patience.map(|patience| since + patience)
     }
 
     /// Since when it waits for its client, as something to compare and to evict by.
     pub fn waiting(&self) -> Option<Waiting> {
         let state = self.state.load(Ordering::Acquire);
         let (phase, _) = self.unpacked(state);
-        phase.waits().then_some(Waiting(state))
+        (phase.waits() && !self.is_held()).then_some(Waiting(state))
     }
 
     /// Tells it to go, unless it has stopped waiting or waits for something else meanwhile.
@@ -229,6 +270,8 @@ pub struct Paced<S> {
     pace: Arc<Pace>,
     /// Often earlier than the deadline of the phase, since it is set again only when it goes off.
     timer: Pin<Box<Sleep>>,
+    /// The end of the stream was withheld from the reader until its request is answered.
+    is_end_withheld: bool,
 }
 
 impl<S> Paced<S> {
@@ -239,6 +282,15 @@ impl<S> Paced<S> {
             stream,
             pace,
             timer,
+            is_end_withheld: false,
+        }
+    }
+
+    /// On a held connection a failed write is ignored, so that pipelined requests are still handled.
+    fn forgive(&self, written: Poll<io::Result<usize>>, length: usize) -> Poll<io::Result<usize>> {
+        match written {
+            Poll::Ready(Err(_)) if self.pace.is_held() => Poll::Ready(Ok(length)),
+            written => written,
         }
     }
 }
@@ -274,6 +326,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Paced<S> {
         let own = self.get_mut();
         let before = buffer.filled().len();
         match Pin::new(&mut own.stream).poll_read(context, buffer) {
+            // At the end of the stream hyper drops the handler. `poll_flush` wakes the reader after the response.
+            Poll::Ready(_) if buffer.filled().len() == before && own.pace.must_finish() => {
+                own.is_end_withheld = true;
+                Poll::Pending
+            }
             Poll::Ready(Ok(())) => {
                 if buffer.filled().len() > before {
                     own.pace.heard();
@@ -306,13 +363,18 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
             // Whoever does not take it gets no second one.
             return told.map_ok(|_| bytes.len());
         }
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.forgive(written, bytes.len())
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(context);
         if let Poll::Ready(Ok(())) = flushed {
             self.pace.sent();
+            if self.is_end_withheld && !self.pace.must_finish() {
+                self.is_end_withheld = false;
+                context.waker().wake_by_ref();
+            }
         }
         flushed
     }
@@ -335,6 +397,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
         {
             return self.poll_write(context, only);
         }
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.forgive(written, slices.iter().map(|slice| slice.len()).sum())
     }
 }

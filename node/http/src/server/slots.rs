@@ -110,6 +110,7 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
+        self.pace.close();
         self.seats.taken().paces.remove(&self.number);
     }
 }

@@ -278,3 +278,32 @@ async fn listeners_take_turns() {
     }
     assert!(accepted.contains(&busy) && accepted.contains(&quiet));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_held_connection_stays_open_and_its_last_requests_are_handled() {
+    let seats = Seats::new(1);
+    let Entry::Seated(seat, _) = seats.enter() else {
+        panic!("the listener is empty");
+    };
+    let (guards, mut handled) = tokio::sync::mpsc::channel(4);
+    let answer = move |request| {
+        let guards = guards.clone();
+        async move {
+            pass(Duration::from_secs(1)).await;
+            guards.send(Held::current().unwrap()).await.unwrap();
+            well(request).await
+        }
+    };
+    let (stream, server) = tokio::io::duplex(4096);
+    let served = tokio::spawn(async move { converse(server, &seat, answer).await });
+    let mut client = Client { stream, served };
+    client.ask().await;
+    let held = handled.recv().await.unwrap();
+    pass(IDLE * 2).await;
+    assert!(held.is_open() && matches!(seats.enter(), Entry::Full));
+
+    client.stream.write_all(&REQUEST.repeat(2)).await.unwrap();
+    drop(client.stream);
+    client.served.await.unwrap();
+    assert_eq!((handled.len(), held.is_open()), (2, false));
+}
