@@ -130,7 +130,7 @@ async fn dispatch(
     match endpoint {
         Endpoint::Health => basics::health(api, door),
         Endpoint::Version => basics::version(request.uri().query()),
-        Endpoint::Driver(door) => basics::driver(door, caller.from),
+        Endpoint::Driver(door) => shoal_serve_libprocess::answer(api, door, caller, request).await,
         Endpoint::Page(_) | Endpoint::Metrics | Endpoint::Leader if !read => {
             reply::method_not_allowed("GET")
         }

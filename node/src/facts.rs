@@ -70,6 +70,8 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         domain: config.domain.clone(),
         hosts: hosts(config),
         chaos_max_percent: config.chaos.max_percent,
+        libprocess: config.libprocess,
+        libprocess_networks: config.libprocess_networks.clone(),
         master_flags,
         agent_flags,
     }

@@ -75,6 +75,7 @@ impl Listeners {
     /// Starts to answer. The result stops the HTTP listeners.
     pub fn serve(self, config: &NodeConfig, api: &Arc<Api>) -> Stopper {
         let (stopper, stopped) = stop::pair();
+        shoal_serve_libprocess::start(api, &config.data, &stopped);
         for (door, listeners) in self.http {
             let api = Arc::clone(api);
             let trusts_executors = door == Door::Agent && !config.require_executor_tokens;
@@ -122,6 +123,7 @@ fn bind_zookeeper(config: &NodeConfig, https: Option<&Https>) -> Result<Option<P
         socket: socket.map_err(|error| cannot_listen("--zookeeper", address, &error))?,
         tls: https.filter(|_| config.kv.uses_tls).map(Https::acceptor),
         anonymous: config.kv.anonymous.clone(),
+        serversets: config.kv.serversets.clone(),
     }))
 }
 

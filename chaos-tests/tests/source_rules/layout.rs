@@ -67,6 +67,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("serve-chaos", "serve-core v1"),
     ("serve-kv", "serve-core v1"),
     ("serve-mesos", "serve-core v1"),
+    ("serve-libprocess", "serve-mesos"),
     ("serve-marathon", "serve-core v1"),
     ("serve-native", "serve-core v1"),
     ("serve-edge", "serve-marathon serve-native"),
@@ -78,7 +79,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("setup", "cli config"),
     (
         "node",
-        "bench console experiment kv-cli serve-chaos serve-edge serve-kv serve-mesos setup",
+        "bench console experiment kv-cli serve-chaos serve-edge serve-kv serve-libprocess setup",
     ),
 ];
 

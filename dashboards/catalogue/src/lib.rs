@@ -392,6 +392,10 @@ catalogue! {
         "Watches of those connections.";
     ZOOKEEPER_REQUESTS = Kind::Counter, "shoal_zookeeper_requests_total", [],
         "Requests on this master's ZooKeeper port, pings included.";
+    LIBPROCESS_DRIVERS = Kind::Gauge, "shoal_libprocess_drivers", [],
+        "v0 scheduler and executor drivers that are connected to this node.";
+    LIBPROCESS_MESSAGES = Kind::Counter, "shoal_libprocess_messages_total", ["outcome"],
+        "Messages of v0 drivers, by outcome: `accepted` or `refused`.";
     CHAOS_FAULTS_ACTIVE = Kind::Gauge, "shoal_chaos_faults_active", ["action"],
         "Injected faults that have not ended, by action. Every master reports all faults.";
     CHAOS_FAULTS = Kind::Counter, "shoal_chaos_faults_total", ["action"],

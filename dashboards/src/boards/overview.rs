@@ -189,8 +189,9 @@ fn coordination() -> Row {
         )
     };
     let requests = shown(&catalogue::ZOOKEEPER_REQUESTS, &[]);
+    let messages = shown(&catalogue::LIBPROCESS_MESSAGES, &[]);
     row(
-        "Coordination store",
+        "Coordination store and v0 drivers",
         vec![
             of_store("Stored nodes", Unit::Count, &catalogue::KV_NODES),
             of_store("Stored bytes", Unit::Bytes, &catalogue::KV_BYTES),
@@ -202,6 +203,13 @@ fn coordination() -> Row {
                 Unit::Count,
                 "requests",
                 format!("sum(increase({requests}[1m]))"),
+            ),
+            of_ports("Connected v0 drivers", &catalogue::LIBPROCESS_DRIVERS),
+            lines(
+                "Messages of v0 drivers in a minute",
+                Unit::Count,
+                "{{outcome}}",
+                format!("sum by (outcome) (increase({messages}[1m]))"),
             ),
         ],
     )

@@ -217,13 +217,44 @@ impl Credentials {
             return Ok(None);
         }
         let (principal, secret) = header.and_then(basic).ok_or(Unproven::Nobody)?;
+        let proved = self.attempt(from, &principal, || self.prove(&principal, &secret));
+        proved.map(Some)
+    }
+
+    /// Verifies the response to a challenge. `expected` computes the right response from a secret.
+    ///
+    /// # Errors
+    /// [`Unproven`]. Failures count towards the same limit as those of [`Credentials::identify`].
+    pub fn verify_response(
+        &self,
+        from: IpAddr,
+        principal: &str,
+        response: &[u8; 16],
+        expected: impl FnOnce(&[u8]) -> [u8; 16],
+    ) -> Result<Principal, Unproven> {
+        self.attempt(from, principal, || {
+            let named = Principal::new(principal).ok();
+            let known = named.as_ref().and_then(|named| self.known.get(named));
+            // The digest is computed for an unknown principal too, so that timing does not reveal it.
+            let secret = known.map_or(&[][..], |Secret(room)| &room[1..=usize::from(room[0])]);
+            let same = expected(secret).ct_eq(response);
+            named.filter(|_| same.to_bool() && known.is_some())
+        })
+    }
+
+    fn attempt(
+        &self,
+        from: IpAddr,
+        principal: &str,
+        prove: impl FnOnce() -> Option<Principal>,
+    ) -> Result<Principal, Unproven> {
         let now = Instant::now();
-        let whose = Guesses::whose(from, &principal);
+        let whose = Guesses::whose(from, principal);
         if !self.guesses().may_try(whose, now) {
             return Err(Unproven::TooMany);
         }
-        match self.prove(&principal, &secret) {
-            Some(principal) => Ok(Some(principal)),
+        match prove() {
+            Some(principal) => Ok(principal),
             None => {
                 self.guesses().wrong(whose, now);
                 tracing::warn!(%from, "authentication failed");

@@ -19,6 +19,8 @@ pub struct KvSettings {
     pub uses_tls: bool,
     /// What its clients may do without a token.
     pub anonymous: Vec<Scope>,
+    /// The node below which serversets are announced.
+    pub serversets: String,
 }
 
 impl KvSettings {
@@ -37,6 +39,7 @@ impl KvSettings {
             zookeeper: settings.zookeeper,
             uses_tls: settings.zookeeper_tls,
             anonymous,
+            serversets: settings.zookeeper_serversets.0.clone(),
         }
     }
 }

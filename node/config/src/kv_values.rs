@@ -50,3 +50,25 @@ impl Setting for Vec<Scope> {
             .collect()
     }
 }
+
+/// The path of a node other than the root.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodePath(pub String);
+
+impl Setting for NodePath {
+    const SHAPE: Shape = Shape::Text;
+    const RANGE: &'static str = "an absolute path in the store, other than `/`";
+    const PLACEHOLDER: &'static str = "PATH";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let text = texts.join(",");
+        match path::is_valid(&text) && text != path::ROOT {
+            true => Ok(NodePath(text)),
+            false => Err(format!("'{text}' is not {}", Self::RANGE)),
+        }
+    }
+
+    fn texts(&self) -> Vec<String> {
+        vec![self.0.clone()]
+    }
+}

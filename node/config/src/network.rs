@@ -27,6 +27,24 @@ impl Setting for NetworkName {
     }
 }
 
+impl Setting for Vec<ipnet::IpNet> {
+    const SHAPE: Shape = Shape::List;
+    const RANGE: &'static str = "networks in CIDR notation: `10.7.0.0/16`";
+    const PLACEHOLDER: &'static str = "NETWORK,...";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let items = texts.iter().flat_map(|text| text.split(',')).map(str::trim);
+        let network = |item: &str| {
+            (item.parse()).map_err(|_| format!("'{item}' is not a network such as 10.7.0.0/16"))
+        };
+        items.filter(|item| !item.is_empty()).map(network).collect()
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.iter().map(ToString::to_string).collect()
+    }
+}
+
 impl Setting for Subnet {
     const SHAPE: Shape = Shape::Text;
     const RANGE: &'static str =

@@ -107,6 +107,10 @@ pub struct NodeConfig {
     pub chaos: Chaos,
     /// The coordination store.
     pub kv: KvSettings,
+    /// Whether the node serves the v0 drivers of Mesos.
+    pub libprocess: bool,
+    /// The networks in which it may dial a driver that called from another address.
+    pub libprocess_networks: Vec<ipnet::IpNet>,
     /// How long a master must be dead until a spare takes its place.
     pub replace_dead: Duration,
     /// A master's scheduled backups.
@@ -281,6 +285,8 @@ impl NodeConfig {
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             publish_extra_address: settings.publish_extra_address,
             dns: settings.dns,
+            libprocess: settings.libprocess,
+            libprocess_networks: settings.libprocess_networks,
             dns_domain: settings.dns_domain,
             bootstrap_expect: settings.bootstrap_expect.map(|size| size.0),
             auto_promote: settings.auto_promote,

@@ -191,6 +191,7 @@ fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -
         dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
         tls: flags.tls,
         chaos: true,
+        libprocess: ip.is_loopback(),
         // A single node runs in the process of `shoal dev`. All others are its children.
         supervised: flags.masters > 1 || flags.agents > 1 || flags.sites > 0,
         ..Settings::default()

@@ -40,7 +40,7 @@ use crate::key::{
     LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds, ServerUrl,
     Setting, Standard,
 };
-use crate::kv_values::WriteRate;
+use crate::kv_values::{NodePath, WriteRate};
 use crate::problem::Problem;
 use crate::resource_names::ResourceNames;
 use crate::site_name::SiteName;
@@ -126,10 +126,16 @@ settings! {
         "whether that port uses TLS, with the certificate of the API; needs `tls`";
     zookeeper_anonymous: Vec<Scope>, Unset("nothing with `tls`, `credentials` or `acls`, and otherwise everything"), Restart,
         "the subtrees that ZooKeeper clients may read or write without an API token";
+    zookeeper_serversets: NodePath, Value("/serversets"), Restart,
+        "the node below which services announce their serversets; must be the same on every master";
     kv_quota: Size, Value("64MB"), Restart,
         "the size limit of the coordination store; must be the same on every master";
     kv_write_rate: WriteRate, Value("50000"), Restart,
         "the writes per second that this master accepts for the coordination store; each kilobyte counts as a further write";
+    libprocess: bool, Value("false"), Restart,
+        "whether to serve the v0 scheduler and executor drivers of Mesos; the node opens a connection back to each driver";
+    libprocess_networks: Vec<ipnet::IpNet>, Unset("only the address that a driver called from"), Restart,
+        "further networks in which the node may dial a v0 driver";
     advertise_gossip: Option<SocketAddr>, Unset("`gossip`"), Restart,
         "the gossip address that is advertised to other nodes";
     advertise_peer: Option<HostPort>, Unset("`peer`"), Restart,

@@ -110,7 +110,30 @@ pub fn preserve(before: &FrameworkInfo, info: &mut FrameworkInfo) {
     let mut raw = v1::FrameworkInfo::decode(&*info.raw).unwrap_or_default();
     (raw.user, raw.checkpoint) = (old.user, old.checkpoint);
     info.user = Arc::clone(&before.user);
+    let driver = driver_of(info);
     info.raw = Bytes::from(raw.encode_to_vec());
+    if let Some(pid) = driver {
+        set_driver(info, &pid);
+    }
+}
+
+/// Shoal's addition to a stored `FrameworkInfo`. Other readers skip the field, and no client can set it, because what
+/// a client sends is decoded and encoded again.
+#[derive(Clone, PartialEq, Message)]
+struct Extension {
+    #[prost(string, optional, tag = "10000")]
+    driver: Option<String>,
+}
+
+/// Records the pid of the v0 driver that subscribes, so that every master can recognize it.
+pub fn set_driver(info: &mut FrameworkInfo, pid: &str) {
+    let driver = Some(pid.to_owned());
+    info.raw = Bytes::from([&*info.raw, &Extension { driver }.encode_to_vec()].concat());
+}
+
+/// The pid that [`set_driver`] recorded; `None` for a v1 framework.
+pub fn driver_of(info: &FrameworkInfo) -> Option<String> {
+    Extension::decode(&*info.raw).ok()?.driver
 }
 
 /// Whether an update leaves alone what a framework cannot change.

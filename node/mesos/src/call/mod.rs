@@ -20,7 +20,7 @@ mod validate;
 pub(crate) mod volume;
 
 pub use constraints::to_wire as constraints_to_wire;
-pub use framework::{Details, check_update, details, preserve};
+pub use framework::{Details, check_update, details, driver_of, preserve, set_driver};
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -160,6 +160,14 @@ impl Received {
     /// Which call it is.
     pub fn kind(&self) -> Type {
         self.kind
+    }
+
+    /// What it asks of the ledger, if anything.
+    pub fn call_mut(&mut self) -> Option<&mut Call> {
+        match &mut self.ask {
+            Ok(Ask::Call(call)) => Some(call),
+            Ok(Ask::Nothing) | Err(_) => None,
+        }
     }
 
     /// Compares the call with what is known of its framework; `None` is "nobody has that id".

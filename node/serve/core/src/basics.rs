@@ -36,14 +36,15 @@ pub fn version(asked: Option<&str>) -> Reply {
     listing::document(asked, shoal_mesos::listing::version(&Build::default()))
 }
 
-/// What drivers are told, and whoever reads the log: a driver does not show its answer.
+/// Refuses a v0 driver on a node without `--libprocess`. The reason is logged, because drivers discard responses.
 pub fn driver(door: Door, from: SocketAddr) -> Reply {
     let path = match door {
         Door::Node => "/api/v1/scheduler",
         Door::Agent => "/api/v1/executor",
     };
-    let why =
-        format!("Drivers of libmesos (version 0) are not supported: use the HTTP API, {path}");
+    let why = format!(
+        "Drivers of libmesos (version 0) are not enabled: start this node with --libprocess, or use the HTTP API, {path}"
+    );
     tracing::warn!(%from, why, "rejected an unsupported client");
     reply::text(StatusCode::NOT_IMPLEMENTED, why)
 }

@@ -13,6 +13,10 @@ pub struct Facts {
     pub hosts: Vec<String>,
     /// The blast-radius limit of faults, unless it is a third.
     pub chaos_max_percent: Option<u32>,
+    /// Whether the node serves the v0 drivers of Mesos.
+    pub libprocess: bool,
+    /// The networks in which it may dial a driver that called from another address.
+    pub libprocess_networks: Vec<ipnet::IpNet>,
     /// Of a master, in order of name.
     pub master_flags: Vec<(&'static str, String)>,
     /// Of an agent, in order of name.

@@ -1,13 +1,13 @@
 //! Who calls, before anything is looked at, where callers must prove who they are.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use http::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, Request, StatusCode};
 use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::Principal;
 use shoal_auth::credentials::{Realm, Unproven};
-use shoal_auth::tokens::Presented;
+use shoal_auth::tokens::{Presented, Rejected};
 use shoal_http::reply::{self, Reply};
 
 use crate::route::chaos::ChaosRoute;
@@ -40,6 +40,28 @@ pub fn of<Body>(
         .map_err(|why| Box::new(refusal(why, realm, door, request.uri().path())))
 }
 
+/// The principal of a v0 driver by its response to a challenge; `None` where frameworks need not authenticate.
+///
+/// # Errors
+/// The response is wrong, or the address has failed too often.
+pub fn of_driver(
+    api: &Api,
+    from: IpAddr,
+    principal: &str,
+    response: &[u8; 16],
+    expected: impl FnOnce(&[u8]) -> [u8; 16],
+) -> Result<Option<Principal>, Unproven> {
+    let credentials = api.credentials.get();
+    let required = credentials.filter(|known| known.asks_for(Realm::Frameworks));
+    let verified = required.map(|known| known.verify_response(from, principal, response, expected));
+    verified.transpose().inspect_err(|why| {
+        api.authenticator.count(match why {
+            Unproven::Nobody | Unproven::Wrong => Rejected::Invalid,
+            Unproven::TooMany => Rejected::Throttled,
+        });
+    })
+}
+
 fn header(headers: &HeaderMap) -> Option<&str> {
     headers.get(AUTHORIZATION)?.to_str().ok()
 }
@@ -65,7 +87,7 @@ pub fn stranger() -> Reply {
 /// What a request must prove its caller for. Source: Mesos, the realms of its endpoints.
 fn realm(endpoint: &Endpoint, method: &Method) -> Option<Realm> {
     match endpoint {
-        // An executor has no principal: its agent knows it by its token. A driver is only told that it is none of ours.
+        // An executor has no principal: its agent knows it by its token. A v0 driver authenticates with CRAM-MD5.
         Endpoint::Health
         | Endpoint::Version
         | Endpoint::Redirect

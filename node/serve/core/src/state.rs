@@ -1,5 +1,6 @@
 //! The state that all HTTP handlers share.
 
+use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use shoal_agent_shell::runtime::Window;
@@ -17,7 +18,7 @@ use shoal_master_shell::metrics::Cluster;
 use shoal_master_shell::status_cache::Board;
 use shoal_pki::{ClusterKey, TrustStore};
 use shoal_proxy::hub::Hub;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::authenticator::Authenticator;
 use crate::facts::Facts;
@@ -84,6 +85,10 @@ pub struct Api {
     pub chaos: OnceLock<Arc<shoal_chaos::Injector>>,
     /// The faults that were halted at this master, or whose end was reported to it.
     pub halts: shoal_chaos::Halts,
+    /// The sessions of v0 drivers, if they are served. Their type is in `serve/libprocess`, which depends on this crate.
+    pub libprocess: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// Notified when a v0 driver has lost its subscription. This master then takes a new number below `/mesos`.
+    pub dropped_drivers: Notify,
 }
 
 impl Api {
@@ -128,6 +133,8 @@ impl Api {
             placers: Placers::default(),
             chaos: OnceLock::new(),
             halts: shoal_chaos::Halts::default(),
+            libprocess: OnceLock::new(),
+            dropped_drivers: Notify::new(),
         }
     }
 }

@@ -50,23 +50,52 @@ pub async fn call(
         asked,
         local,
     } = adoption::parse(caller, master, &parts, &bytes).await;
-    let caller = &caller;
-    match asked.inspect(crate::audit::scheduler_call) {
+    match asked {
+        Ok(asked) => {
+            let named = named_stream(&parts.headers);
+            answer(api, &caller, master, asked, named, local).await
+        }
         Err(refusal) => refused(&refusal),
-        Ok(Asked::Subscribe {
+    }
+}
+
+/// Answers a call that was translated from another protocol, with the same checks as [`call`].
+///
+/// `stream` must have been opened by this function for the same principal.
+pub async fn execute(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    stream: Option<StreamId>,
+    asked: Asked,
+) -> Reply {
+    let principal = caller.principal.clone();
+    let local = Some(Standing { principal, stream });
+    answer(api, caller, master, asked, stream, local).await
+}
+
+async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    asked: Asked,
+    named: Option<StreamId>,
+    local: Option<Standing>,
+) -> Reply {
+    crate::audit::scheduler_call(&asked);
+    match asked {
+        Asked::Subscribe {
             codec,
             framework: Ok(framework),
-        }) => match authorization::framework(&api.policy, caller, &framework.info) {
+        } => match authorization::framework(&api.policy, caller, &framework.info) {
             Ok(()) => subscribe(api, master, codec, framework).await,
             Err(why) => told_off(codec, &why),
         },
-        Ok(Asked::Subscribe {
+        Asked::Subscribe {
             codec,
             framework: Err(why),
-        }) => told_off(codec, &why),
-        Ok(Asked::Call(received)) => {
-            limited(api, caller, master, &parts.headers, received, local).await
-        }
+        } => told_off(codec, &why),
+        Asked::Call(received) => limited(api, caller, master, named, received, local).await,
     }
 }
 
@@ -81,7 +110,7 @@ async fn limited(
     api: &Api,
     caller: &Caller,
     master: &Mailbox,
-    headers: &HeaderMap,
+    named: Option<StreamId>,
     received: Received,
     local: Option<Standing>,
 ) -> Reply {
@@ -90,7 +119,7 @@ async fn limited(
         && let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await
         && let Some(standing) = standing_of(&view, received.framework())
         && standing.stream.is_some()
-        && standing.stream == named_stream(headers)
+        && standing.stream == named
     {
         drop(view);
         let principal = standing.principal.as_ref().map(Principal::as_str);
@@ -101,7 +130,7 @@ async fn limited(
             return reply::text(StatusCode::TOO_MANY_REQUESTS, exceeded.to_string());
         }
     }
-    ask(api, caller, master, headers, received, local).await
+    ask(api, caller, master, named, received, local).await
 }
 
 /// The stream that a call says it belongs to.
@@ -123,13 +152,12 @@ async fn ask(
     api: &Api,
     caller: &Caller,
     master: &Mailbox,
-    headers: &HeaderMap,
+    named: Option<StreamId>,
     received: Received,
     local: Option<Standing>,
 ) -> Reply {
     let framework: Arc<str> = Arc::from(received.framework());
     let deed = Deed::of_call(received.kind());
-    let named = named_stream(headers);
     // A well-formed stream is taken at its word here, and held against the ledger by the machine. Who proved
     // to be somebody is held against the framework's principal, which only the ledger knows.
     let standing = match named.filter(|_| caller.principal.is_none()) {

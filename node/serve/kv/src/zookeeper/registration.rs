@@ -6,11 +6,11 @@ use std::net::IpAddr;
 
 use serde_json::json;
 use shoal_host::entropy;
-use shoal_kv::{Acl, Action, Caller, Kind, Mode, Open, Operation, Permission, Write};
+use shoal_kv::{Acl, Action, Caller, Close, Kind, Mode, Open, Operation, Permission, Write};
 use shoal_master::KvRequest;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::limits;
 
@@ -68,7 +68,13 @@ async fn hold(api: &Api, master: &Mailbox) -> Option<()> {
                 .first()
                 .is_some_and(|it| it.failure().is_none());
         }
-        sleep(limits::REGISTRATION_RENEWAL).await;
+        let dropped = api.dropped_drivers.notified();
+        if timeout(limits::REGISTRATION_RENEWAL, dropped).await.is_ok() {
+            // A v0 driver subscribes again only when the lowest node has another number.
+            let close = Action::Close(Close { session, epoch: 0 });
+            let _expires_otherwise = master.kv(KvRequest::Change(close)).await;
+            return Some(());
+        }
         if master
             .kv(KvRequest::Touch(vec![session]))
             .await

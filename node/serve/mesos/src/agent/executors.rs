@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use shoal_agent::{ExecutorAnswer, ExecutorCall, ExecutorEvent, RequestNumber};
 use shoal_agent_shell::runtime::Window;
 use shoal_agent_shell::runtime::callers::{Answered, Caller, Stranger, Visit};
+use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::AgentInfo;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_mesos::codec::Codec;
@@ -31,10 +32,14 @@ pub async fn answer(window: &Window, request: Request<Incoming>) -> Reply {
         Ok(bytes) => bytes,
         Err(refusal) => return *refusal,
     };
-    let asked = match executor::receive(&Heading::of(&parts).head(), &bytes) {
-        Ok(asked) => asked,
-        Err(refusal) => return refused(&refusal),
-    };
+    match executor::receive(&Heading::of(&parts).head(), &bytes) {
+        Ok(asked) => execute(window, asked, identity::token(&parts.headers)).await,
+        Err(refusal) => refused(&refusal),
+    }
+}
+
+/// Answers an executor's call that has been parsed, or translated from another protocol.
+pub async fn execute(window: &Window, asked: Asked, token: Option<Token>) -> Reply {
     let Asked {
         framework,
         executor,
@@ -55,7 +60,7 @@ pub async fn answer(window: &Window, request: Request<Incoming>) -> Reply {
     let caller = Caller {
         framework,
         executor,
-        token: identity::token(&parts.headers),
+        token,
         call,
         reply,
     };

@@ -11,6 +11,8 @@ mod port_forward;
 pub mod relayed;
 mod trash;
 
+pub use executors::execute as execute_for_executor;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
