@@ -194,3 +194,67 @@ fn import_into_a_secure_cluster(source: &str) {
     );
     copy.end();
 }
+
+/// The members of a serverset, in order of their shards.
+fn serverset(cluster: &Cluster, path: &str) -> Vec<serde_json::Value> {
+    let listed = cluster.shoal(&["kv", "list", path]).output().unwrap();
+    let listed = said(&listed);
+    let members = listed
+        .split_whitespace()
+        .filter(|it| it.contains("/member_"));
+    let values = members.map(|it| cluster.shoal(&["kv", "get", it]).output().unwrap().stdout);
+    let mut members: Vec<serde_json::Value> = values
+        .filter_map(|it| serde_json::from_slice(&it).ok())
+        .collect();
+    members.sort_by_key(|it| it["shard"].as_u64());
+    members
+}
+
+#[test]
+fn a_service_reads_a_value_and_announces_its_instances() {
+    let cluster = Cluster::start_by(1, 1, &["--zookeeper"], &[]);
+    let file = cluster.scratch("web.toml");
+    let definition = r#"
+        [service."shop/web"]
+        command = "cat mode; exec sleep 1000"
+        instances = 2
+        cpus = 0.1
+        memory = "32MiB"
+        shutdown_delay = "0s"
+        ports = { admin.serverset = true, http.serverset = true, hidden = {} }
+        templates.mode.content = 'mode={{ kv "/shop/mode" }}'
+    "#;
+    std::fs::write(&file, definition).unwrap();
+    cluster.run(&["apply", file.to_str().unwrap()]);
+    until("the missing value is reported", SOON, || {
+        let why = said(&cluster.shoal(&["why", "shop/web"]).output().unwrap());
+        check(why.contains("shoal kv put /shop/mode"), || why)
+    });
+    cluster.run(&["kv", "put", "/shop/mode", "live"]);
+    let foreign = "/serversets/shop/web/member_other";
+    cluster.run(&["kv", "put", foreign, r#"{"shard": 9}"#]);
+    let until_shards = |expected: &[u64]| {
+        until("the serverset is current", SOON, || {
+            let members = serverset(&cluster, "/serversets/shop/web");
+            let shards = members.iter().filter_map(|it| it["shard"].as_u64());
+            check(shards.eq(expected.iter().copied()), || {
+                format!("{members:?}")
+            })
+            .map(|()| members)
+        })
+    };
+    let member = until_shards(&[0, 1, 9]).remove(0);
+    let ports = member["additionalEndpoints"].as_object().unwrap();
+    assert_eq!(Vec::from_iter(ports.keys()), ["admin", "http"]);
+    assert_eq!(
+        (&member["serviceEndpoint"], member["status"].as_str()),
+        (&ports["http"], Some("ALIVE"))
+    );
+    until("the template has the value", SOON, || {
+        let logs = said(&cluster.shoal(&["logs", "shop/web"]).output().unwrap());
+        check(logs.contains("mode=live"), || logs)
+    });
+    cluster.run(&["scale", "shop/web", "0"]);
+    until_shards(&[9]);
+    cluster.end();
+}

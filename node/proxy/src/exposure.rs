@@ -10,17 +10,20 @@ use shoal_api::{AgentInfo, ServiceSpec};
 /// The exposed ports of one definition, by name.
 pub type Exposures = BTreeMap<String, Exposure>;
 
-/// The ports of a definition that are published or have host names.
+/// The ports of a definition that are published, have host names or are in a serverset.
 pub fn exposures(spec: &ServiceSpec) -> Exposures {
-    // Most definitions have neither key, and searching is much faster than parsing.
+    // Most definitions have none of the keys, and searching is much faster than parsing.
     let text = std::str::from_utf8(&spec.definition).unwrap_or_default();
-    if !text.contains("\"publish\"") && !text.contains("\"hostnames\"") {
+    if !["\"publish\"", "\"hostnames\"", "\"serverset\""]
+        .iter()
+        .any(|key| text.contains(key))
+    {
         return Exposures::new();
     }
     let extension = shoal_marathon::stored(spec).remove(Extension::KEY);
     let extension = extension.and_then(|value| serde_json::from_value::<Extension>(value).ok());
     let mut ports = extension.unwrap_or_default().ports;
-    ports.retain(|_, port| port.publish.is_some() || !port.hostnames.is_empty());
+    ports.retain(|_, port| port.is_routed());
     ports
 }
 

@@ -11,7 +11,7 @@ use shoal_master::{State, services_framework};
 use crate::exposure::{Exposures, exposures};
 use crate::protocol::{Address, Route, Routes, Selector};
 
-/// One port of a service that is published or has host names.
+/// One port of a service that is published, has host names or is in a serverset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// The service.
@@ -26,6 +26,8 @@ pub struct Endpoint {
     pub exposure: Exposure,
     /// The instances that are healthy, ready and not being killed.
     pub backends: Vec<HostPort>,
+    /// The instance of each backend.
+    pub instances: Vec<InstanceId>,
 }
 
 /// Parsed definitions by their address in memory. Holding the definition keeps that address unique.
@@ -47,13 +49,15 @@ impl Deriver {
         let mut all = Vec::new();
         for (id, row) in state.services.services() {
             for (name, exposure) in self.exposures(&row.spec).iter() {
+                let (instances, backends) = self.backends(state, row, name, exposure);
                 all.push(Endpoint {
                     service: id.clone(),
                     number: row.number,
                     site: row.spec.site().map(|policy| Arc::clone(&policy.site)),
                     name: name.clone(),
                     exposure: exposure.clone(),
-                    backends: self.backends(state, row, name, exposure),
+                    backends,
+                    instances,
                 });
             }
         }
@@ -78,7 +82,7 @@ impl Deriver {
         row: &ServiceRow,
         name: &str,
         exposure: &Exposure,
-    ) -> Vec<HostPort> {
+    ) -> (Vec<InstanceId>, Vec<HostPort>) {
         let instances = state.services.instances_of(row.number);
         let backends = instances.filter_map(|(id, instance)| {
             let placed = instance.placed().filter(|placed| placed.serves())?;
@@ -90,7 +94,7 @@ impl Deriver {
             let position = position(spec, name).or_else(|| self.renamed(spec, exposure))?;
             let (address, port) = placed.place(spec, position);
             let host = address.map_or_else(|| placed.host.clone(), |own| own.to_string().into());
-            Some(HostPort { host, port: port? })
+            Some((id, HostPort { host, port: port? }))
         });
         backends.collect()
     }

@@ -65,6 +65,16 @@ pub struct Exposure {
     /// Whether that router terminates TLS.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
+    /// Whether it is in the service's ZooKeeper serverset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub serverset: bool,
+}
+
+impl Exposure {
+    /// Whether clients find the port through Shoal.
+    pub fn is_routed(&self) -> bool {
+        self.publish.is_some() || !self.hostnames.is_empty() || self.serverset
+    }
 }
 
 /// A template as it was written.

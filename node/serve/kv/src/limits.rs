@@ -22,3 +22,9 @@ pub const ZOOKEEPER_CREDENTIAL_BYTES: usize = 1 << 10;
 pub const ZOOKEEPER_READ_BYTES: usize = 16 << 10;
 /// How often a master renews its node below `/mesos`. Ours: a quarter of the shortest session timeout.
 pub const REGISTRATION_RENEWAL: Duration = Duration::from_secs(1);
+/// The least time between two updates of the serversets.
+pub const SERVERSET_PAUSE: Duration = Duration::from_millis(250);
+/// Members of serversets that one update adds or removes. The rest follow in the next one.
+pub const SERVERSET_CHANGES: usize = 512;
+/// The pause after the store has refused an update of a serverset.
+pub const SERVERSET_RETRY: Duration = Duration::from_secs(5);

@@ -57,6 +57,7 @@ pub(super) fn port(extension: &Extension, name: Option<&str>) -> Port {
         publish_on,
         hostnames,
         tls,
+        serverset,
     } = exposure.cloned().unwrap_or_default();
     let publish_on = publish_on.iter();
     Port {
@@ -64,6 +65,7 @@ pub(super) fn port(extension: &Extension, name: Option<&str>) -> Port {
         publish_on: Vec::from_iter(publish_on.filter_map(|words| Constraint::from_words(words))),
         hostnames,
         tls,
+        serverset,
         ..Port::default()
     }
 }

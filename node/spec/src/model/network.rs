@@ -55,6 +55,8 @@ table! {
         pub hostnames: Vec<String>,
         /// Whether Traefik terminates TLS for `hostnames`. Default: false.
         pub tls: bool,
+        /// Announces the healthy instances with this port as a ZooKeeper serverset. Default: false.
+        pub serverset: bool,
         /// A fixed port on the instance's agent. In a CNI network, `false` asks for none. Default: any free port.
         pub host: Option<HostPort>,
         /// The port that the task listens on in a bridge or CNI network. Default: the same as the host port.

@@ -123,6 +123,7 @@ fn exposures(out: &mut Output, at: &At, ports: &BTreeMap<String, Port>, extensio
             publish_on: port.publish_on.iter().map(Constraint::words).collect(),
             hostnames: port.hostnames.clone(),
             tls: port.tls,
+            serverset: port.serverset,
         };
         if !port.publish_on.iter().all(Constraint::is_comparison) {
             out.refuse(&at, "publish_on", "takes only `==`, `!=`, `=~` and `!~`");

@@ -115,8 +115,7 @@ pub fn sidecar_demand(extension: &Extension) -> Option<Demand> {
 }
 
 fn shutdown_delay(extension: &Extension) -> Option<Duration> {
-    let is_routed = |port: &Exposure| port.publish.is_some() || !port.hostnames.is_empty();
-    let implied = extension.ports.values().any(is_routed);
+    let implied = extension.ports.values().any(Exposure::is_routed);
     let given = extension.shutdown_delay_ms.map(Duration::from_millis);
     given.or(implied.then_some(SHUTDOWN_DELAY))
 }

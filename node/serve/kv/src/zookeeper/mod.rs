@@ -3,6 +3,7 @@
 mod credentials;
 mod hub;
 mod registration;
+mod serversets;
 mod socket;
 mod words;
 
@@ -30,6 +31,8 @@ pub struct Port {
     pub tls: Option<TlsAcceptor>,
     /// What a client may do without a token.
     pub anonymous: Vec<Scope>,
+    /// The node below which serversets are announced.
+    pub serversets: String,
 }
 
 impl std::fmt::Debug for Port {
@@ -50,10 +53,17 @@ pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) 
         socket,
         tls,
         anonymous,
+        serversets,
     }) = port
     else {
         return Ok(());
     };
+    tokio::spawn(serversets::keep(
+        Arc::clone(api),
+        master.clone(),
+        serversets,
+        stop.clone(),
+    ));
     let (api, master, mut stop) = (Arc::clone(api), master.clone(), stop.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

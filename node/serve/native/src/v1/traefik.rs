@@ -98,6 +98,7 @@ mod tests {
                 ..Exposure::default()
             },
             backends: vec![HostPort::new("fd00::1", 31_000)],
+            instances: Vec::new(),
         };
         let endpoints = [
             endpoint("/hidden", 1, &["a.example"]),
