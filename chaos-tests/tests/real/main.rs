@@ -43,6 +43,7 @@ mod jepsen;
 mod jobs;
 mod kv;
 mod leader_killed;
+mod libprocess;
 mod local_jobs;
 mod master_wiped;
 mod metrics;

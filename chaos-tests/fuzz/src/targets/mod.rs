@@ -7,6 +7,7 @@ mod http;
 mod joins;
 mod lanes;
 mod ledger;
+mod libprocess;
 mod native;
 mod peers;
 mod planted;
@@ -25,7 +26,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 45] = [
+pub const TARGETS: [Target; 46] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -60,6 +61,7 @@ pub const TARGETS: [Target; 45] = [
     peers::MASTER_MESSAGE,
     lanes::MESSAGE,
     zookeeper::FRAME,
+    libprocess::MESSAGE,
     sites::NOTE,
     sites::PLAN,
     joins::JOIN_TOKEN,

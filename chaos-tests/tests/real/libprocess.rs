@@ -1,0 +1,308 @@
+//! The protocol of the v0 drivers, spoken by hand. `chaos-tests/libprocess` runs the real drivers.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::thread;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::wait::{check, seconds, until};
+use crate::wire::Table;
+use crate::{http, tls_switch};
+
+/// A driver: a port on which it receives, and the messages that have arrived there.
+struct Driver {
+    pid: String,
+    inbox: mpsc::Receiver<(String, Vec<u8>)>,
+}
+
+impl Driver {
+    fn listen(name: &str) -> Driver {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let address: SocketAddr = listener.local_addr().expect("it is bound");
+        let (sender, inbox) = mpsc::channel();
+        thread::spawn(move || {
+            for stream in listener.incoming().map_while(Result::ok) {
+                let (mut stream, sender) = (BufReader::new(stream), sender.clone());
+                thread::spawn(
+                    move || while read(&mut stream).is_some_and(|it| sender.send(it).is_ok()) {},
+                );
+            }
+        });
+        Driver {
+            pid: format!("{name}@{address}"),
+            inbox,
+        }
+    }
+
+    /// Posts a message to `NAME@ADDRESS` and returns the status.
+    fn post(&self, to: &str, name: &str, fields: &[Vec<u8>]) -> u16 {
+        let (process, address) = to.split_once('@').expect("a pid has an address");
+        let body = fields.concat();
+        let head = format!(
+            "POST /{process}/mesos.internal.{name}Message HTTP/1.1\r\nHost: \r\nLibprocess-From: {}\r\n\
+             Connection: close\r\nContent-Length: {}\r\n\r\n",
+            self.pid,
+            body.len()
+        );
+        let mut stream = TcpStream::connect(address).expect("the node listens");
+        stream
+            .write_all(&[head.as_bytes(), &body].concat())
+            .expect("the node reads");
+        let mut answer = String::new();
+        stream
+            .read_to_string(&mut answer)
+            .expect("the node answers");
+        answer[9..12].parse().expect("a response has a status")
+    }
+
+    fn send(&self, to: &str, name: &str, fields: &[Vec<u8>]) {
+        assert_eq!(self.post(to, name, fields), 202, "{name}");
+    }
+
+    /// The body of the next message with this name. An error before it fails the test.
+    fn expect(&self, name: &str) -> Vec<u8> {
+        loop {
+            let received = self.inbox.recv_timeout(seconds(40));
+            let (found, body) = received.unwrap_or_else(|why| panic!("no {name}: {why}"));
+            if found == name {
+                return body;
+            }
+            assert_ne!(found, "FrameworkError", "{}", body.escape_ascii());
+        }
+    }
+}
+
+fn read(stream: &mut BufReader<TcpStream>) -> Option<(String, Vec<u8>)> {
+    let lines = stream.by_ref().lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let name = head
+        .first()?
+        .split_once("/mesos.internal.")?
+        .1
+        .split_once("Message ")?
+        .0;
+    let length = head
+        .iter()
+        .find_map(|line| line.strip_prefix("Content-Length: "))?;
+    let mut body = vec![0; length.parse().ok()?];
+    stream.read_exact(&mut body).ok()?;
+    Some((name.to_owned(), body))
+}
+
+/// A string or message field.
+fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
+    let (mut bytes, mut length) = (vec![number << 3 | 2], value.as_ref().len());
+    while length >= 0x80 {
+        bytes.push(length as u8 | 0x80);
+        length >>= 7;
+    }
+    [&bytes, &[length as u8][..], value.as_ref()].concat()
+}
+
+fn id(number: u8, value: &str) -> Vec<u8> {
+    field(number, field(1, value))
+}
+
+/// The first string or message field with this number, in a message that has only those and doubles.
+fn get(mut message: &[u8], number: u8) -> &[u8] {
+    loop {
+        let key = *message.split_off_first().expect("the field is present");
+        let mut length = 8;
+        if key & 7 == 2 {
+            let end = message
+                .iter()
+                .position(|byte| *byte < 0x80)
+                .expect("a length ends");
+            let digits = message
+                .split_off(..=end)
+                .expect("it was found")
+                .iter()
+                .rev();
+            length = digits.fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f));
+        }
+        let value = message.split_off(..length).expect("the field is complete");
+        if key >> 3 == number {
+            return value;
+        }
+    }
+}
+
+fn encode(kind: &str, value: &Value) -> Vec<u8> {
+    Table::scheduler().encode(kind, value)
+}
+
+fn decode(kind: &str, bytes: &[u8]) -> Value {
+    Table::scheduler()
+        .decode(kind, bytes)
+        .expect("the message is valid")
+}
+
+fn text(value: &Value) -> &str {
+    value["value"].as_str().expect("an id has a value")
+}
+
+fn framework_info(id: Option<&str>) -> Vec<u8> {
+    let mut info = json!({"user": "", "name": "v0", "failover_timeout": 600.0, "checkpoint": true});
+    if let Some(id) = id {
+        info["id"] = json!({"value": id});
+    }
+    encode("FrameworkInfo", &info)
+}
+
+/// Registers a new framework and returns its id.
+fn register(scheduler: &Driver, master: &str) -> String {
+    scheduler.send(
+        master,
+        "RegisterFramework",
+        &[field(1, framework_info(None))],
+    );
+    let registered = scheduler.expect("FrameworkRegistered");
+    text(&decode("FrameworkID", get(&registered, 1))).to_owned()
+}
+
+/// Acknowledges the next update, and returns its state.
+fn acknowledge(scheduler: &Driver, master: &str) -> Value {
+    let message = scheduler.expect("StatusUpdate");
+    assert_eq!(get(&message, 2), master.as_bytes());
+    let update = get(&message, 1);
+    let status = decode("TaskStatus", get(update, 4));
+    let ids = [
+        field(1, get(update, 3)),
+        field(2, get(update, 1)),
+        id(3, text(&status["task_id"])),
+    ];
+    scheduler.send(
+        master,
+        "StatusUpdateAcknowledgement",
+        &[ids.concat(), field(4, get(update, 6))],
+    );
+    status["state"].clone()
+}
+
+#[test]
+fn a_v0_scheduler_moves_between_masters_and_is_replaced() {
+    if tls_switch::is_on() {
+        return shoal_testkit::skip("v0 drivers cannot use TLS");
+    }
+    let cluster = Cluster::start(3, 1);
+    let masters = cluster.having("master");
+    let [first, second] = [0, 1].map(|at| format!("master@{}", masters[at].http));
+    let (old, new) = (Driver::listen("old"), Driver::listen("new"));
+    let framework = register(&old, &first);
+    let offer = decode("Offer", get(&old.expect("ResourceOffers"), 1));
+    assert_eq!(register(&old, &first), framework);
+    assert_eq!(
+        decode("OfferID", get(&old.expect("RescindResourceOffer"), 1)),
+        offer["id"]
+    );
+
+    // The first master must not report this as a failover.
+    let again = field(2, framework_info(Some(&framework)));
+    old.send(&second, "ReregisterFramework", std::slice::from_ref(&again));
+    old.expect("FrameworkReregistered");
+    old.expect("ResourceOffers");
+
+    let failed_over = field(2, "Framework failed over");
+    new.send(&first, "ReregisterFramework", std::slice::from_ref(&again));
+    assert_eq!(new.expect("FrameworkError"), failed_over);
+    new.send(&first, "ReregisterFramework", &[again, vec![3 << 3, 1]]);
+    new.expect("FrameworkRegistered");
+    assert_eq!(old.expect("FrameworkError"), failed_over);
+
+    new.send(&first, "UnregisterFramework", &[id(1, &framework)]);
+    until("the framework is removed", seconds(20), || {
+        let state = http::json(cluster.api(), "/state")?;
+        check(state["completed_frameworks"][0]["id"] == *framework, || {
+            state.to_string()
+        })
+    });
+    cluster.end();
+}
+
+#[test]
+fn a_v0_executor_runs_a_task_across_a_restart_of_its_agent() {
+    if tls_switch::is_on() {
+        return shoal_testkit::skip("v0 drivers cannot use TLS");
+    }
+    let cluster = Cluster::start(3, 1);
+    let master = format!("master@{}", cluster.api());
+    let (scheduler, executor) = (Driver::listen("scheduler"), Driver::listen("executor(1)"));
+    let framework = register(&scheduler, &master);
+    let offer = decode("Offer", get(&scheduler.expect("ResourceOffers"), 1));
+    // The executor's process only reports its agent's pid. This test speaks for it.
+    let report = cluster.scratch("agent-pid");
+    let command = format!(
+        "echo $MESOS_SLAVE_PID >{}; exec sleep 600",
+        report.display()
+    );
+    let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
+    let task = json!({
+        "name": "t", "task_id": {"value": "t"}, "agent_id": offer["agent_id"],
+        "resources": [scalar("cpus", 0.1), scalar("mem", 32.0)],
+    });
+    let info = [id(1, "e"), field(7, field(3, command))].concat();
+    let task = [encode("TaskInfo", &task), field(5, info)].concat();
+    let launch = [id(1, &framework), field(3, task), id(6, text(&offer["id"]))];
+    scheduler.send(&master, "LaunchTasks", &launch);
+    let agent = until("the executor runs", seconds(30), || {
+        let line = std::fs::read_to_string(&report).map_err(|why| why.to_string())?;
+        line.strip_suffix('\n')
+            .map(str::to_owned)
+            .ok_or(line.clone())
+    });
+    executor.send(&agent, "RegisterExecutor", &[id(1, &framework), id(2, "e")]);
+    executor.expect("ExecutorRegistered");
+    assert_eq!(get(get(&executor.expect("RunTask"), 4), 1), b"t");
+    let update = |state: &str, uuid: u8| {
+        let status = encode(
+            "TaskStatus",
+            &json!({"task_id": {"value": "t"}, "state": state}),
+        );
+        [id(1, &framework), field(4, status), field(6, [uuid; 16])].concat()
+    };
+    executor.send(
+        &agent,
+        "StatusUpdate",
+        &[field(1, update("TASK_RUNNING", 1))],
+    );
+    assert_eq!(
+        get(&executor.expect("StatusUpdateAcknowledgement"), 4),
+        [1; 16]
+    );
+    assert_eq!(acknowledge(&scheduler, &master), "TASK_RUNNING");
+
+    let node = cluster.having("agent").remove(0);
+    node.pid.signal(Signal::KILL);
+    cluster.until_back(&node);
+    executor.expect("ReconnectExecutor");
+    let unacknowledged = field(4, update("TASK_FINISHED", 2));
+    executor.send(
+        &agent,
+        "ReregisterExecutor",
+        &[id(1, "e"), id(2, &framework), unacknowledged],
+    );
+    executor.expect("ExecutorReregistered");
+    until("the task finishes", seconds(30), || {
+        let state = acknowledge(&scheduler, &master);
+        check(state == "TASK_FINISHED", || state.to_string())
+    });
+    scheduler.send(&master, "UnregisterFramework", &[id(1, &framework)]);
+    executor.expect("ShutdownExecutor");
+    cluster.end();
+}
+
+#[test]
+fn a_cluster_with_tls_serves_no_v0_driver() {
+    let cluster = Cluster::start_by(1, 1, &["--tls"], &[]);
+    let master = format!("master@{}", cluster.api());
+    let register = [field(1, framework_info(None))];
+    assert_eq!(
+        Driver::listen("scheduler").post(&master, "RegisterFramework", &register),
+        400
+    );
+    cluster.end();
+}
