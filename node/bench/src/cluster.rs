@@ -93,7 +93,21 @@ impl Plan {
         flags: &ClusterFlags,
         measure: impl AsyncFnOnce(&Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let cluster = unless_ended(Cluster::start(self, security, flags)).await?;
+        self.run_dev(security, &[], flags, measure).await
+    }
+
+    /// Like [`Plan::run_with`], with further arguments for `shoal dev`.
+    ///
+    /// # Errors
+    /// As [`Plan::run`].
+    pub async fn run_dev<T>(
+        self,
+        security: Security,
+        arguments: &[&str],
+        flags: &ClusterFlags,
+        measure: impl AsyncFnOnce(&Cluster) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let cluster = unless_ended(Cluster::start(self, security, arguments, flags)).await?;
         let measured = unless_ended(measure(&cluster)).await;
         cluster.end().await?;
         measured
@@ -157,6 +171,7 @@ impl Cluster {
     async fn start(
         plan: Plan,
         security: Security,
+        arguments: &[&str],
         flags: &ClusterFlags,
     ) -> Result<Cluster, Failure> {
         let (folder, temporary) = match &flags.data {
@@ -179,11 +194,14 @@ impl Cluster {
             .arg(plan.agents.to_string())
             .args(resources.into_iter().flatten())
             .args(isolation)
+            .args(arguments)
             .args(uses_tls.then_some("--tls"))
             .arg("--http")
             .arg(flags.http.to_string())
             .arg("--data")
             .arg(&folder)
+            // The quota is a policy, and would cap what is measured.
+            .env("SHOAL_KV_WRITE_RATE", "10000000")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

@@ -56,6 +56,8 @@ pub enum BenchCommand {
     Services(ServicesFlags),
     /// Requests per second through a published port, beside haproxy.
     Publish(PublishFlags),
+    /// Writes, reads, memory and failover of the ZooKeeper port, beside three ZooKeeper servers.
+    Zookeeper(ZookeeperFlags),
     /// Minimum available instances during a rolling update with leader failures.
     Restarts(RestartsFlags),
     /// Recovery of a service from lost machines and briefly disconnected agents.
@@ -122,6 +124,30 @@ pub struct PublishFlags {
     #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
     pub haproxy: PathBuf,
     /// Its cluster.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// `shoal bench zookeeper`.
+#[derive(Args, Clone, Debug)]
+pub struct ZookeeperFlags {
+    /// The number of requests in flight, over 8 connections.
+    #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(8..=4096))]
+    pub in_flight: u32,
+    /// The length of one turn. Each system has a warm-up and three turns of writes, and the same of reads.
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
+    pub duration: Duration,
+    /// How many times each system's leader gets SIGKILL.
+    #[arg(long, default_value = "5", value_parser = clap::value_parser!(u16).range(1..=100))]
+    pub rounds: u16,
+    /// The class path of ZooKeeper.
+    #[arg(
+        long,
+        value_name = "JARS",
+        default_value = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
+    )]
+    pub class_path: String,
+    /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }

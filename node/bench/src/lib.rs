@@ -42,6 +42,7 @@ mod takeovers;
 mod tasks;
 mod tls;
 mod wire;
+mod zookeeper;
 
 use std::process::ExitCode;
 
@@ -109,6 +110,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         BenchCommand::Streams(flags) => ("streams", runtime.block_on(streams::run(flags))),
         BenchCommand::Services(flags) => ("services", runtime.block_on(services::run(flags))),
         BenchCommand::Publish(flags) => ("publish", runtime.block_on(publish::run(flags))),
+        BenchCommand::Zookeeper(flags) => ("zookeeper", runtime.block_on(zookeeper::run(flags))),
         BenchCommand::Restarts(flags) => ("restarts", runtime.block_on(restarts::run(flags))),
         BenchCommand::Losses(flags) => ("losses", runtime.block_on(losses::run(flags))),
         BenchCommand::Takeovers(flags) => ("takeovers", runtime.block_on(takeovers::run(flags))),

@@ -611,6 +611,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal bench restarts --instances 50 --kills 1"],
     ),
     (&["bench", "publish"], &["shoal bench publish --clients 16"]),
+    (
+        &["bench", "zookeeper"],
+        &["shoal bench zookeeper --rounds 3"],
+    ),
     (&["bench", "losses"], &["shoal bench losses --rounds 1"]),
     (
         &["bench", "takeovers"],
