@@ -30,6 +30,7 @@ pub mod limits;
 pub mod network;
 pub mod node;
 pub mod problem;
+mod raft_profile;
 pub mod reference;
 pub mod resource_names;
 pub mod settings;

@@ -107,6 +107,8 @@ pub struct NodeConfig {
     pub chaos: Chaos,
     /// The coordination store.
     pub kv: KvSettings,
+    /// The step of Raft's clock.
+    pub raft_tick: Duration,
     /// Whether the node serves the v0 drivers of Mesos.
     pub libprocess: bool,
     /// The networks in which it may dial a driver that called from another address.
@@ -184,6 +186,7 @@ impl NodeConfig {
                 removal_rate: self.removal_rate,
                 unshared: self.unshared.clone(),
                 kv_quota: self.kv.quota,
+                raft_tick: self.raft_tick,
                 kv_write_rate: self.kv.write_rate,
                 ..shoal_master::Tuning::default()
             },
@@ -285,6 +288,7 @@ impl NodeConfig {
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             publish_extra_address: settings.publish_extra_address,
             dns: settings.dns,
+            raft_tick: settings.raft_profile.tick(),
             libprocess: settings.libprocess,
             libprocess_networks: settings.libprocess_networks,
             dns_domain: settings.dns_domain,

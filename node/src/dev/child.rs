@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 use super::layout;
 
 /// The keys that nodes take from the environment of `shoal dev`, by the start of their names.
-const INHERITED: [&str; 3] = ["log_", "kv_", "zookeeper_"];
+const INHERITED: [&str; 4] = ["log_", "kv_", "raft_", "zookeeper_"];
 
 /// The two ends of the line.
 #[derive(Debug)]

@@ -64,6 +64,8 @@ pub struct Tuning {
     pub orphaned_streams: Duration,
     /// How long a master must be dead before a caught-up spare replaces it. Default 10 min.
     pub replace_dead: Duration,
+    /// The step of Raft's clock. A follower campaigns after 16 to 32 steps without its leader. Default 50 ms.
+    pub raft_tick: Duration,
     /// Names of resources that do not count for the shares of roles and frameworks. Default: none. Source:
     /// Mesos `--fair_sharing_excluded_resource_names`.
     pub unshared: Vec<Arc<str>>,
@@ -88,6 +90,7 @@ impl Default for Tuning {
             heartbeat: Duration::from_secs(15),
             orphaned_streams: Duration::from_secs(30),
             replace_dead: Duration::from_secs(600),
+            raft_tick: Duration::from_millis(50),
             unshared: Vec::new(),
             kv_quota: 64 << 20,
             kv_write_rate: 50_000,

@@ -131,7 +131,7 @@ impl Master {
             config.generation,
             dice.child("quorum").next_u64(),
         );
-        raft.tick = Duration::from_millis(50);
+        raft.tick = config.tuning.raft_tick;
         let quorum = Quorum::new(raft, now, recovered)?;
         let status = Leadership {
             leader: None,

@@ -249,6 +249,7 @@ mod tests {
         ("advertise_agent_http", "a:8"),
         ("bootstrap_expect", "3"),
         ("chaos_max_percent", "50"),
+        ("raft_profile", "lan"),
         ("auto_promote", "true"),
         ("replace_dead", "77"),
         ("offer_timeout", "78"),

@@ -42,6 +42,7 @@ use crate::key::{
 };
 use crate::kv_values::{NodePath, WriteRate};
 use crate::problem::Problem;
+use crate::raft_profile::RaftProfile;
 use crate::resource_names::ResourceNames;
 use crate::site_name::SiteName;
 
@@ -148,6 +149,8 @@ settings! {
         "bootstrap a new cluster when this many masters see each other; needed only at the first start";
     chaos_max_percent: Option<Percent>, Unset("a third"), Restart,
         "the blast-radius limit: the percentage of a service's instances, of a site's agents and of all agents that may be down after a fault; set it on every master";
+    raft_profile: RaftProfile, Value("standard"), Restart,
+        "how soon a leader that hangs or loses power is replaced: `standard` after 0.8 to 1.6 s; `lan` after 0.2 to 0.4 s, for masters with SSDs in one LAN; must be the same on every master";
     auto_promote: bool, Value("false"), Restart,
         "whether the leader promotes spare masters to voters, keeping an odd number of at most 5; set it on every master";
     replace_dead: Seconds, Value("600"), Restart,
