@@ -125,13 +125,13 @@ impl Master {
         }
     }
 
-    fn tell(&mut self, conn: Conn, notice: Notice) {
+    pub(crate) fn tell(&mut self, conn: Conn, notice: Notice) {
         self.stats.notices += 1;
         self.outputs.push_back(Output::ToStream { conn, notice });
     }
 
     /// Tells a framework, if its stream is held here.
-    pub(crate) fn notify(&mut self, framework: &FrameworkId, stream: StreamId, notice: Notice) {
+    pub(crate) fn notify(&mut self, framework: &FrameworkId, stream: StreamId, mut notice: Notice) {
         let Some(conn) = self.streams.conn_of(framework, stream) else {
             return;
         };
@@ -146,6 +146,11 @@ impl Master {
         {
             let operation = &status.operation;
             self.streams.operation_sent(conn, operation, self.now);
+        }
+        if let Notice::Rescind(offer) = &mut notice
+            && let Some(held) = self.streams.get(conn)
+        {
+            *offer = held.aliases.outward(*offer);
         }
         let greeted = matches!(notice, Notice::Subscribed { .. });
         self.tell(conn, notice);

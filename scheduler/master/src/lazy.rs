@@ -141,7 +141,12 @@ impl Master {
         }
         let waiting = std::mem::take(&mut self.lazy.waiting).into_iter();
         let (over, rest): (Vec<_>, Vec<_>) = waiting.partition(|next| next.over <= now);
-        self.submit_declines(over);
+        let declines = Vec::from_iter(over.iter().map(|next| &next.decline));
+        let is_repeated = declines.iter().all(|it| it.filters.refuse <= WAIT_ALONE)
+            && self.repeat_offers(&declines);
+        if !is_repeated {
+            self.submit_declines(over);
+        }
         let first = rest.iter().map(|next| next.over).min();
         self.lazy.due = first.map(|first| first + TOGETHER);
         self.lazy.waiting = rest;
@@ -211,7 +216,7 @@ impl Master {
     }
 
     /// An offer to be made again: it must be all that its agent has to offer.
-    fn as_it_went(&self, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
+    pub(crate) fn as_it_went(&self, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
         let offer = &self.state.offers.offer(id)?.offer;
         let agent = self.state.offers.agent(offer.agent)?;
         let whole = agent.free.is_empty() && self.state.offers.offers_on(offer.agent).count() == 1;

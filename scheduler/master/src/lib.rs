@@ -43,6 +43,7 @@ mod propose;
 mod queue;
 mod reads;
 mod recovery;
+mod repeats;
 mod replicate;
 mod requests;
 mod required_level;

@@ -142,9 +142,10 @@ impl Master {
         FrameworkCall {
             framework,
             stream,
-            call,
+            mut call,
         }: FrameworkCall,
     ) {
+        self.resolve_aliases(&framework, stream, &mut call);
         let command = match call {
             Call::Teardown => {
                 let cause = RemovalCause::Teardown { stream };

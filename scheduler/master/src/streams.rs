@@ -7,6 +7,7 @@ use std::time::Duration;
 use shoal_api::{FrameworkId, Instant, StreamId, TaskId};
 
 use crate::input::Conn;
+use crate::repeats::Aliases;
 
 /// How long an update may stay unacknowledged before it is sent again; it doubles. Source: Mesos.
 const RESEND: Duration = Duration::from_secs(10);
@@ -20,6 +21,8 @@ pub struct Stream {
     pub framework: FrameworkId,
     /// Which subscription of it.
     pub stream: StreamId,
+    /// Of its repeated offers.
+    pub aliases: Aliases,
     heartbeat: Instant,
     resends: BTreeMap<TaskId, (Instant, Duration)>,
     operations: BTreeMap<Arc<str>, (Instant, Duration)>,
@@ -58,6 +61,7 @@ impl Streams {
                 framework,
                 stream,
                 heartbeat,
+                aliases: Aliases::default(),
                 resends: BTreeMap::new(),
                 operations: BTreeMap::new(),
             },
@@ -74,6 +78,11 @@ impl Streams {
     /// One stream.
     pub fn get(&self, conn: Conn) -> Option<&Stream> {
         self.by_conn.get(&conn)
+    }
+
+    /// The aliases of one stream.
+    pub fn aliases_mut(&mut self, conn: Conn) -> Option<&mut Aliases> {
+        Some(&mut self.by_conn.get_mut(&conn)?.aliases)
     }
 
     /// Takes a stream out; returns what it was.

@@ -30,6 +30,21 @@ pub(crate) fn is_for(resources: &Resources, role: &Role) -> bool {
 }
 
 impl Offers {
+    /// An offer as its framework receives it. `None` if its agent is unknown.
+    pub fn offered(&self, offer: Offer) -> Option<Offered> {
+        let agent = Arc::clone(self.agent(offer.agent)?.info.content());
+        Some(self.describe(offer, agent))
+    }
+
+    fn describe(&self, offer: Offer, agent: Arc<shoal_api::AgentInfo>) -> Offered {
+        Offered {
+            unavailability: self.unavailability(offer.agent),
+            executors: self.executors_on(offer.agent, &offer.framework),
+            agent,
+            offer: Arc::new(offer),
+        }
+    }
+
     /// Makes the offers that still fit: the plan was made of an older state.
     pub(crate) fn make_offers(
         &mut self,
@@ -71,12 +86,7 @@ impl Offers {
                 made: context.now(),
             });
             effects.push(Effect::AgentChanged { agent: offer.agent });
-            let offered = Offered {
-                unavailability: self.unavailability(offer.agent),
-                executors: self.executors_on(offer.agent, &offer.framework),
-                agent: info,
-                offer: Arc::new(offer),
-            };
+            let offered = self.describe(offer, info);
             let framework = &offered.offer.framework;
             match batches.iter_mut().find(|(to, _)| to == framework) {
                 Some((_, batch)) => batch.push(offered),

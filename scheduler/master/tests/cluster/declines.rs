@@ -41,28 +41,64 @@ fn a_decline_waits_while_nobody_else_wants_the_offer() {
     assert_eq!(out(&cluster, &other), 0);
 }
 
+/// Takes the notices, and returns the offer that was sent last.
+fn last_offer(cluster: &mut Cluster) -> shoal_api::OfferId {
+    let notices = std::mem::take(&mut cluster.notices).into_iter().rev();
+    let mut offers = notices.filter_map(|(_, _, notice)| {
+        let Notice::Offers(made) = notice else {
+            return None;
+        };
+        Some(made[0].offer.id)
+    });
+    offers.next().expect("an offer was sent")
+}
+
 #[test]
-fn a_lone_decline_and_the_next_offer_are_one_entry() {
+fn a_lone_framework_gets_its_offer_again_without_a_write() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    // The stream is held by a follower: the decline waits there, the leader makes the offer.
     let holder = *cluster.masters.keys().find(|id| **id != leader).unwrap();
     let stage = Stage::set(&mut cluster, holder);
     let proposed = |cluster: &Cluster| cluster.masters[&leader].stats().proposed;
-    let before = proposed(&cluster);
-    let call = stage.call(Call::Decline {
-        offers: vec![stage.offer.id],
-        filters: Filters::default(),
-    });
-    assert!(matches!(cluster.ask(holder, call), Answer::Done));
+    let (before, filters) = (proposed(&cluster), Filters::default());
+    let offers = vec![stage.offer.id];
+    cluster.ask(holder, stage.call(Call::Decline { offers, filters }));
     cluster.run(Duration::from_secs(6));
-    let state = cluster.masters[&leader].state();
-    let again: Vec<_> = state.offers.offers_of(&stage.framework).collect();
-    assert_eq!(again.len(), 1);
-    assert_ne!(again[0].offer.id, stage.offer.id);
-    assert_eq!(again[0].offer.resources, stage.offer.resources);
-    assert_eq!(proposed(&cluster) - before, 1);
+    let alias = last_offer(&mut cluster);
+    assert_ne!(alias, stage.offer.id);
+    assert_eq!(proposed(&cluster), before);
+
+    // The declined id is spent. The alias works, also through another master.
+    for (master, id, left) in [(holder, stage.offer.id, 1), (leader, alias, 0)] {
+        let accept = Call::Accept {
+            offers: vec![Ok(id)],
+            launches: Vec::new(),
+            filters,
+        };
+        cluster.ask(master, stage.call(accept));
+        assert_eq!(out(&cluster, &stage.framework), left);
+    }
+}
+
+#[test]
+fn a_repeated_offer_is_rescinded_under_its_alias() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(5));
+    let leader = cluster.leader();
+    let stage = Stage::set(&mut cluster, leader);
+    let (offers, filters) = (vec![stage.offer.id], Filters::default());
+    cluster.ask(leader, stage.call(Call::Decline { offers, filters }));
+    cluster.run(Duration::from_secs(6));
+    let alias = last_offer(&mut cluster);
+    // The agent no longer answers, so its session ends.
+    cluster.run(Duration::from_secs(90));
+    assert!(
+        cluster
+            .notices
+            .iter()
+            .any(|(_, _, notice)| *notice == Notice::Rescind(alias))
+    );
 }
 
 /// For so long the framework declines at once what it is offered, while the agents answer.
@@ -104,9 +140,9 @@ fn offers_that_were_made_apart_come_together() {
     decline_all(&mut cluster, &stage, &agents, Duration::from_secs(15));
     let proposed = |cluster: &Cluster| cluster.masters[&leader].stats().proposed;
     let before = proposed(&cluster);
-    decline_all(&mut cluster, &stage, &agents, Duration::from_secs(16));
+    decline_all(&mut cluster, &stage, &agents, Duration::from_secs(400));
     let entries = proposed(&cluster) - before;
-    assert!((2..=4).contains(&entries), "{entries} entries in 16 s");
+    assert!((2..=4).contains(&entries), "{entries} entries in 400 s");
     let state = cluster.masters[&leader].state();
     let offers = state.offers.offers_of(&stage.framework).count();
     assert_eq!(offers, 2, "both agents are offered");
@@ -125,9 +161,7 @@ fn a_lone_framework_is_offered_again_when_its_filter_is_over() {
     });
     assert!(matches!(cluster.ask(leader, decline), Answer::Done));
     cluster.run(Duration::from_millis(1_500));
-    let state = cluster.masters[&leader].state();
-    let again = state.offers.offers_of(&stage.framework).next();
-    assert_ne!(again.expect("an offer").offer.id, stage.offer.id);
+    assert_ne!(last_offer(&mut cluster), stage.offer.id);
 }
 
 #[test]
