@@ -513,6 +513,8 @@ impl Master {
         stream: StreamId,
         plan: Plan<C>,
     ) {
+        // A full plan is followed by another, which may use the other offers. A decline would filter them for 5 s.
+        let keeps_rest = plan.deferred > 0 && !plan.placements.is_empty();
         for placement in plan.placements {
             let command = accept(framework, stream, placement);
             if self.decide_encoded(command, Decision::BuiltIn).is_some()
@@ -521,7 +523,7 @@ impl Master {
                 lead.placing += 1;
             }
         }
-        if !plan.declines.is_empty() {
+        if !plan.declines.is_empty() && !keeps_rest {
             let command = OffersCommand::Declined {
                 framework: framework.clone(),
                 stream,

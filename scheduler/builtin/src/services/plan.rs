@@ -106,6 +106,10 @@ pub fn place<'a>(
     let line = services.line(now.time);
     let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now.time);
     for (id, row, definition) in line {
+        if placed >= PLACEMENTS_PER_PLAN {
+            plan.deferred += 1;
+            break;
+        }
         let spec = definition.spec;
         let tasks = spec.containers().len().max(1);
         if spec.is_resident() {
