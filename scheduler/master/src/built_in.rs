@@ -217,7 +217,7 @@ impl Join<'_> {
     /// Takes in, and acknowledges, what the built-in frameworks are told; an acknowledgement may bring
     /// the next update, so this goes on to the end of the effects.
     pub(crate) fn answer_for_built_in(&mut self) {
-        let (mut at, mut touched) = (0, BTreeSet::new());
+        let (mut at, mut touched) = (0, std::mem::take(&mut self.state.unsettled));
         let mut quiet = Vec::new();
         loop {
             while let Some(effect) = self.applied.effects.get(at) {
@@ -254,6 +254,10 @@ impl Join<'_> {
             self.finish_reports(std::mem::take(&mut quiet), &mut touched);
             if at < self.applied.effects.len() {
                 continue;
+            }
+            if self.defers {
+                self.state.unsettled = touched;
+                return;
             }
             // Once for all that was heard of a service, as it looks at each of its instances.
             let Some(service) = touched.pop_first() else {

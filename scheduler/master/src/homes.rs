@@ -258,9 +258,9 @@ mod tests {
                 module,
                 body,
             };
-            let applied = self
-                .state
-                .apply_next(Index(self.index), 0, command, &mut Vec::new());
+            let applied =
+                self.state
+                    .apply_next((Index(self.index), 0), command, None, &mut Vec::new());
             self.state.check().unwrap();
             applied.outcome.unwrap()
         }

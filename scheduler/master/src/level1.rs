@@ -30,3 +30,9 @@ pub(crate) fn keeps_stale_addresses(level: FormatLevel) -> bool {
 pub(crate) fn counts_instances(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
+
+/// Whether services are reconciled after each agent's status updates. At later levels consecutive commands of that kind
+/// in an entry share one reconciliation.
+pub(crate) fn reconciles_after_each_agent(level: FormatLevel) -> bool {
+    level == FormatLevel::FIRST
+}

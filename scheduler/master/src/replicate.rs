@@ -108,10 +108,14 @@ impl Master {
         // An accept of one task tells two. Growing step by step would copy them, each time into fresh memory.
         let mut events = Vec::with_capacity(2 * entry.commands.len());
         let zxid = self.state.kv.zxid();
-        for (position, command) in (0..).zip(entry.commands) {
+        let mut commands = (0..).zip(entry.commands).peekable();
+        while let Some((position, command)) = commands.next() {
             // What follows from a command is done while what it touched is still at hand.
             let (level, module) = (self.state.level(), command.module);
-            let applied = self.state.apply_next(index, position, command, &mut events);
+            let following = commands.peek().map(|(_, command)| command);
+            let applied = self
+                .state
+                .apply_next((index, position), command, following, &mut events);
             if applied.undecodable {
                 self.undecodable_committed(index, position, module);
                 if self.halted.is_some() {

@@ -226,6 +226,8 @@ pub struct State {
     scratch: Vec<u8>,
     /// The memory that the next ones share.
     room: BytesMut,
+    /// Services that wait to be reconciled after a series of status updates. Empty between entries.
+    pub(crate) unsettled: std::collections::BTreeSet<u64>,
 }
 
 /// The room for encoding that is kept between outcomes. Ours: most are smaller.
@@ -401,6 +403,7 @@ impl State {
             plants,
             scratch: Vec::new(),
             room: BytesMut::new(),
+            unsettled: std::collections::BTreeSet::new(),
         };
         snapshot.finish(state.hash())?;
         Ok(state)
@@ -419,10 +422,12 @@ impl State {
         let entry = Entry::decode(data)?;
         let mut events = Vec::new();
         let mut applied = Vec::with_capacity(entry.commands.len());
-        for (position, command) in (0..).zip(entry.commands) {
+        let mut commands = (0..).zip(entry.commands).peekable();
+        while let Some((position, command)) = commands.next() {
             events.clear();
             let module = command.module;
-            let next = self.apply_next(index, position, command, &mut events);
+            let following = commands.peek().map(|(_, command)| command);
+            let next = self.apply_next((index, position), command, following, &mut events);
             if next.undecodable && !level1::skips_undecodable_commands(self.level()) {
                 let command = position as usize;
                 return Err(DecodeError::UnknownCommand { command, module });
@@ -434,13 +439,20 @@ impl State {
     }
 
     /// Applies one command of an entry, after all that stand before it there. What it did is added to the events.
+    /// `following` is the next command of the same entry.
     pub fn apply_next(
         &mut self,
-        index: Index,
-        position: u32,
+        at: (Index, u32),
         command: Command,
+        following: Option<&Command>,
         events: &mut Vec<Event>,
     ) -> AppliedCommand {
+        // Reconciling a service reads all of its instances, which is too much work for each agent.
+        let is_status =
+            |it: &Command| it.module == Offers::NUMBER && OffersCommand::is_status(&it.body);
+        let defers = !level1::reconciles_after_each_agent(self.level())
+            && is_status(&command)
+            && following.is_some_and(is_status);
         let mut header = command.header;
         header.time = self.charter.advance(header.time);
         let level = self.level();
@@ -448,14 +460,14 @@ impl State {
         let decoded =
             LedgerCommand::decode_at(level.max(header.level()), command.module, &command.body);
         header.version = level.0;
-        self.apply_command((index, position), &header, decoded, events)
+        self.apply_command(at, &header, (decoded, defers), events)
     }
 
     fn apply_command(
         &mut self,
         (index, position): (Index, u32),
         header: &Header,
-        command: Option<LedgerCommand>,
+        (command, defers): (Option<LedgerCommand>, bool),
         events: &mut Vec<Event>,
     ) -> AppliedCommand {
         let mut applied = AppliedCommand {
@@ -468,16 +480,16 @@ impl State {
             undecodable: false,
         };
         let is_new = match self.outcomes.admit(header) {
-            Admission::Apply => true,
+            Admission::Apply => Some(true),
             Admission::Repeat(bytes) if !self.plants.has(Plant::ApplyRetries) => {
                 applied.outcome = postcard::from_bytes(&bytes).ok();
                 applied.encoded = bytes;
-                return applied;
+                None
             }
-            Admission::Repeat(_) => false,
-            Admission::Stale | Admission::Full => return applied,
+            Admission::Repeat(_) => Some(false),
+            Admission::Stale | Admission::Full => None,
         };
-        applied.undecodable = command.is_none();
+        applied.undecodable = is_new.is_some() && command.is_none();
         let mut join = Join {
             state: self,
             index,
@@ -485,6 +497,13 @@ impl State {
             header,
             applied: &mut applied,
             events,
+            defers,
+        };
+        let Some(is_new) = is_new else {
+            if !join.state.unsettled.is_empty() {
+                join.conclude(join.state.queued(), false);
+            }
+            return applied;
         };
         let outcome = join.apply(command);
         applied.encoded = self.encode(&outcome);
@@ -517,6 +536,8 @@ pub(crate) struct Join<'a> {
     pub(crate) header: &'a Header,
     pub(crate) applied: &'a mut AppliedCommand,
     events: &'a mut Vec<Event>,
+    /// Whether services are left in [`State::unsettled`] for the next command.
+    pub(crate) defers: bool,
 }
 
 impl Join<'_> {
@@ -560,12 +581,17 @@ impl Join<'_> {
             }
             None => Outcome::Malformed,
         };
+        self.conclude(before, ticks);
+        outcome
+    }
+
+    /// Lets the built-in frameworks react to the command.
+    fn conclude(&mut self, before: Queued, ticks: bool) {
         self.answer_for_built_in();
         self.follow_runs(before.runs);
         // A service whose delay is over waits as if it were new.
         self.follow_services(before.services, ticks);
         self.follow_jobs(before.jobs);
-        outcome
     }
 
     pub(crate) fn tell(&mut self, what: What) {

@@ -290,6 +290,8 @@ pub enum QuotaChange {
 const OFFERS_MADE: u8 = 6;
 /// The same of [`OffersCommand::Declined`].
 const DECLINED: u8 = 8;
+/// The same of [`OffersCommand::TaskStatus`].
+const TASK_STATUS: u8 = 13;
 
 /// How a framework's stream ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -344,6 +346,11 @@ impl OffersCommand {
         body.first() == Some(&DECLINED)
     }
 
+    /// Whether a body of this module carries an agent's status updates.
+    pub fn is_status(body: &[u8]) -> bool {
+        body.first() == Some(&TASK_STATUS)
+    }
+
     /// Whether a body of this module makes offers, or gives some back.
     pub fn is_offering(body: &[u8]) -> bool {
         body.first() == Some(&OFFERS_MADE) || OffersCommand::is_decline(body)
@@ -390,6 +397,20 @@ mod tests {
             claim: None,
         };
         assert!(!OffersCommand::is_offering(&accepted.encode()));
+    }
+
+    #[test]
+    fn status_updates_are_recognized_by_their_first_byte() {
+        let status = OffersCommand::TaskStatus {
+            agent: AgentId {
+                origin: shoal_api::Origin(1),
+                number: 2,
+            },
+            epoch: Epoch(3),
+            updates: Vec::new(),
+        };
+        assert!(OffersCommand::is_status(&status.encode()));
+        assert!(!OffersCommand::is_status(&[DECLINED]));
     }
 
     #[test]
