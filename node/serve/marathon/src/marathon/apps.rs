@@ -69,15 +69,16 @@ impl Call<'_> {
     ) -> Outcome {
         let (view, sight, embed) = (self.view().await?, self.sight(), self.embed());
         let group = group.to_owned();
-        self.written(move || {
+        let write = move || {
             let services = &view.state.services;
             let deploying = Deploying::of(services);
             let rows = services.services_below(&group);
             let rows = rows.filter(|(id, row)| sees_app(&sight, id, row) && is_wanted(id, row));
-            let rows = rows.map(|row| show::app(services, &deploying, row, embed));
-            json!({ key: rows.collect::<Vec<_>>() })
-        })
-        .await
+            // One tree of all apps would take many times the memory of their text.
+            let rows = rows.map(|row| show::app(services, &deploying, row, embed).to_string());
+            format!("{{\"{key}\":[{}]}}", rows.collect::<Vec<_>>().join(","))
+        };
+        shoal_serve_core::listing::written(self.api, "application/json", write).await
     }
 
     /// The app of that id, if the caller sees one.
