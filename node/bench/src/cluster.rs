@@ -30,6 +30,8 @@ const END: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub struct Cluster {
     process: Child,
+    /// Starts `shoal dev` on the existing data.
+    again: Command,
     nodes: Vec<Node>,
     lives: Lives,
     folder: PathBuf,
@@ -187,38 +189,56 @@ impl Cluster {
         let isolation = flags.isolation.iter();
         let isolation = isolation.flat_map(|word| ["--isolation", word.as_str()]);
         let uses_tls = security == Security::Tls;
-        let mut process = Command::new(program)
-            .args(["dev", "--clean", "--masters"])
-            .arg(plan.masters.to_string())
-            .arg("--agents")
-            .arg(plan.agents.to_string())
-            .args(resources.into_iter().flatten())
-            .args(isolation)
-            .args(arguments)
-            .args(uses_tls.then_some("--tls"))
-            .arg("--http")
-            .arg(flags.http.to_string())
-            .arg("--data")
-            .arg(&folder)
-            // The quota is a policy, and would cap what is measured.
-            .env("SHOAL_KV_WRITE_RATE", "10000000")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(|error| failed(format!("cannot start a cluster: {error}")))?;
-        let out = process.stdout.take().expect("the output is piped");
+        let command = || {
+            let mut command = Command::new(&program);
+            command
+                .args(["dev", "--masters", &plan.masters.to_string()])
+                .args(["--agents", &plan.agents.to_string()])
+                .args(resources.into_iter().flatten())
+                .args(isolation.clone())
+                .args(arguments)
+                .args(uses_tls.then_some("--tls"))
+                .args(["--http", &flags.http.to_string(), "--data"])
+                .arg(&folder)
+                // The quota is a policy, and would cap what is measured.
+                .env("SHOAL_KV_WRITE_RATE", "10000000")
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .kill_on_drop(true);
+            command
+        };
         let lives = Lives::default();
-        let found = tokio::time::timeout(START, started(out, &lives)).await;
-        let nodes = found.map_err(|_| failed("the cluster was not ready within a minute"))??;
+        let (process, nodes) = spawn(command().arg("--clean"), &lives).await?;
         Ok(Cluster {
             process,
+            again: command(),
             nodes,
             lives,
             tls: uses_tls.then(|| Tls::open(&folder)).transpose()?,
             folder,
             temporary,
         })
+    }
+
+    /// Starts one without TLS, which the caller must [`Cluster::end`].
+    ///
+    /// # Errors
+    /// It is not usable within a minute.
+    pub async fn start_plain(plan: Plan, flags: &ClusterFlags) -> Result<Cluster, Failure> {
+        unless_ended(Cluster::start(plan, Security::Plain, &[], flags)).await
+    }
+
+    /// Kills `shoal dev`, and starts it again on the same data.
+    ///
+    /// # Errors
+    /// It is not usable within a minute.
+    pub async fn restart(&mut self) -> Result<(), Failure> {
+        self.process
+            .kill()
+            .await
+            .map_err(|error| failed(error.to_string()))?;
+        (self.process, self.nodes) = spawn(&mut self.again, &self.lives).await?;
+        Ok(())
     }
 
     /// Its credentials, if it uses TLS.
@@ -327,7 +347,7 @@ impl Cluster {
     ///
     /// # Errors
     /// It does not end, or its folder stays.
-    async fn end(mut self) -> Result<(), Failure> {
+    pub async fn end(mut self) -> Result<(), Failure> {
         // It may be held, and may have ended already.
         let _gone = self.revive();
         let _gone = self.signal(Signal::TERM);
@@ -354,6 +374,16 @@ fn make_around() -> io::Result<PathBuf> {
     let flags = ioctl_getflags(&open);
     let _cannot = flags.and_then(|flags| ioctl_setflags(&open, flags | IFlags::TOPDIR));
     Ok(folder)
+}
+
+async fn spawn(dev: &mut Command, lives: &Lives) -> Result<(Child, Vec<Node>), Failure> {
+    let mut process = dev
+        .spawn()
+        .map_err(|error| failed(format!("cannot start a cluster: {error}")))?;
+    let out = process.stdout.take().expect("the output is piped");
+    let found = tokio::time::timeout(START, started(out, lives)).await;
+    let nodes = found.map_err(|_| failed("the cluster was not ready within a minute"))??;
+    Ok((process, nodes))
 }
 
 /// Reads what `shoal dev` prints until it says that the cluster is usable. What it says of later lives goes to `lives`.

@@ -22,6 +22,8 @@ pub struct BenchFlags {
 /// The measurements.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BenchCommand {
+    /// Placements per second and memory with a million tasks on 5,000 simulated agents, through the HTTP API.
+    Scale(ScaleFlags),
     /// Committed accepts per second, and the latency of a single accept, through the peer port.
     Ledger(LedgerFlags),
     /// Time from a framework's ACCEPT to its TASK_RUNNING.
@@ -72,6 +74,12 @@ pub enum BenchCommand {
     Listings(ListingsFlags),
     /// Time and size of the requests of the console's views, on a large cluster.
     Console(ConsoleFlags),
+    /// Time until the agents of many sites have reconnected over TLS.
+    Sites(SitesFlags),
+    /// Time of `GET /v2/apps` with many apps, and with a tenth of them.
+    Apps(AppsFlags),
+    /// A node's memory and restart time after many finished tasks.
+    History(HistoryFlags),
 }
 
 /// Where a measurement's own cluster lives.
@@ -86,6 +94,50 @@ pub struct ClusterFlags {
     /// The agents' isolators, such as `posix` for plain processes; the usual ones by default.
     #[arg(long, value_name = "ISOLATOR", value_delimiter = ',')]
     pub isolation: Vec<String>,
+}
+
+/// `shoal bench scale`.
+#[derive(Args, Clone, Debug)]
+pub struct ScaleFlags {
+    /// The number of services. Each has 1,000 instances, and adds 5 agents.
+    #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(10..=1000))]
+    pub services: u32,
+    /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// `shoal bench sites`.
+#[derive(Args, Clone, Debug)]
+pub struct SitesFlags {
+    /// The number of sites, each with 5 agents.
+    #[arg(long, default_value = "200", value_parser = clap::value_parser!(u32).range(1..=2000))]
+    pub sites: u32,
+    /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// `shoal bench apps`.
+#[derive(Args, Clone, Debug)]
+pub struct AppsFlags {
+    /// The number of apps.
+    #[arg(long, default_value = "3000", value_parser = clap::value_parser!(u32).range(10..=30_000))]
+    pub apps: u32,
+    /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// `shoal bench history`.
+#[derive(Args, Clone, Debug)]
+pub struct HistoryFlags {
+    /// The number of runs, each with 1,000 tasks.
+    #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub runs: u32,
+    /// The cluster to start.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
 }
 
 /// `shoal bench ledger`.
@@ -134,7 +186,7 @@ pub struct ZookeeperFlags {
     /// The number of requests in flight, over 8 connections.
     #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(8..=4096))]
     pub in_flight: u32,
-    /// The length of one turn. Each system has a warm-up and three turns of writes, and the same of reads.
+    /// The length of one turn. Each system has six turns to warm up and three that count, for writes and for reads.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     pub duration: Duration,
     /// How many times each system's leader gets SIGKILL.

@@ -188,6 +188,17 @@ impl Played {
         })
     }
 
+    /// Gives it a certificate, if the cluster uses TLS.
+    ///
+    /// # Errors
+    /// The certificate cannot be stored.
+    pub async fn certified(mut self, tls: Option<Tls>) -> Result<Played, Failure> {
+        let Some(tls) = tls else { return Ok(self) };
+        // It waits for the disk, which must not hold up the handshakes of the others.
+        let certify = move || tls.certify(&mut self.identity).map(|()| self);
+        tokio::task::spawn_blocking(certify).await.map_err(failed)?
+    }
+
     /// Opens a session with a master; its id comes with it.
     ///
     /// # Errors
@@ -260,14 +271,7 @@ pub async fn play_agents_with(
         let to = masters[number as usize % masters.len()].clone();
         let tls = tls.cloned();
         opening.spawn(async move {
-            let mut played = Played::new(number)?;
-            if let Some(tls) = tls {
-                // It waits for the disk, which must not hold up the handshakes of the others.
-                let certify = move || tls.certify(&mut played.identity).map(|()| played);
-                played = tokio::task::spawn_blocking(certify)
-                    .await
-                    .map_err(failed)??;
-            }
+            let mut played = Played::new(number)?.certified(tls).await?;
             let (connection, agent) = played.open(&to).await?;
             tokio::spawn(answer_pings(connection));
             Ok::<_, Failure>((number, agent))

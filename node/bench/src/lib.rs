@@ -9,6 +9,8 @@
 mod agent;
 mod allocator;
 mod alone;
+mod api;
+mod apps;
 mod cluster;
 mod conditions;
 mod console;
@@ -20,6 +22,7 @@ pub mod flags;
 mod floor;
 mod framework;
 mod guest;
+mod history;
 mod idle;
 mod jobs;
 mod lanes;
@@ -34,8 +37,10 @@ mod processes;
 mod publish;
 mod restarts;
 mod runners;
+mod scale;
 mod services;
 mod sessions;
+mod sites;
 mod starts;
 mod streams;
 mod takeovers;
@@ -84,7 +89,10 @@ pub fn run(flags: &BenchFlags, form: OutputForm) -> Result<ExitCode, Failure> {
 
 fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
     let conditions = Conditions::before();
-    let runtime = match matches!(command, BenchCommand::Ledger(_) | BenchCommand::Tasks(_)) {
+    let runtime = match matches!(
+        command,
+        BenchCommand::Ledger(_) | BenchCommand::Tasks(_) | BenchCommand::Scale(_)
+    ) {
         true => ledger::runtime()?,
         false => shoal_host::io_runtime::runtime()?,
     };
@@ -111,6 +119,10 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         BenchCommand::Services(flags) => ("services", runtime.block_on(services::run(flags))),
         BenchCommand::Publish(flags) => ("publish", runtime.block_on(publish::run(flags))),
         BenchCommand::Zookeeper(flags) => ("zookeeper", runtime.block_on(zookeeper::run(flags))),
+        BenchCommand::Scale(flags) => ("scale", runtime.block_on(scale::run(flags))),
+        BenchCommand::Sites(flags) => ("sites", runtime.block_on(sites::run(flags))),
+        BenchCommand::Apps(flags) => ("apps", runtime.block_on(apps::run(flags))),
+        BenchCommand::History(flags) => ("history", runtime.block_on(history::run(flags))),
         BenchCommand::Restarts(flags) => ("restarts", runtime.block_on(restarts::run(flags))),
         BenchCommand::Losses(flags) => ("losses", runtime.block_on(losses::run(flags))),
         BenchCommand::Takeovers(flags) => ("takeovers", runtime.block_on(takeovers::run(flags))),

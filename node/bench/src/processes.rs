@@ -34,6 +34,19 @@ impl Usage {
     }
 }
 
+/// The highest RSS that a process has had, in bytes.
+///
+/// # Errors
+/// It is gone.
+pub fn peak(pid: i32) -> Result<u64, Failure> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).map_err(failed)?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+    kilobytes
+        .map(|it| it * 1024)
+        .ok_or_else(|| failed("the process has no VmHWM"))
+}
+
 /// A process together with all that descends from it.
 ///
 /// # Errors
@@ -169,7 +182,7 @@ fn stat(pid: i32) -> std::io::Result<Stat> {
     })
 }
 
-fn of(pid: i32) -> std::io::Result<Usage> {
+pub fn of(pid: i32) -> std::io::Result<Usage> {
     let memory = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let io = fs::read_to_string(format!("/proc/{pid}/io"))?;
     let stat = stat(pid)?;

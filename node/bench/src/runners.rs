@@ -20,7 +20,7 @@ const SITE_EVERY: u32 = 10;
 /// The number of agents in each site.
 const SITE_AGENTS: u32 = 5;
 /// The sequence numbers of a task's two updates.
-const STARTED: u64 = 1;
+pub const STARTED: u64 = 1;
 const KILLED: u64 = 2;
 
 /// Connects the agents, and returns a counter of the tasks that the ledger has recorded as running.
@@ -90,7 +90,8 @@ async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<()
     }
 }
 
-fn update(task: TaskKey, sequence: u64, state: TaskState) -> AgentMessage {
+/// A status update of a simulated agent.
+pub fn update(task: TaskKey, sequence: u64, state: TaskState) -> AgentMessage {
     AgentMessage::Update(StatusUpdate {
         id: UpdateId((u128::from(task.launch.0) << 64) | u128::from(sequence)),
         task,

@@ -611,6 +611,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal bench restarts --instances 50 --kills 1"],
     ),
     (&["bench", "publish"], &["shoal bench publish --clients 16"]),
+    (&["bench", "scale"], &["shoal bench scale --services 100"]),
+    (&["bench", "sites"], &["shoal bench sites --sites 50"]),
+    (&["bench", "apps"], &["shoal bench apps --apps 1000"]),
+    (&["bench", "history"], &["shoal bench history --runs 5"]),
     (
         &["bench", "zookeeper"],
         &["shoal bench zookeeper --rounds 3"],

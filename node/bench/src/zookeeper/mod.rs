@@ -23,6 +23,8 @@ use servers::{Ensemble, Servers};
 const CONNECTIONS: u32 = 8;
 /// The systems take turns this many times, so that both see the same disturbances.
 const TURNS: usize = 3;
+/// Turns that are not counted. Java needs them to compile its hot code.
+const WARM_UP_TURNS: usize = 6;
 /// How long a system may take to start, or to recover.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The pause between a client's attempts to resume its session.
@@ -37,7 +39,7 @@ pub(super) async fn run(flags: &ZookeeperFlags) -> Result<Measured, Failure> {
         Plan::masters(3).run_dev(Security::Plain, &["--zookeeper"], &flags.cluster, measure);
     let setup = format!(
         "3 servers each, on loopback; {} requests in flight over {CONNECTIONS} connections to all servers; values of \
-         {} bytes; the median of {TURNS} turns of {} s after a warm-up; the median of {} killed leaders",
+         {} bytes; the median of {TURNS} turns of {} s after {WARM_UP_TURNS} to warm up; the median of {} killed leaders",
         flags.in_flight,
         VALUE.len(),
         flags.duration.as_secs_f64(),
@@ -61,15 +63,15 @@ async fn measure(flags: &ZookeeperFlags, mut shoal: &Cluster) -> Result<Vec<Figu
         ("zookeeper.reads", Load::Reads),
     ] {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        for _ in 0..=TURNS {
+        for _ in 0..WARM_UP_TURNS + TURNS {
             ours.push(rate(flags, &shoal, load).await?);
             theirs.push(rate(flags, &zookeeper, load).await?);
         }
         figures.push(figure(
             name,
             "requests/s",
-            median(&ours[1..]),
-            median(&theirs[1..]),
+            median(&ours[WARM_UP_TURNS..]),
+            median(&theirs[WARM_UP_TURNS..]),
         ));
     }
     figures.push(figure(
