@@ -68,6 +68,7 @@ documents! {
     frameworks: "docs/how-to/frameworks.md",
     inside: "docs/how-to/inside.md",
     jobs: "docs/how-to/jobs.md",
+    kv: "docs/how-to/kv.md",
     lanes: "docs/how-to/lanes.md",
     lifecycle: "docs/how-to/lifecycle.md",
     maintenance: "docs/how-to/maintenance.md",
