@@ -37,7 +37,7 @@ class Cluster:
         with self.log.open("w") as log:
             self.dev = subprocess.Popen(
                 [shoal, "dev", *flags.split(), "--resources", RESOURCES, "--data", self.data],
-                env=self.environment,
+                env=self.environment | {"SHOAL_ZOOKEEPER_ANONYMOUS": "write:/soak"},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
