@@ -43,6 +43,21 @@ browserTest("a viewer signs in and is offered no action", SECURE, async ({ page,
   await heading(page, "Sign in").waitFor();
 });
 
+browserTest("signing out works when a refusal's body arrives after its status", SECURE, async ({ page, cluster, open }) => {
+  await open("#/");
+  await signIn(page, cluster.token);
+  await heading(page, "Overview").waitFor();
+  await page.evaluate(() => {
+    const { text } = Response.prototype;
+    Response.prototype.text = async function () {
+      if (this.status === 401) await new Promise((resolve) => setTimeout(resolve, 500));
+      return text.call(this);
+    };
+  });
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await heading(page, "Sign in").waitFor();
+});
+
 browserTest("a token with a prefix sees and changes only its own services", SECURE, async ({ page, cluster, open }) => {
   await cluster.post("apply", { service: { "shop/cart": SERVICE, "bank/vault": SERVICE } });
   const { token } = await cluster.post("tokens/create", { name: "shop", role: "deployer", prefix: "/shop" });

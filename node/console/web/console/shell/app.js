@@ -26,29 +26,33 @@ const ROUTES = [{ path: "", view: Overview }, ...services, ...jobs, ...tasks, ..
 
 export function App() {
   const [error, setError] = useState(/** @type {ApiError | null} */ (null));
-  const [attempt, setAttempt] = useState(0);
   const current = useStore(session);
-  const rejected = useStore(rejections);
   useEffect(() => {
-    let [timer, isCurrent] = [0, true];
-    get("session").then(
-      (found) => isCurrent && session.set(/** @type {Api<"Session">} */ (found)),
-      (thrown) => {
+    let [timer, isCurrent, isLoading] = [0, true, false];
+    const load = async () => {
+      clearTimeout(timer);
+      isLoading = true;
+      try {
+        const found = /** @type {Api<"Session">} */ (await get("session"));
+        if (isCurrent) session.set(found);
+      } catch (thrown) {
         if (!isCurrent) return;
         const failure = ApiError.of(thrown);
-        const isRefused = failure.status >= 400 && failure.status < 500;
         setError(failure);
-        if (isRefused) session.set(null);
-        else timer = window.setTimeout(() => setAttempt(attempt + 1), RETRY_MS);
-      },
-    );
+        if (failure.status >= 400 && failure.status < 500) session.set(null);
+        else timer = window.setTimeout(load, RETRY_MS);
+      }
+      isLoading = false;
+    };
+    // A token can expire or be revoked while the page is open. The check's own 401 must not restart the check.
+    const unsubscribe = rejections.subscribe(() => void (session.value && !isLoading && load()));
+    load();
     return () => {
       isCurrent = false;
       clearTimeout(timer);
+      unsubscribe();
     };
-  }, [useStore(token), attempt]);
-  // A token can expire or be revoked while the page is open.
-  useEffect(() => void (current && setAttempt(attempt + 1)), [rejected]);
+  }, [useStore(token)]);
   if (current) return html`<${Console} key=${current.caller} />`;
   return error && html`<${Gate} error=${error} />`;
 }
