@@ -612,7 +612,7 @@ impl Framework {
                 name: Arc::from("simulated"),
                 resources: wanted,
                 command: Some(self.script().command()),
-                environment: Vec::new(),
+                environment: shoal_api::Environment::default(),
                 user: None,
                 kill_grace: None,
                 unsupported: None,

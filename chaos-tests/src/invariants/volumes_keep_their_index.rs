@@ -38,14 +38,13 @@ fn users(state: &State) -> BTreeMap<InstanceId, User> {
         let Some(instance) = InstanceId::parse(id).or_else(|| InstanceId::of_executor(id)) else {
             continue;
         };
-        let mut variables = spec.environment.iter();
-        let index = variables.find(|(name, _)| &**name == "SHOAL_INSTANCE_INDEX");
+        let index = spec.environment.first("SHOAL_INSTANCE_INDEX");
         let mut resources = spec.resources.iter();
         let volume = resources.find_map(|one| one.terms.as_ref()?.volume());
         let home = volume.and_then(|volume| parse_uuid(volume.id.rsplit_once('-')?.0));
         let home = home.map(|(service, number)| InstanceId { service, number });
         let user = users.entry(instance).or_default();
-        user.index = user.index.or(index.and_then(|(_, text)| text.parse().ok()));
+        user.index = user.index.or(index.and_then(|text| text.parse().ok()));
         user.home = user.home.or(home);
         user.is_orphan = task.row.standing == Standing::Orphan;
     }

@@ -46,7 +46,7 @@ pub(super) fn pin(agent: usize, version: u64, slots: u32) -> Arc<Assignment> {
             name: Arc::from("quick"),
             resources: cpus(slots),
             command: Some(Command::Shell(Arc::from("true"))),
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: None,
             unsupported: None,

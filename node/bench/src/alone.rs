@@ -274,7 +274,7 @@ impl Life {
                     program: Arc::from(program),
                     arguments: Vec::new(),
                 }),
-                environment: Vec::new(),
+                environment: shoal_api::Environment::default(),
                 user: None,
                 kill_grace: None,
                 unsupported: None,

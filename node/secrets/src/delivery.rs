@@ -109,7 +109,7 @@ pub(crate) mod tests {
             name: Arc::from(id),
             resources: Resources::new(),
             command: None,
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: None,
             unsupported: None,

@@ -352,7 +352,7 @@ fn assignment(key: &TaskKey, command: Command) -> Assignment {
             name: Arc::from("a task"),
             resources: Resources::parse("cpus:0.1;mem:8").unwrap(),
             command: Some(command),
-            environment: vec![(Arc::from("WHO"), Arc::from("me"))],
+            environment: vec![(Arc::from("WHO"), Arc::from("me"))].into(),
             user: None,
             kill_grace: None,
             unsupported: None,

@@ -307,7 +307,7 @@ fn a_task_asks_for_more_isolation_than_its_agent_has() {
         let spec = Arc::make_mut(&mut assignment.spec);
         if !words.is_empty() {
             let variable = (Arc::from("CONTAINER_ISOLATION"), Arc::from(words));
-            spec.environment.push(variable);
+            spec.environment.extend([variable]);
         }
         let (fence, assignment) = (session.fence, Arc::new(assignment));
         life.say(&mut session, MasterMessage::Launch { fence, assignment });

@@ -42,6 +42,7 @@ pub mod call;
 pub mod check;
 pub mod constraint;
 pub mod dice;
+mod environment;
 pub mod executor;
 pub mod extension;
 pub mod framework;
@@ -88,6 +89,7 @@ pub mod usage;
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};
 pub use dice::Dice;
+pub use environment::Environment;
 pub use framework::{Capability, FrameworkInfo};
 pub use id::{
     AgentId, ClusterId, ContainerId, Epoch, ExecutorId, Fence, FrameworkId, Generation,

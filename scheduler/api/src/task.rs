@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{Check, CheckKind, HealthCheck, Pace, Probe};
+use crate::environment::Environment;
 use crate::executor::Host;
 use crate::id::{AgentId, ContainerId, FrameworkId, Role, TaskId, TaskKey, UpdateId};
 use crate::image::Image;
@@ -48,7 +49,7 @@ pub struct TaskSpec {
     /// The framework's id for it.
     pub id: TaskId,
     /// For people.
-    #[serde(deserialize_with = "crate::text::shared")]
+    #[serde(deserialize_with = "crate::text::repeated")]
     pub name: Arc<str>,
     /// Never empty, but of an executor.
     #[serde(deserialize_with = "crate::text::resources")]
@@ -56,8 +57,7 @@ pub struct TaskSpec {
     /// Absent if an executor of its framework runs it, and of an executor that its agent stands for.
     pub command: Option<Command>,
     /// In order; a later name wins.
-    #[serde(deserialize_with = "crate::text::repeated_pairs")]
-    pub environment: Vec<(Arc<str>, Arc<str>)>,
+    pub environment: Environment,
     /// Under which it runs; the framework's user where absent.
     #[serde(deserialize_with = "crate::text::repeated_if_any")]
     pub user: Option<Arc<str>>,

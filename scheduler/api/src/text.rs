@@ -43,14 +43,6 @@ thread_local! {
         RefCell::new(std::array::from_fn(|_| Resources::new()));
 }
 
-/// Reads a text into memory of its own.
-///
-/// # Errors
-/// Those of the format: what is there is no text.
-pub fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
-    deserializer.deserialize_str(Text(|text: &str| Arc::from(text)))
-}
-
 /// Reads a part that is shared from here on.
 ///
 /// # Errors
@@ -86,19 +78,6 @@ pub fn repeated_if_any<'de, D: Deserializer<'de>>(
 ) -> Result<Option<Arc<str>>, D::Error> {
     let text = Option::<Repeated>::deserialize(deserializer)?;
     Ok(text.map(|text| text.0))
-}
-
-/// Two texts that belong together, such as a name and its value.
-type Pair = (Arc<str>, Arc<str>);
-
-/// The same, of pairs of texts.
-///
-/// # Errors
-/// Those of the format: what is there are no pairs of texts.
-pub fn repeated_pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Pair>, D::Error> {
-    let pairs = Vec::<(Repeated, Repeated)>::deserialize(deserializer)?;
-    let pairs = pairs.into_iter().map(|(name, value)| (name.0, value.0));
-    Ok(pairs.collect())
 }
 
 /// Reads what a task uses; most tasks use the same as others, and share its memory.
@@ -158,7 +137,7 @@ fn again(last: &'static LocalKey<RefCell<Arc<str>>>, text: &str) -> Arc<str> {
 }
 
 /// The text, if it was read not long ago; else it is from now on.
-fn recent(text: &str) -> Arc<str> {
+pub(crate) fn recent(text: &str) -> Arc<str> {
     if text.len() > KEPT_BYTES {
         return Arc::from(text);
     }
@@ -173,7 +152,7 @@ fn recent(text: &str) -> Arc<str> {
 }
 
 /// One of so many places, by numbers.
-fn place_of(numbers: impl Iterator<Item = usize>, places: usize) -> usize {
+pub(crate) fn place_of(numbers: impl Iterator<Item = usize>, places: usize) -> usize {
     let mix = |sum: usize, number| sum.wrapping_mul(31).wrapping_add(number);
     numbers.fold(0, mix) % places
 }
@@ -240,7 +219,6 @@ mod tests {
         assert!(&*other == "y" && a == c && !Arc::ptr_eq(&a, &c));
         let (a, b) = (command(read("x")).unwrap(), command(read("x")).unwrap());
         assert!(Arc::ptr_eq(&a, &b) && a == c);
-        assert_eq!(&*shared(read("")).unwrap(), "");
     }
 
     #[test]

@@ -161,7 +161,7 @@ fn task_spec(row: &RunRow, secrets: &[Secret], slot: Slot) -> Option<Arc<TaskSpe
         name: Arc::clone(&row.spec.name),
         resources: row.spec.resources.clone(),
         command: Some(row.spec.command.clone()),
-        environment: row.spec.environment.clone(),
+        environment: row.spec.environment.clone().into(),
         user: row.spec.user.clone(),
         kill_grace: row.spec.kill_grace,
         unsupported: None,

@@ -64,7 +64,7 @@ mod tests {
             name: Arc::from("t"),
             resources: Resources::new(),
             command: None,
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: None,
             unsupported: None,

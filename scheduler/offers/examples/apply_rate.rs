@@ -108,7 +108,7 @@ fn task(number: usize) -> TaskSpec {
     let resources = Resources::parse("cpus:0.1;mem:32").expect("resources");
     TaskSpec {
         command: Some(Program::Shell(Arc::from("echo hello; sleep 1"))),
-        environment: vec![(Arc::from("KEY"), Arc::from("value"))],
+        environment: vec![(Arc::from("KEY"), Arc::from("value"))].into(),
         raw: Bytes::from(vec![7_u8; 300]),
         ..sample::task(&format!("task-{number:08}"), resources)
     }

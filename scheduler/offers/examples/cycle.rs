@@ -208,7 +208,7 @@ fn spec(id: &str) -> TaskSpec {
         name: Arc::from("task"),
         resources: Resources::parse("cpus:1;mem:512").expect("the text is well formed"),
         command: Some(Program::Shell(Arc::from("./serve --port 8080"))),
-        environment: Vec::new(),
+        environment: shoal_api::Environment::default(),
         user: None,
         kill_grace: None,
         demands: Vec::new(),

@@ -100,7 +100,7 @@ pub fn task(id: &str, resources: Resources) -> TaskSpec {
         name: Arc::from(id),
         resources,
         command: Some(Command::Shell(Arc::from("true"))),
-        environment: Vec::new(),
+        environment: shoal_api::Environment::default(),
         user: None,
         kill_grace: None,
         unsupported: None,

@@ -63,7 +63,7 @@ pub(super) fn spec() -> TaskSpec {
             program: Arc::from("/bin/sh"),
             arguments: ["sh", "-c", "exit 0"].map(Arc::from).to_vec(),
         }),
-        environment: vec![(Arc::from("A"), Arc::from("b"))],
+        environment: vec![(Arc::from("A"), Arc::from("b"))].into(),
         user: Some(Arc::from("nobody")),
         kill_grace: Some(Duration::from_millis(1_500)),
         unsupported: None,

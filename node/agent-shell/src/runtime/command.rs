@@ -108,8 +108,8 @@ pub fn environment(
     add("MESOS_SLAVE_PID", format!("slave(1)@{agent}"));
     add("MESOS_SUBSCRIPTION_BACKOFF_MAX", "2secs".to_owned());
     add("PATH", PATH.to_owned());
-    for (name, value) in &assignment.spec.environment {
-        all.retain(|(other, _)| **other != **name);
+    for (name, value) in assignment.spec.environment.iter() {
+        all.retain(|(other, _)| other != name);
         all.push((name.to_string(), value.to_string()));
     }
     all

@@ -283,7 +283,7 @@ fn complete(
             environment.push((name.to_owned(), value));
         }
     }
-    let is_own = |name: &str| own.iter().any(|(known, _)| **known == *name);
+    let is_own = |name: &str| own.get(name).is_some();
     for (name, value) in environment {
         if name == "MESOS_SANDBOX" && !is_own(name) {
             SANDBOX.clone_into(value);

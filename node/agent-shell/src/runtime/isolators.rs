@@ -43,9 +43,8 @@ impl Isolation {
         if spec.has_no_network() {
             ask(Isolator::NoNetwork)?;
         }
-        let mut variables = spec.environment.iter().rev();
-        let own = variables.find(|(name, _)| &**name == VARIABLE);
-        for word in own.iter().flat_map(|(_, words)| words.split(',')) {
+        let own = spec.environment.get(VARIABLE);
+        for word in own.iter().flat_map(|words| words.split(',')) {
             let isolator = Isolator::parse(word.trim())?;
             if !isolator.is_for_one() {
                 return Err(format!(

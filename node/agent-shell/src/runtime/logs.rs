@@ -140,9 +140,7 @@ impl Logs {
 
 /// How much the task itself wants to be kept.
 fn asked(task: &Assignment, variable: &str) -> Option<u64> {
-    let own = task.spec.environment.iter();
-    let mut own = own.filter(|(name, _)| **name == *variable);
-    let asked = bytes::parse(&own.next_back()?.1).ok()?;
+    let asked = bytes::parse(task.spec.environment.get(variable)?).ok()?;
     Some(asked.max(crate::limits::TASK_LOG_LEAST))
 }
 

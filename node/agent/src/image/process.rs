@@ -60,12 +60,12 @@ impl Process {
     }
 
     /// Adds its environment to that of a task, whose own variables stay as they are.
-    pub fn join(&self, environment: &mut Vec<(String, String)>, own: &[(Arc<str>, Arc<str>)]) {
+    pub fn join(&self, environment: &mut Vec<(String, String)>, own: &shoal_api::Environment) {
         let variables = self.env.iter().flatten();
         // What has no value is left out. Source: Mesos.
         for (name, value) in variables.filter_map(|variable| variable.split_once('=')) {
             let is_good = !name.is_empty() && !name.contains('\0') && !value.contains('\0');
-            if is_good && !own.iter().any(|(known, _)| **known == *name) {
+            if is_good && own.get(name).is_none() {
                 environment.retain(|(known, _)| known != name);
                 environment.push((name.to_owned(), value.to_owned()));
             }
@@ -150,7 +150,7 @@ mod tests {
             pair("A", "task"),
             pair("B", "agent"),
         ];
-        process.join(&mut all, &[(Arc::from("A"), Arc::from("task"))]);
+        process.join(&mut all, &vec![("A".into(), "task".into())].into());
         let expected = [
             pair("A", "task"),
             pair("B", "agent"),

@@ -160,7 +160,7 @@ fn assignment(spec: JobSpec) -> Assignment {
             name: Arc::from("tidy"),
             resources: Resources::parse("cpus:1").unwrap(),
             command: Some(Command::Shell(Arc::from("true"))),
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: None,
             unsupported: None,

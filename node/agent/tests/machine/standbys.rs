@@ -99,7 +99,7 @@ fn standby() -> Arc<Assignment> {
             name: Arc::from("till"),
             resources: Resources::parse("cpus:1").unwrap(),
             command: Some(Command::Shell(Arc::from("./till"))),
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: Some(Duration::from_secs(60)),
             unsupported: None,

@@ -153,8 +153,9 @@ impl Agent {
         }
         self.starting.insert(task.key.launch.0);
         let (spec, mut tally) = (&task.spec, self.fleet.tally());
-        let mut variables = spec.environment.iter();
-        let index = variables.find(|(name, _)| &**name == shoal_builtin::services::INDEX_VARIABLE);
+        let index = spec
+            .environment
+            .first(shoal_builtin::services::INDEX_VARIABLE);
         let instance = tally.hasher.hash_one((&spec.name, index));
         tally.placed += 1;
         tally.duplicates += u64::from(!tally.instances.insert(instance));

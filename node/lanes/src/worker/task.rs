@@ -31,13 +31,10 @@ pub(super) struct Scope {
 /// The scope and attempt of a task that [`assign`] built.
 pub(super) fn identify(spec: &TaskSpec) -> Option<(Scope, Attempt)> {
     let task = spec.lane_task()?;
-    let (_, caller) = spec
-        .environment
-        .iter()
-        .rfind(|(name, _)| &**name == CALLER)?;
+    let caller = spec.environment.get(CALLER)?;
     let scope = Scope {
         lane: Arc::clone(&spec.name),
-        caller: Arc::clone(caller),
+        caller: Arc::from(caller),
     };
     let attempt = Attempt {
         batch: task.batch.into(),
@@ -86,7 +83,7 @@ pub(super) fn assign(
     for (name, value) in &work.environment {
         check_variable(&spec, lane, name)?;
         spec.environment
-            .push((Arc::from(&**name), Arc::from(&**value)));
+            .extend([(Arc::from(&**name), Arc::from(&**value))]);
     }
     let timeout = work.timeout_ms.map_or(Duration::MAX, Duration::from_millis);
     spec.demands.retain(|demand| {
@@ -124,8 +121,7 @@ fn check_variable(spec: &TaskSpec, lane: &LanePin, name: &str) -> Result<(), Str
     }
     let is_secret =
         |place: &SecretPlace| matches!(place, SecretPlace::Variable(other) if **other == *name);
-    if spec.environment.iter().any(|(other, _)| **other == *name)
-        || spec.secrets().any(|secret| is_secret(&secret.place))
+    if spec.environment.get(name).is_some() || spec.secrets().any(|secret| is_secret(&secret.place))
     {
         return Err(format!(
             "lane {} sets the environment variable {name}; use another name",

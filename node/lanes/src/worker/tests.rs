@@ -26,7 +26,7 @@ fn pin(version: u64, fixed_command: Option<&str>) -> Arc<Assignment> {
         name: Arc::from("quick"),
         resources: Resources::new(),
         command: Some(Command::Shell(Arc::from(fixed_command.unwrap_or("")))),
-        environment: vec![(Arc::from("MODE"), Arc::from("safe"))],
+        environment: vec![(Arc::from("MODE"), Arc::from("safe"))].into(),
         user: Some(Arc::from("nobody")),
         kill_grace: None,
         unsupported: None,
@@ -229,10 +229,7 @@ fn a_task_inherits_from_its_pin_and_the_caller_cannot_override_that() {
     assert_eq!(task.spec.user, open.spec.user);
     assert_eq!(task.spec.completion_time(), Some(Duration::from_secs(60)));
     for (name, value) in [("MODE", "safe"), ("OWN", "x"), ("SHOAL_TASK_INDEX", "3")] {
-        assert!(
-            task.spec.environment.contains(&(name.into(), value.into())),
-            "{name}"
-        );
+        assert!(task.spec.environment.get(name) == Some(value), "{name}");
     }
     for (pin, name) in [
         (&open, "MODE"),

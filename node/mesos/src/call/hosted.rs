@@ -320,7 +320,7 @@ fn to_spec(info: &v1::ExecutorInfo, framework: &str) -> Result<(TaskSpec, Option
             .map(|command| image::command(command, container))
             .transpose()
             .map_err(of_command)?,
-        environment: command.map(command::variables).unwrap_or_default(),
+        environment: command.map(command::variables).unwrap_or_default().into(),
         user: command.and_then(command::user),
         kill_grace: grace.map(not_negative),
         unsupported: unsupported(info),

@@ -146,7 +146,7 @@ pub fn spec(task: &v1::TaskInfo) -> Result<(TaskSpec, Option<Role>), String> {
         command: info
             .map(|info| image::command(info, task.container.as_ref()))
             .transpose()?,
-        environment: info.map(command::variables).unwrap_or_default(),
+        environment: info.map(command::variables).unwrap_or_default().into(),
         user: info.and_then(command::user),
         kill_grace,
         unsupported: unsupported_text(&rest),

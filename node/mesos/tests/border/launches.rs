@@ -144,7 +144,7 @@ fn a_plain_task_keeps_all_that_was_sent() {
     assert_eq!(spec.id.as_str(), "t");
     assert_eq!(spec.resources.to_string(), "cpus:0.1; mem:32");
     assert_eq!(spec.command, Some(Command::Shell(Arc::from("echo $A"))));
-    let variables: Vec<_> = spec.environment.iter().map(|(n, v)| (&**n, &**v)).collect();
+    let variables: Vec<_> = spec.environment.iter().collect();
     assert_eq!(variables, [("A", "1"), ("B", "2")]);
     assert_eq!(spec.user.as_deref(), Some("nobody"));
     assert_eq!(spec.kill_grace, Some(Duration::from_secs(2)));

@@ -92,7 +92,7 @@ fn task(name: &str, raw: &v1::TaskInfo, group: Tasks, said: Vec<Said>) -> Record
             name: Arc::from(name),
             resources: parse("cpus:0.1;mem:32"),
             command: Some(shoal_api::Command::Shell(Arc::from("sleep 60"))),
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: None,
             unsupported: None,

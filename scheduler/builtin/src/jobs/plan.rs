@@ -148,7 +148,7 @@ pub(super) fn task_spec(
         name: Arc::from(format!("ChronosTask:{name}")),
         resources: task.resources.clone(),
         command: Some(arguments::append(&task.command, extra)),
-        environment,
+        environment: environment.into(),
         user: task.user.clone(),
         kill_grace: task.kill_grace,
         unsupported: None,

@@ -48,13 +48,11 @@ impl Orphan<'_> {
 
     /// A variable that Shoal set. An app's own variables follow Shoal's, and a pod's precede them.
     fn variable(&self, name: &str) -> Option<&str> {
-        let all = self.processes().next()?.environment.iter();
-        let mut named = all.filter(|(own, _)| **own == *name);
-        let (_, value) = match self.is_pod() {
-            true => named.next_back()?,
-            false => named.next()?,
-        };
-        Some(value)
+        let environment = &self.processes().next()?.environment;
+        match self.is_pod() {
+            true => environment.get(name),
+            false => environment.first(name),
+        }
     }
 
     /// In the order of the definition that it was launched with, or of `spec` for a pod.

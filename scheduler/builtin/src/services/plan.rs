@@ -441,7 +441,7 @@ fn task_spec(
         name: Arc::from(name_of(service)),
         resources,
         command: Some(spec.task.command.clone()),
-        environment,
+        environment: environment.into(),
         user: spec.task.user.clone(),
         kill_grace: spec.task.kill_grace,
         unsupported: None,

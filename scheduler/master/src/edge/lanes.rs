@@ -95,7 +95,7 @@ fn task_of(name: &str, record: &LaneRecord, lane: &LaneSpec) -> Option<TaskSpec>
         name: Arc::from(name),
         resources,
         command: Some(task.command.clone()),
-        environment: [&task.context[..], &task.environment[..]].concat(),
+        environment: [&task.context[..], &task.environment[..]].concat().into(),
         user: task.user.clone(),
         kill_grace: task.kill_grace,
         unsupported: None,

@@ -328,7 +328,7 @@ fn spec(id: &str) -> Arc<TaskSpec> {
         name: Arc::from(id),
         resources: Resources::parse("cpus:1;mem:64").unwrap(),
         command: Some(Command::Shell(Arc::from("true"))),
-        environment: Vec::new(),
+        environment: shoal_api::Environment::default(),
         user: None,
         kill_grace: None,
         unsupported: None,

@@ -264,11 +264,10 @@ impl World {
     fn volumes(&self) -> BTreeMap<Arc<str>, Arc<str>> {
         let all = self.agents.iter().flat_map(|agent| agent.tasks.values());
         let volumes = all.map(|(assignment, _)| {
-            let mut variables = assignment.spec.environment.iter();
-            let index = variables.find(|(name, _)| &**name == INDEX_VARIABLE);
+            let index = assignment.spec.environment.first(INDEX_VARIABLE);
             let mut resources = assignment.spec.resources.iter();
             let volume = resources.find_map(|one| one.terms.as_ref()?.volume());
-            (index.unwrap().1.clone(), volume.unwrap().id.clone())
+            (Arc::<str>::from(index.unwrap()), volume.unwrap().id.clone())
         });
         volumes.collect()
     }

@@ -399,7 +399,7 @@ pub fn spec(id: &str, resources: &str) -> Arc<TaskSpec> {
         name: Arc::from(id),
         resources: Resources::parse(resources).expect(resources),
         command: Some(Command::Shell(Arc::from("true"))),
-        environment: Vec::new(),
+        environment: shoal_api::Environment::default(),
         user: None,
         kill_grace: None,
         unsupported: None,

@@ -184,7 +184,7 @@ fn variables(
     agent: &HostPort,
 ) -> Vec<(String, String)> {
     let own = &task.spec.environment;
-    let is_own = |name: &str| own.iter().any(|(known, _)| **known == *name);
+    let is_own = |name: &str| own.get(name).is_some();
     let mut all = command::environment(task, &sandbox.display().to_string(), agent);
     // Where the machine has its programs is nothing to an image.
     all.retain(|(name, _)| is_own(name) || !["PATH", "MESOS_SANDBOX"].contains(&name.as_str()));

@@ -399,7 +399,7 @@ fn assignment(key: TaskKey, words: &Words<'_>) -> Assignment {
             name: Arc::from(""),
             resources: resources(words),
             command,
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: words.duration("grace"),
             unsupported: words.get("unsupported").map(|why| Arc::new(why.to_owned())),

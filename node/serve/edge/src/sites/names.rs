@@ -102,15 +102,14 @@ pub(super) fn sort(tasks: &mut [ResolvedTask]) {
 
 fn describe(task: &TaskView) -> ResolvedTask {
     let (key, spec) = (&task.assignment.key, &task.assignment.spec);
-    let mut variables = spec.environment.iter();
-    let index = variables.find(|(name, _)| &**name == INDEX_VARIABLE);
+    let index = spec.environment.first(INDEX_VARIABLE);
     let instance = InstanceId::parse(key.task.as_str()).map(|id| id.number);
     let healthy = task.updates.last().map(|last| last.source.findings());
     ResolvedTask {
         id: key.task.to_string(),
         framework: key.framework.to_string(),
         phase: Phase::of(task.state, healthy.and_then(|found| found.healthy)),
-        index: index.and_then(|(_, index)| index.parse().ok()),
+        index: index.and_then(|index| index.parse().ok()),
         number: instance.or_else(|| JobRunId::parse(key.task.as_str()).map(|run| run.number)),
         container: None,
         ports: Vec::new(),

@@ -261,8 +261,7 @@ impl<'a> Resolver<'a> {
         let spec = &task.assignment.spec;
         let index = instance.and_then(|instance| self.state.services.index_of(instance));
         let index = index.or_else(|| {
-            let mut variables = spec.environment.iter();
-            let (_, index) = variables.find(|(name, _)| &**name == INDEX_VARIABLE)?;
+            let index = spec.environment.first(INDEX_VARIABLE)?;
             (index.parse().ok()).filter(|_| instance.is_some() || spec.is_standby())
         });
         let findings = task.last_report.map(|report| report.source.findings());

@@ -415,7 +415,7 @@ mod tests {
             name: Arc::from("t"),
             resources: Resources::parse("cpus:1").unwrap(),
             command: None,
-            environment: Vec::new(),
+            environment: shoal_api::Environment::default(),
             user: None,
             kill_grace: None,
             unsupported: None,

@@ -135,9 +135,10 @@ fn a_task_gets_its_index_in_the_environment() {
         let Launch::Task { spec, .. } = launch else {
             panic!("{launch:?}");
         };
-        let mut variables = spec.environment.iter();
-        let found = variables.find(|(name, _)| &**name == "SHOAL_INSTANCE_INDEX");
-        found.unwrap().1.to_string()
+        spec.environment
+            .first("SHOAL_INSTANCE_INDEX")
+            .unwrap()
+            .to_owned()
     });
     assert_eq!(values.collect::<Vec<_>>(), ["0", "1"]);
 }
