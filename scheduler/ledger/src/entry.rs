@@ -8,7 +8,7 @@ use shoal_api::{FormatLevel, Instant, Principal, RequestId, Timestamp};
 use thiserror::Error;
 
 use crate::hash::append_postcard;
-use crate::limits;
+use crate::{compression, limits};
 
 /// Which module a command is for. Numbers are never used for another module again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ const ENTRY_FORMAT: u8 = 2;
 
 /// The format in which every header is whole, and nothing says so.
 const WHOLE_HEADERS: u8 = 1;
+/// The format of a compressed entry of [`ENTRY_FORMAT`]. Needs format level 2.
+const COMPRESSED: u8 = 3;
 
 /// What every command carries beside its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +76,7 @@ pub enum DecodeError {
     #[error("the entry ends before its first command")]
     Empty,
     /// Written by a newer version.
-    #[error("the entry has format {0}, this version reads up to {ENTRY_FORMAT}")]
+    #[error("the entry has format {0}, this version reads up to {COMPRESSED}")]
     UnknownFormat(u8),
     /// The header of a command has a newer version.
     #[error("command {command} has header version {version}, this version reads {HEADER_VERSION}")]
@@ -247,14 +249,36 @@ impl Entry {
             out.put_slice(&command.body);
         }
         bound("bytes", out.len(), limits::ENTRY_BYTES)?;
-        Ok(out.freeze())
+        let level = self.commands.iter().map(|one| one.header.level()).min();
+        Ok(
+            match level.and_then(|level| compression::compress(level, &out)) {
+                Some(block) => [&[COMPRESSED], &block[..]].concat().into(),
+                None => out.freeze(),
+            },
+        )
     }
 
-    /// Reads an entry; the bodies are slices of `bytes`, not copies.
+    /// The length of an encoded entry before compression.
+    pub fn original_len(bytes: &[u8]) -> usize {
+        let block = bytes.strip_prefix(&[COMPRESSED]);
+        block
+            .and_then(compression::original_len)
+            .unwrap_or(bytes.len())
+    }
+
+    /// Reads an entry; unless it is compressed, the bodies are slices of `bytes`.
     ///
     /// # Errors
     /// [`DecodeError`] names the command that cannot be read.
     pub fn decode(bytes: &Bytes) -> Result<Entry, DecodeError> {
+        let Some(block) = bytes.strip_prefix(&[COMPRESSED]) else {
+            return Entry::decode_plain(bytes);
+        };
+        let plain = compression::decompress(block, limits::ENTRY_BYTES);
+        Entry::decode_plain(&plain.ok_or(DecodeError::Malformed { command: 0 })?)
+    }
+
+    fn decode_plain(bytes: &Bytes) -> Result<Entry, DecodeError> {
         bound("bytes", bytes.len(), limits::ENTRY_BYTES)?;
         let format = *bytes.first().ok_or(DecodeError::Empty)?;
         if format != ENTRY_FORMAT && format != WHOLE_HEADERS {
@@ -337,6 +361,17 @@ mod tests {
         assert!(bytes.as_ptr_range().contains(&body.as_ptr()));
         let empty = Entry::default().encode().unwrap();
         assert_eq!(Entry::decode(&empty).unwrap(), Entry::default());
+    }
+
+    #[test]
+    fn a_long_entry_is_compressed_unless_a_command_is_of_level_1() {
+        let mut entry = sample();
+        entry.commands[1].body = vec![7; 10_000].into();
+        let bytes = entry.encode().unwrap();
+        assert!(bytes.len() < 1_000 && Entry::original_len(&bytes) > 10_000);
+        assert_eq!(Entry::decode(&bytes).unwrap(), entry);
+        entry.commands[0].header.version = 1;
+        assert_eq!(entry.encode().unwrap()[0], ENTRY_FORMAT);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! its own commands and rows; consensus, which decides the order of entries; and the disk.
 //! A command's body is bytes to this crate; the composing machine gives it a type.
 
+mod compression;
 pub mod entry;
 pub mod form;
 pub mod hash;

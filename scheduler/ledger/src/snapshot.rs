@@ -12,16 +12,19 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use shoal_api::FormatLevel;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::entry::ModuleNumber;
 use crate::hash::{StateHash, append_postcard};
-use crate::limits;
 use crate::table::TableNumber;
+use crate::{compression, limits};
 
 const MAGIC: [u8; 4] = *b"SHLS";
 const FORMAT: u8 = 1;
+/// The format of a chunk whose payload is compressed. Needs format level 2.
+const COMPRESSED: u8 = 2;
 const KIND_ROWS: u8 = 1;
 const KIND_TRAILER: u8 = 2;
 const HEAD_BYTES: usize = 24;
@@ -61,7 +64,7 @@ pub enum SnapshotError {
         why: &'static str,
     },
     /// Written by a newer version.
-    #[error("snapshot chunk {chunk} has format {format}, this version reads format {FORMAT}")]
+    #[error("snapshot chunk {chunk} has format {format}, this version reads up to {COMPRESSED}")]
     UnknownFormat {
         /// Its position.
         chunk: usize,
@@ -144,6 +147,7 @@ pub struct Writer {
     count: u32,
     chunks: Vec<Bytes>,
     sink: Option<Sink>,
+    level: Option<FormatLevel>,
 }
 
 /// Where chunks go as soon as they are full.
@@ -167,6 +171,13 @@ impl Writer {
             sink: Some(Sink(Box::new(sink))),
             ..Writer::default()
         }
+    }
+
+    /// Compresses chunks if this format level allows it.
+    #[must_use]
+    pub fn at_level(mut self, level: FormatLevel) -> Writer {
+        self.level = Some(level);
+        self
     }
 
     /// Begins a section; an empty one is still there when read.
@@ -220,9 +231,16 @@ impl Writer {
     }
 
     fn push(&mut self, kind: u8, section: SectionId, version: u16, rows: u32, payload: &[u8]) {
+        let block = self
+            .level
+            .and_then(|level| compression::compress(level, payload));
+        let (format, payload) = match &block {
+            Some(block) => (COMPRESSED, &block[..]),
+            None => (FORMAT, payload),
+        };
         let mut out = BytesMut::with_capacity(HEAD_BYTES + payload.len() + CHECKSUM_BYTES);
         out.put_slice(&MAGIC);
-        out.put_u8(FORMAT);
+        out.put_u8(format);
         out.put_u8(kind);
         out.put_u32_le(self.count);
         out.put_u16_le(section.module.0);
@@ -240,6 +258,13 @@ impl Writer {
             None => self.chunks.push(out.freeze()),
         }
     }
+}
+
+/// The length of a chunk before compression.
+pub fn original_len(chunk: &[u8]) -> usize {
+    let block = chunk.get(HEAD_BYTES..).filter(|_| chunk[4] == COMPRESSED);
+    let payload = block.and_then(compression::original_len);
+    payload.map_or(chunk.len(), |payload| HEAD_BYTES + payload + CHECKSUM_BYTES)
 }
 
 /// What a chunk says of itself.
@@ -289,17 +314,31 @@ pub struct Snapshot {
 struct Section {
     id: SectionId,
     version: u16,
-    pieces: Vec<(u32, Bytes)>,
+    pieces: Vec<Chunk>,
 }
 
 /// One chunk, its checksum verified.
+#[derive(Debug)]
 struct Chunk {
+    format: u8,
     kind: u8,
     sequence: u32,
     section: SectionId,
     version: u16,
     rows: u32,
     payload: Bytes,
+}
+
+impl Chunk {
+    /// The number of rows and their bytes. `None` if the payload cannot be decompressed.
+    fn into_rows(self) -> Option<(u32, Bytes)> {
+        let limit = limits::SNAPSHOT_CHUNK_BYTES + limits::SNAPSHOT_ROW_BYTES;
+        let bytes = match self.format {
+            COMPRESSED => compression::decompress(&self.payload, limit)?,
+            _ => self.payload,
+        };
+        Some((self.rows, bytes))
+    }
 }
 
 impl Snapshot {
@@ -417,15 +456,14 @@ impl Snapshot {
     }
 
     fn place(&mut self, chunk: Chunk) {
-        let piece = (chunk.rows, chunk.payload);
         match self.sections.last_mut() {
             Some(section) if section.id == chunk.section && section.version == chunk.version => {
-                section.pieces.push(piece);
+                section.pieces.push(chunk);
             }
             Some(_) | None => self.sections.push(Section {
                 id: chunk.section,
                 version: chunk.version,
-                pieces: vec![piece],
+                pieces: vec![chunk],
             }),
         }
     }
@@ -446,7 +484,7 @@ fn verify(position: usize, bytes: &Bytes) -> Result<Chunk, SnapshotError> {
     if xxh3_64(content).to_le_bytes() != checksum {
         return Err(damaged("its checksum differs"));
     }
-    if content[4] != FORMAT {
+    if !matches!(content[4], FORMAT | COMPRESSED) {
         return Err(SnapshotError::UnknownFormat {
             chunk: position,
             format: content[4],
@@ -456,6 +494,7 @@ fn verify(position: usize, bytes: &Bytes) -> Result<Chunk, SnapshotError> {
     let u32_at =
         |at: usize| u32::from_le_bytes(content[at..at + 4].try_into().expect("four bytes"));
     let chunk = Chunk {
+        format: content[4],
         kind: content[5],
         sequence: u32_at(6),
         section: SectionId {
@@ -479,7 +518,7 @@ fn verify(position: usize, bytes: &Bytes) -> Result<Chunk, SnapshotError> {
 #[derive(Debug)]
 pub struct SectionRows<T> {
     id: SectionId,
-    pieces: std::vec::IntoIter<(u32, Bytes)>,
+    pieces: std::vec::IntoIter<Chunk>,
     current: Bytes,
     left: u32,
     row: usize,
@@ -508,7 +547,10 @@ impl<T: DeserializeOwned> Iterator for SectionRows<T> {
             if !self.current.is_empty() {
                 return self.malformed();
             }
-            (self.left, self.current) = self.pieces.next()?;
+            let Some(rows) = self.pieces.next()?.into_rows() else {
+                return self.malformed();
+            };
+            (self.left, self.current) = rows;
         }
         match postcard::take_from_bytes::<T>(&self.current) {
             Ok((row, rest)) => {
@@ -537,13 +579,26 @@ mod tests {
     };
 
     fn sample() -> Arc<[Bytes]> {
-        let mut writer = Writer::new();
+        sample_at(FormatLevel::NEWEST)
+    }
+
+    fn sample_at(level: FormatLevel) -> Arc<[Bytes]> {
+        let mut writer = Writer::new().at_level(level);
         writer.begin(A, 1);
         for row in 0..2_000_u64 {
             writer.row(&(row, vec![7_u8; 300]));
         }
         writer.begin(B, 3);
         writer.finish(StateHash(5))
+    }
+
+    #[test]
+    fn chunks_are_compressed_from_level_2() {
+        let (old, new) = (sample_at(FormatLevel::FIRST), sample());
+        assert!(old.iter().all(|chunk| chunk[4] == FORMAT));
+        assert!(new[0].len() < old[0].len() / 10);
+        let lengths = new.iter().map(|chunk| original_len(chunk));
+        assert!(lengths.eq(old.iter().map(Bytes::len)));
     }
 
     #[test]

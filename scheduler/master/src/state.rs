@@ -352,12 +352,12 @@ impl State {
 
     /// Serialises an image.
     pub fn write(&self) -> Arc<[Bytes]> {
-        self.write_with(Writer::new())
+        self.write_with(Writer::new().at_level(self.level()))
     }
 
     /// Serialises an image, and gives each chunk away as soon as it is full.
     pub fn write_into(&self, sink: impl FnMut(Bytes) + 'static) {
-        self.write_with(Writer::into_sink(sink));
+        self.write_with(Writer::into_sink(sink).at_level(self.level()));
     }
 
     fn write_with(&self, mut writer: Writer) -> Arc<[Bytes]> {
