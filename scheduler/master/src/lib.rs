@@ -11,6 +11,7 @@ mod agents;
 mod aside;
 mod built_in;
 pub mod charter;
+mod compaction;
 pub mod config;
 pub mod drains;
 mod edge;

@@ -8,6 +8,7 @@ use shoal_api::{Dice, Index, Instant, Plant, Timestamp};
 use shoal_quorum::{Quorum, RaftRole, Recovered, StartError};
 
 use crate::charter::CharterCommand;
+use crate::compaction::Compaction;
 use crate::config::{Config, MasterInfo};
 use crate::files::{FileAsker, Files};
 use crate::hashes::Hashes;
@@ -69,9 +70,7 @@ pub struct Master {
     housekeeping: Instant,
     stopping: Option<Instant>,
     announced: bool,
-    pub(crate) image_at: Index,
-    pub(crate) image_bytes: u64,
-    pub(crate) bytes_since_image: u64,
+    pub(crate) compaction: Compaction,
     pub(crate) imaging: bool,
     pub(crate) disk_full: bool,
     /// The other masters whose full disks leave no majority that can write.
@@ -169,9 +168,7 @@ impl Master {
             housekeeping: now,
             stopping: None,
             announced: false,
-            image_at: Index(0),
-            image_bytes: 0,
-            bytes_since_image: 0,
+            compaction: Compaction::default(),
             imaging: false,
             disk_full: false,
             full_disks: None,
@@ -512,6 +509,13 @@ impl Master {
         self.watch_voters();
         self.watch_disks();
         self.share_hash();
+        if self
+            .compaction
+            .is_due_when_idle(self.now.since(self.applied_at))
+            && self.disk_refusal().is_none()
+        {
+            self.take_image();
+        }
         if self.stopping.is_some_and(|by| by <= self.now) {
             self.stopping = None;
             self.outputs.push_back(Output::Stopped);

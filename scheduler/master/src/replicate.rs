@@ -104,7 +104,7 @@ impl Master {
         self.stats.entries += 1;
         self.stats.commands += entry.commands.len() as u64;
         self.lazy.hurry(self.now, &entry.commands);
-        self.bytes_since_image += data.len() as u64;
+        self.compaction.add_entry(data);
         // An accept of one task tells two. Growing step by step would copy them, each time into fresh memory.
         let mut events = Vec::with_capacity(2 * entry.commands.len());
         let zxid = self.state.kv.zxid();
@@ -136,10 +136,7 @@ impl Master {
         if let Some(lead) = &mut self.lead {
             lead.queue.entry_applied();
         }
-        let tuning = &self.config.tuning;
-        let is_long = index.0 >= self.image_at.0 + tuning.snapshot_entries
-            || self.bytes_since_image >= tuning.snapshot_bytes;
-        if is_long && self.bytes_since_image >= self.image_bytes * tuning.snapshot_expansion {
+        if self.compaction.is_due(index, &self.config.tuning) {
             self.take_image();
         }
     }
@@ -332,9 +329,8 @@ impl Master {
             self.kv.changes.push(shoal_kv::Change::Unknown);
             self.publish_kv();
         }
-        self.image_at = index;
-        self.image_bytes = length_of(chunks);
-        self.bytes_since_image = 0;
+        self.compaction.reset(index);
+        self.compaction.measure(chunks);
         self.hashes.note(index, self.state.hash());
         let waiting: Vec<_> = self.proposals.waiting().collect();
         for request in waiting {
@@ -357,25 +353,23 @@ impl Master {
         self.check_streams();
     }
 
-    fn take_image(&mut self) {
+    pub(crate) fn take_image(&mut self) {
         if self.imaging {
             return;
         }
         self.imaging = true;
         self.stats.images += 1;
-        self.image_at = self.quorum.applied();
-        self.bytes_since_image = 0;
+        let index = self.quorum.applied();
+        self.compaction.reset(index);
         let image = std::sync::Arc::new(self.state.clone());
-        self.outputs.push_back(Output::TakeSnapshot {
-            index: self.image_at,
-            image,
-        });
+        self.outputs
+            .push_back(Output::TakeSnapshot { index, image });
     }
 
     /// An image was serialised.
     pub(crate) fn image_ready(&mut self, index: Index, chunks: std::sync::Arc<[Bytes]>) {
         self.imaging = false;
-        self.image_bytes = length_of(&chunks);
+        self.compaction.measure(&chunks);
         let taken = shoal_quorum::Input::SnapshotTaken { index, chunks };
         self.quorum.step(self.now, taken);
     }
@@ -408,10 +402,6 @@ impl Master {
         }
         self.outputs.push_back(Output::Status(self.status.clone()));
     }
-}
-
-fn length_of(chunks: &[Bytes]) -> u64 {
-    chunks.iter().map(|chunk| chunk.len() as u64).sum()
 }
 
 fn answer_of(outcome: Outcome) -> Answer {
