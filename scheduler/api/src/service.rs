@@ -145,7 +145,8 @@ impl InstanceId {
     /// The instance that an id made by [`InstanceId::name`] or [`InstanceId::task_id`] names.
     pub fn parse(id: &str) -> Option<InstanceId> {
         let (instance, _) = parts(id);
-        let (_, numbers) = instance.rsplit_once(".instance-")?;
+        let (name, numbers) = instance.split_at_checked(instance.len().checked_sub(36)?)?;
+        name.strip_suffix(".instance-")?;
         let (service, number) = parse_uuid(numbers)?;
         Some(InstanceId { service, number })
     }
@@ -170,13 +171,12 @@ pub fn uuid(high: u64, low: u64) -> String {
 
 /// The numbers that [`uuid`] wrote.
 pub fn parse_uuid(text: &str) -> Option<(u64, u64)> {
-    let digits: String = text.split('-').collect();
-    if text.len() != 36 || digits.len() != 32 || !digits.bytes().all(|c| c.is_ascii_hexdigit()) {
-        return None;
+    let (mut bits, mut digits) = (0_u128, 0);
+    for byte in text.bytes().filter(|byte| *byte != b'-') {
+        bits = (bits << 4) | u128::from(char::from(byte).to_digit(16)?);
+        digits += 1;
     }
-    let (high, low) = digits.split_at(16);
-    let read = |digits| u64::from_str_radix(digits, 16).ok();
-    Some((read(high)?, read(low)?))
+    (text.len() == 36 && digits == 32).then_some(((bits >> 64) as u64, bits as u64))
 }
 
 /// What each task of a service or a job is.

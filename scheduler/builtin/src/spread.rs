@@ -1,5 +1,6 @@
 //! Where tasks may be: constraints on the attributes of agents. Source: Marathon, facts 9.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use shoal_api::matcher::Pattern;
@@ -75,7 +76,7 @@ impl<'a> Spread<'a> {
             if let Some(amount) = amount(&constraint.rule)
                 && let Some(value) = value_of(&constraint.field, agent)
             {
-                *counts.entry(value).or_default() += amount;
+                *counts.entry(value.into_owned()).or_default() += amount;
             }
         }
     }
@@ -83,7 +84,8 @@ impl<'a> Spread<'a> {
     /// Whether the agent belongs to a GROUP_BY group that has no task.
     pub(crate) fn is_in_empty_group(&self, agent: &AgentInfo) -> bool {
         self.rules.iter().any(|(constraint, _, counts)| {
-            let is_empty = |value: String| counts.get(&value).is_none_or(|count| *count == 0);
+            let is_empty =
+                |value: Cow<'_, str>| counts.get(&*value).is_none_or(|count| *count == 0);
             is_group_by(&constraint.rule)
                 && value_of(&constraint.field, agent).is_some_and(is_empty)
         })
@@ -130,7 +132,7 @@ impl<'a> Spread<'a> {
         let Some(value) = value_of(&constraint.field, agent) else {
             return matches!(constraint.rule, Rule::Unlike(_));
         };
-        let count = counts.get(&value).copied().unwrap_or_default();
+        let count = counts.get(&*value).copied().unwrap_or_default();
         let matches = || {
             pattern
                 .as_ref()
@@ -148,7 +150,7 @@ impl<'a> Spread<'a> {
             Rule::Unlike(_) => !matches(),
             Rule::MaxPer(most) => count < *most,
             // Sites `7` and `07` are different sites.
-            Rule::Is(wanted) if is_site_field(&constraint.field) => value == **wanted,
+            Rule::Is(wanted) if is_site_field(&constraint.field) => *value == **wanted,
             Rule::Is(wanted) => is_same(&value, wanted),
         }
     }
@@ -197,7 +199,8 @@ pub(crate) fn groups_of(
 ) -> impl Iterator<Item = (usize, String)> {
     let all = constraints.iter().enumerate();
     let grouping = all.filter(|(_, constraint)| is_group_by(&constraint.rule));
-    grouping.filter_map(|(at, constraint)| Some((at, value_of(&constraint.field, agent)?)))
+    grouping
+        .filter_map(|(at, constraint)| Some((at, value_of(&constraint.field, agent)?.into_owned())))
 }
 
 fn is_same(value: &str, wanted: &str) -> bool {
@@ -206,17 +209,19 @@ fn is_same(value: &str, wanted: &str) -> bool {
 }
 
 /// What an agent has under a name; ranges have no one value.
-fn value_of(field: &Field, agent: &AgentInfo) -> Option<String> {
+fn value_of<'a>(field: &Field, agent: &'a AgentInfo) -> Option<Cow<'a, str>> {
     match field {
-        Field::Hostname => Some(agent.http.host.to_string()),
-        Field::Region => agent.domain().map(|domain| domain.region.to_string()),
-        Field::Zone => agent.domain().map(|domain| domain.zone.to_string()),
-        Field::Attribute(_) if is_site_field(field) => agent.site().map(|own| own.to_string()),
+        Field::Hostname => Some(Cow::from(&*agent.http.host)),
+        Field::Region => agent.domain().map(|domain| Cow::from(&*domain.region)),
+        Field::Zone => agent.domain().map(|domain| Cow::from(&*domain.zone)),
+        Field::Attribute(_) if is_site_field(field) => {
+            agent.site().map(|own| own.to_string().into())
+        }
         Field::Attribute(name) => {
             let own = agent.attributes.iter().find(|own| own.name == *name)?;
             match &own.value {
-                AttributeValue::Scalar(amount) => Some(amount.to_string()),
-                AttributeValue::Text(text) => Some(text.to_string()),
+                AttributeValue::Scalar(amount) => Some(amount.to_string().into()),
+                AttributeValue::Text(text) => Some(Cow::from(&**text)),
                 AttributeValue::Ranges(_) | AttributeValue::Domain(_) => None,
             }
         }

@@ -682,9 +682,10 @@ impl Join<'_> {
         let made_on = row.map(|row| row.offer.agent);
         let result = self.offers(command);
         if let Ok(shoal_offers::Outcome::Accepted { launched, .. }) = &result {
-            for key in launched {
-                let agent = self.state.offers.task(key).map(|row| row.assignment.agent);
-                if let Some(agent) = agent {
+            // All tasks of an accept run on one agent.
+            let row = launched.last().and_then(|key| self.state.offers.task(key));
+            if let Some(agent) = row.map(|row| row.assignment.agent) {
+                for key in launched {
                     self.place_claimed(&claims, &key.task, agent);
                 }
             }

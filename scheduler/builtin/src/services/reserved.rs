@@ -15,7 +15,8 @@ pub(super) fn fit(
     instance: InstanceId,
 ) -> Option<(Vec<u16>, Resources)> {
     let holding = &spec.holding;
-    if holding.role == Role::any() {
+    let is_unreserved = free.is_plain() && holding.accepts != Accepts::Reserved;
+    if is_unreserved || holding.role == Role::any() {
         return plan::fit(free, spec, instance);
     }
     let open = free.filter(|resource| is_open(resource, holding));
