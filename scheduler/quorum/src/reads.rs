@@ -4,6 +4,9 @@
 //! its term, and answers a repeated context with the older index. So many reads share one round with
 //! a context that is used once, a round that goes unanswered is asked again with a fresh one, and a
 //! read that finds no answer in time fails.
+//!
+//! The answer to a round is valid for every read that arrived before the round began, however late it comes. A round trip
+//! that is longer than the retry interval therefore delays reads, but does not fail them.
 
 use std::collections::VecDeque;
 
@@ -16,11 +19,12 @@ use crate::limits;
 struct Asked {
     context: ReadId,
     deadline: Instant,
+    /// The first round that began after this read arrived.
+    round: u64,
 }
 
 #[derive(Debug)]
 struct Round {
-    context: Vec<u8>,
     asked_at: Instant,
     reads: Vec<Asked>,
 }
@@ -60,6 +64,7 @@ impl Reads {
         self.waiting.push_back(Asked {
             context,
             deadline: now + limits::READ_TIMEOUT,
+            round: self.rounds_begun + 1,
         });
         true
     }
@@ -71,23 +76,36 @@ impl Reads {
             return None;
         }
         self.rounds_begun += 1;
-        let mut context = Vec::with_capacity(24);
-        for part in [self.id.0, self.generation.0, self.rounds_begun] {
-            context.extend_from_slice(&part.to_be_bytes());
-        }
         self.rounds.push(Round {
-            context: context.clone(),
             asked_at: now,
             reads: self.waiting.drain(..).collect(),
         });
-        Some(context)
+        Some(self.context(self.rounds_begun))
     }
 
-    /// A round is certain about its index.
+    fn context(&self, round: u64) -> Vec<u8> {
+        [self.id.0, self.generation.0, round]
+            .map(u64::to_be_bytes)
+            .concat()
+    }
+
+    /// The quorum has confirmed the read index of a round.
     pub(crate) fn certain(&mut self, context: &[u8], index: u64) {
-        if let Some(at) = self.rounds.iter().position(|r| r.context == context) {
-            let round = self.rounds.remove(at);
-            self.certain.push_back((index, round.reads));
+        let number = context
+            .last_chunk()
+            .map_or(0, |end| u64::from_be_bytes(*end));
+        if number > self.rounds_begun || context != self.context(number) {
+            return;
+        }
+        let mut reads = Vec::new();
+        for round in &mut self.rounds {
+            reads.extend(round.reads.extract_if(.., |read| read.round <= number));
+        }
+        self.rounds.retain(|round| !round.reads.is_empty());
+        let retried = self.waiting.partition_point(|read| read.round <= number);
+        reads.extend(self.waiting.drain(..retried));
+        if !reads.is_empty() {
+            self.certain.push_back((index, reads));
         }
     }
 
@@ -167,6 +185,25 @@ mod tests {
     }
 
     #[test]
+    fn a_late_answer_serves_only_the_reads_from_before_its_round() {
+        for is_asked_again in [false, true] {
+            let mut reads = Reads::new(RaftId(1), Generation(2));
+            reads.ask(at(0), ReadId(1));
+            let first = reads.begin(at(0)).unwrap();
+            reads.ask(at(1), ReadId(2));
+            reads.expire(at(300));
+            if is_asked_again {
+                reads.begin(at(300)).unwrap();
+            }
+            reads.certain(&Reads::new(RaftId(1), Generation(1)).context(1), 2);
+            reads.certain(&first, 3);
+            reads.certain(&first, 3);
+            assert_eq!(reads.answered(100), [(ReadId(1), Index(3))]);
+            assert_eq!(reads.expire(at(9_000)), [ReadId(2)]);
+        }
+    }
+
+    #[test]
     fn an_unanswered_round_is_asked_again_with_a_fresh_context() {
         let mut reads = Reads::new(RaftId(1), Generation(2));
         reads.ask(at(0), ReadId(1));
@@ -174,8 +211,6 @@ mod tests {
         assert!(reads.expire(at(300)).is_empty());
         let second = reads.begin(at(300)).unwrap();
         assert_ne!(first, second);
-        reads.certain(&first, 3);
-        assert_eq!(reads.answered(100), [], "a late answer is no answer");
         assert_eq!(reads.expire(at(5_000)), [ReadId(1)]);
         assert!(reads.expire(at(9_000)).is_empty());
     }
