@@ -8,6 +8,7 @@ use bytes::Bytes;
 use shoal_api::Plants;
 use shoal_disk::{Backup, BackupBytes, BackupHeader};
 use shoal_host::clock;
+use shoal_ledger::{Snapshot, StateHash, snapshot};
 use shoal_master::{State, View};
 
 /// The header of a backup of this view. `None` until the cluster is founded.
@@ -48,10 +49,30 @@ pub fn encode(header: &BackupHeader, state: &State, mut sink: impl FnMut(Bytes) 
 /// # Errors
 /// The file cannot be read, is damaged, or has a newer format.
 pub fn read(path: &Path) -> Result<(BackupHeader, State), String> {
+    let (header, chunks) = read_chunks(path)?;
+    let state = State::read(&chunks, Plants::NONE);
+    let state = state.map_err(|error| format!("{} is unreadable: {error}", path.display()))?;
+    Ok((header, state))
+}
+
+/// Verifies the checksums and the completeness of a backup, and returns the hash of its ledger. Rows are decoded only if
+/// they take at most `decode_bytes`, because that builds a second copy of the ledger in memory.
+pub(super) fn verify(path: &Path, decode_bytes: usize) -> Result<StateHash, String> {
+    let (_, chunks) = read_chunks(path)?;
+    let lengths = chunks.iter().map(|chunk| snapshot::original_len(chunk));
+    let hash = match lengths.sum::<usize>() <= decode_bytes {
+        true => State::read(&chunks, Plants::NONE).map(|state| state.hash()),
+        false => Snapshot::open(&chunks).map(|snapshot| snapshot.hash()),
+    };
+    hash.map_err(|error| format!("{} is unreadable: {error}", path.display()))
+}
+
+fn read_chunks(path: &Path) -> Result<(BackupHeader, Vec<Bytes>), String> {
     let mut backup = Backup::open(path).map_err(|error| error.to_string())?;
     let chunks = std::iter::from_fn(|| backup.next_chunk().transpose());
     let chunks: Result<Vec<Bytes>, _> = chunks.collect();
-    let state = State::read(&chunks.map_err(|error| error.to_string())?, Plants::NONE);
-    let state = state.map_err(|error| format!("{} is unreadable: {error}", path.display()))?;
-    Ok((backup.header().clone(), state))
+    Ok((
+        backup.header().clone(),
+        chunks.map_err(|error| error.to_string())?,
+    ))
 }

@@ -128,8 +128,8 @@ fn write(path: &std::path::Path, header: &BackupHeader, state: &State) -> io::Re
         }
     });
     errors.try_recv().map_or_else(|_| out.sync_all(), Err)?;
-    let (_, read) = file::read(path).map_err(io::Error::other)?;
-    match read.hash() == state.hash() {
+    let hash = file::verify(path, limits::BACKUP_DECODE_BYTES).map_err(io::Error::other)?;
+    match hash == state.hash() {
         true => Ok(()),
         false => Err(io::Error::other("the file differs from the ledger")),
     }
@@ -152,6 +152,23 @@ mod tests {
             version: "0.2.0".to_owned(),
             membership: Membership::default(),
             masters: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn verification_finds_damage_with_and_without_decoding() {
+        let (directory, state) = (tempfile::tempdir().unwrap(), State::default());
+        let path = directory.path().join("backup");
+        for decode_bytes in [0, usize::MAX] {
+            write(&path, &header(1), &state).unwrap();
+            assert_eq!(file::verify(&path, decode_bytes), Ok(state.hash()));
+            let mut bytes = fs::read(&path).unwrap();
+            let middle = bytes.len() / 2;
+            fs::write(&path, &bytes[..middle]).unwrap();
+            assert!(file::verify(&path, decode_bytes).is_err());
+            bytes[middle] ^= 1;
+            fs::write(&path, bytes).unwrap();
+            assert!(file::verify(&path, decode_bytes).is_err());
         }
     }
 
