@@ -8,9 +8,6 @@ pub const SCALAR_KINDS: usize = 16;
 /// Offers in one allocation pass; the remaining agents wait for the next pass. Ours: it keeps the ledger
 /// entry small.
 pub const OFFERS_PER_PLAN: usize = 16_384;
-/// Agents that an allocation pass scans in one batch before it plans their offers. Ours: a batch is read
-/// together and is still in the CPU cache during planning.
-pub const AGENTS_AT_ONCE: usize = 64;
 /// Decline filters in the cluster; at the limit, the one that would expire first is expired early and
 /// counted. Ours.
 pub const FILTERS: usize = 1_000_000;
@@ -41,4 +38,3 @@ pub const MIN_MEM: i64 = 32_000;
 const _: () = assert!(FILTER_LIFE_MIN.as_nanos() <= FILTER_LIFE_MAX.as_nanos());
 const _: () = assert!(FILTER_TICK.as_nanos() <= FILTER_LIFE_MIN.as_nanos());
 const _: () = assert!(ORDERED_ATTEMPTS > 0 && OFFERS_PER_PLAN > 0 && FILTERS > 0);
-const _: () = assert!(AGENTS_AT_ONCE > 0);

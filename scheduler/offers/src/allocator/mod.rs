@@ -45,7 +45,7 @@ use bitset::Bitset;
 use constraints::Constraints;
 use filters::Filters;
 use hoarding::Hoarders;
-use limits::{AGENTS_AT_ONCE, HELD_INTERVAL, OFFERS_PER_PLAN};
+use limits::{HELD_INTERVAL, OFFERS_PER_PLAN};
 use minimums::Minimums;
 use quotas::{Bound, Quotas};
 use ranking::Ranking;
@@ -303,25 +303,22 @@ impl Allocator {
         self.refresh(view);
         self.ranking.refresh(&self.totals);
         self.quotas.refresh(&self.totals);
-        let mut visits: Vec<u32> = self.touched.iter().collect();
-        self.touched.clear();
-        self.dice.shuffle(&mut visits);
         let mut plan = Plan {
-            offers: Vec::with_capacity(visits.len().min(OFFERS_PER_PLAN)),
+            offers: Vec::with_capacity(self.touched.len().min(OFFERS_PER_PLAN)),
             report: Report::default(),
         };
-        let mut worth = Vec::with_capacity(visits.len().min(AGENTS_AT_ONCE));
-        for slots in visits.chunks(AGENTS_AT_ONCE) {
-            let slots = slots.iter().copied();
-            worth.extend(slots.filter(|slot| self.has_something(*slot, &mut plan.report)));
-            for slot in worth.drain(..) {
-                if plan.offers.len() == OFFERS_PER_PLAN {
-                    self.touched.insert(slot);
-                    plan.report.postponed += 1;
-                    continue;
-                }
-                self.visit(slot, &mut plan);
+        let mut visits: Vec<Option<u32>> = (self.touched.iter())
+            .map(|slot| self.has_something(slot, &mut plan.report).then_some(slot))
+            .collect();
+        self.touched.clear();
+        self.dice.shuffle(&mut visits);
+        for slot in visits.into_iter().flatten() {
+            if plan.offers.len() == OFFERS_PER_PLAN {
+                self.touched.insert(slot);
+                plan.report.postponed += 1;
+                continue;
             }
+            self.visit(slot, &mut plan);
         }
         if self.held.len() > 0 && self.held_until.is_none() {
             self.held_until = Some(now + HELD_INTERVAL);
@@ -333,8 +330,7 @@ impl Allocator {
 
     /// Whether there is something on an agent that could be offered to anybody; if not, it was visited.
     ///
-    /// The agents of a pass are all over the memory, for which it would mostly wait: so this reads little of each
-    /// and writes nothing to it, and a processor reads ahead for the next ones.
+    /// A pass calls this in slot order, before it shuffles the agents, so that the CPU can prefetch them.
     fn has_something(&self, slot: u32, report: &mut Report) -> bool {
         let agent = self.agents.get(slot).filter(|agent| agent.connected);
         let why_not = match agent {

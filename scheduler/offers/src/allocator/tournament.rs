@@ -51,11 +51,12 @@ impl Tournament {
 
     fn play(&self, node: usize) -> u32 {
         let (left, right) = (self.winners[node * 2], self.winners[node * 2 + 1]);
-        if self.keys[right as usize] < self.keys[left as usize] {
-            right
-        } else {
-            left
-        }
+        let rank = |player: u32| {
+            let key = self.key(player);
+            (u128::from(key.share) << 64) | u128::from(key.allocations)
+        };
+        // Either side is equally likely to win, so a branch would often be mispredicted.
+        std::hint::select_unpredictable(rank(right) < rank(left), right, left)
     }
 
     /// The best player still in.
