@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::fs::{OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -59,7 +59,7 @@ impl LogHandles {
             options.open(sandbox.join(name)).ok()
         });
         let identities = files.each_ref().map(|file| {
-            let identity = file.as_ref().and_then(|file| identity(&path_of(file)));
+            let identity = file.as_ref().and_then(|file| identity(file, Path::new("")));
             identity.unwrap_or_default()
         });
         self.held().insert(container, Arc::new(files));
@@ -116,10 +116,16 @@ fn path_of(file: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
-/// The birth time distinguishes a file from a later one that reuses its inode.
-fn identity(path: &Path) -> Option<String> {
+/// The birth time distinguishes a file from a later one that reuses its inode. An empty path selects `base` itself.
+fn identity(base: impl AsFd, path: &Path) -> Option<String> {
     let wanted = StatxFlags::INO | StatxFlags::BTIME;
-    let found = statx(CWD, path, AtFlags::STATX_DONT_SYNC, wanted).ok()?;
+    let found = statx(
+        base,
+        path,
+        AtFlags::STATX_DONT_SYNC | AtFlags::EMPTY_PATH,
+        wanted,
+    )
+    .ok()?;
     let (major, minor, born) = (found.stx_dev_major, found.stx_dev_minor, found.stx_btime);
     let (inode, seconds, nanoseconds) = (found.stx_ino, born.tv_sec, born.tv_nsec);
     Some(format!(
@@ -129,7 +135,7 @@ fn identity(path: &Path) -> Option<String> {
 
 /// Opens the file with this identity for writing.
 fn find(wanted: &str, sandbox: &Path, name: &str) -> Option<File> {
-    let is_wanted = |path: &Path| identity(path).is_some_and(|found| found == wanted);
+    let is_wanted = |path: &Path| identity(CWD, path).is_some_and(|found| found == wanted);
     let at_path = logs::open(sandbox, &sandbox.join(name), OpenOptions::new().write(true));
     if let Some(file) = at_path.ok().filter(|file| is_wanted(&path_of(file))) {
         return Some(file);

@@ -198,7 +198,13 @@ impl Sandboxes {
         for agent in folders(&self.root.join("slaves")) {
             for framework in folders(&agent.join("frameworks")) {
                 for executor in folders(&framework.join("executors")) {
-                    removed += sweep_executor(&executor, &known, old, self.access);
+                    let runs = folders(&executor.join("runs"));
+                    let gone = sweep_runs(&runs, &known, old, self.access);
+                    if gone == 0 && !runs.is_empty() {
+                        continue;
+                    }
+                    removed += gone;
+                    remove_dangling_links(&executor);
                     // Each only if nothing is left in it, and nothing is about to be made in it.
                     let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
                     for empty in ["runs", ""] {
@@ -274,26 +280,29 @@ pub(super) fn is_closed(root: &Path) -> bool {
     closed(root) || closed(&root.join("slaves"))
 }
 
-fn sweep_executor(
-    executor: &Path,
+fn sweep_runs(
+    runs: &[PathBuf],
     known: &BTreeSet<String>,
     old: Option<SystemTime>,
     access: SandboxAccess,
 ) -> usize {
     let mut removed = 0;
-    for run in folders(&executor.join("runs")) {
+    for run in runs {
         let name = run.file_name().and_then(|name| name.to_str());
         let kept = name.is_none_or(|name| known.contains(name));
-        let changed = fs::metadata(&run).and_then(|metadata| metadata.modified());
+        let changed = fs::metadata(run).and_then(|metadata| metadata.modified());
         let is_old = matches!((changed, old), (Ok(changed), Some(old)) if changed < old);
-        if !kept && is_old && fs::remove_dir_all(&run).is_ok() {
+        if !kept && is_old && fs::remove_dir_all(run).is_ok() {
             removed += 1;
         } else if !kept && access == SandboxAccess::Owner {
             // Release 0.1.0 left the sandboxes of finished tasks open. The next sweep retries a failure.
-            let _retried = privacy::close(&run);
+            let _retried = privacy::close(run);
         }
     }
-    // Links whose run is gone.
+    removed
+}
+
+fn remove_dangling_links(executor: &Path) {
     for folder in ["runs", ""] {
         for entry in fs::read_dir(executor.join(folder)).into_iter().flatten() {
             let Ok(entry) = entry else {
@@ -305,7 +314,6 @@ fn sweep_executor(
             }
         }
     }
-    removed
 }
 
 /// The folders in a folder, links apart.
