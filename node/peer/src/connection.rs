@@ -16,6 +16,9 @@ use crate::identity::PeerIdentity;
 use crate::limits;
 use crate::transport::Transport;
 
+/// The most that framing adds to a payload: its length, a protobuf tag and a varint.
+const FRAMING_BYTES: usize = 4 + 1 + 4;
+
 /// Why nothing more comes from a connection.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -62,7 +65,6 @@ impl Connection {
             writer: FrameWriter {
                 stream: transport,
                 closes_on_drop: true,
-                buffer: BytesMut::new(),
                 counted: Counted::new("out", purpose),
             },
         })
@@ -208,7 +210,6 @@ pub(super) async fn next_frame(
 pub struct FrameWriter {
     stream: Transport,
     closes_on_drop: bool,
-    buffer: BytesMut,
     counted: Counted,
 }
 
@@ -227,17 +228,15 @@ impl FrameWriter {
     /// The connection broke; how much of it arrived is not known.
     pub async fn write(&mut self, payloads: &mut Vec<Bytes>) -> io::Result<()> {
         let count = payloads.len() as u64;
+        // A master has thousands of connections, so none keeps a buffer between writes.
+        let lengths = payloads.iter().map(|payload| payload.len() + FRAMING_BYTES);
+        let mut buffer = BytesMut::with_capacity(lengths.sum());
         for payload in payloads.drain(..) {
-            put(&mut self.buffer, &Frame { payload });
+            put(&mut buffer, &Frame { payload });
         }
-        self.counted.count(count, self.buffer.len());
-        self.stream.write_all(&self.buffer).await?;
-        self.stream.flush().await?;
-        self.buffer.clear();
-        if self.buffer.capacity() > limits::PEER_BUFFER_BYTES {
-            self.buffer = BytesMut::new();
-        }
-        Ok(())
+        self.counted.count(count, buffer.len());
+        self.stream.write_all(&buffer).await?;
+        self.stream.flush().await
     }
 }
 

@@ -28,8 +28,6 @@ pub const PEER_HANDSHAKE_BYTES: usize = 4 * 1024;
 pub const PEER_FRAME_BYTES: usize = 17 * 1024 * 1024;
 /// Bytes in one read from a connection.
 pub const PEER_READ_BYTES: usize = 256 * 1024;
-/// Bytes of write buffer that an idle connection keeps. More: the buffer is freed.
-pub const PEER_BUFFER_BYTES: usize = 1024 * 1024;
 
 /// Payloads queued for one connection to another master. Full: dropped and counted.
 pub const PEER_QUEUE: usize = 8 * 1024;
