@@ -617,7 +617,7 @@ impl Framework {
                 kill_grace: None,
                 unsupported: None,
                 raw: Bytes::new(),
-                demands: Vec::new(),
+                demands: shoal_api::Demands::default(),
             };
             launches.push(Launch::Task {
                 agent: AgentName::Id(offer.agent),

@@ -51,7 +51,7 @@ pub(super) fn pin(agent: usize, version: u64, slots: u32) -> Arc<Assignment> {
             kill_grace: None,
             unsupported: None,
             raw: bytes::Bytes::new(),
-            demands: vec![Demand::Lane(Arc::new(lane))],
+            demands: vec![Demand::Lane(Arc::new(lane))].into(),
         }),
         framework_user: Arc::from(""),
         framework_name: Arc::from(""),

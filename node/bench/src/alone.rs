@@ -279,7 +279,7 @@ impl Life {
                 kill_grace: None,
                 unsupported: None,
                 raw: Bytes::new(),
-                demands,
+                demands: demands.into(),
             }),
             framework_user: Arc::from(""),
             framework_name: Arc::from("bench"),

@@ -114,7 +114,7 @@ pub(crate) mod tests {
             kill_grace: None,
             unsupported: None,
             raw: Vec::new().into(),
-            demands: vec![Demand::Secrets(secrets.collect())],
+            demands: vec![Demand::Secrets(secrets.collect())].into(),
         };
         Assignment {
             key: TaskKey {

@@ -35,7 +35,7 @@ pub fn launch_group(
     let members = (launch + 1..).zip(tasks);
     let members = members.map(|(launch, (name, line, demand))| {
         let mut member = assignment(&key(name, launch), shell(line));
-        Arc::make_mut(&mut member.spec).demands = vec![demand.clone(), host.clone()];
+        *Arc::make_mut(&mut member.spec).demands = vec![demand.clone(), host.clone()];
         member
     });
     for assignment in std::iter::once(stand_in).chain(members) {

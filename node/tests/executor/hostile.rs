@@ -205,7 +205,7 @@ fn launch(life: &Life, session: &mut Session, key: &TaskKey, script: &str, deman
     let spec = Arc::make_mut(&mut assignment.spec);
     spec.user = Some(Arc::from("nobody"));
     spec.resources = Resources::parse("cpus:1;mem:64").unwrap();
-    spec.demands = demands.to_vec();
+    *spec.demands = demands.to_vec();
     let (fence, assignment) = (session.fence, Arc::new(assignment));
     life.say(session, MasterMessage::Launch { fence, assignment });
 }

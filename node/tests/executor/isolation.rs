@@ -132,7 +132,7 @@ pub fn launch(
     demands: &[Demand],
 ) {
     let mut assignment = assignment(key, command);
-    Arc::make_mut(&mut assignment.spec).demands = demands.to_vec();
+    *Arc::make_mut(&mut assignment.spec).demands = demands.to_vec();
     let (fence, assignment) = (session.fence, Arc::new(assignment));
     life.say(session, MasterMessage::Launch { fence, assignment });
 }

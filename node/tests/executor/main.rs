@@ -357,7 +357,7 @@ fn assignment(key: &TaskKey, command: Command) -> Assignment {
             kill_grace: None,
             unsupported: None,
             raw: Bytes::new(),
-            demands: Vec::new(),
+            demands: shoal_api::Demands::default(),
         }),
         framework_user: Arc::from(""),
         framework_name: Arc::from("framework"),
@@ -562,7 +562,7 @@ fn a_task_whose_keeper_dies_while_it_fetches_runs_all_the_same() {
     let mut life = Life::start(&home, 1);
     let mut session = life.session();
     let mut assignment = assignment(&key("t", 1), shell("test $(cat f) = x"));
-    Arc::make_mut(&mut assignment.spec).demands = vec![shoal_api::task::Demand::Uris(vec![file])];
+    *Arc::make_mut(&mut assignment.spec).demands = vec![shoal_api::task::Demand::Uris(vec![file])];
     let (fence, assignment) = (session.fence, Arc::new(assignment));
     life.say(&mut session, MasterMessage::Launch { fence, assignment });
     life.updates(&mut session, 1);

@@ -50,7 +50,7 @@ fn run(
     let mut assignment = assignment(&task, shell(line));
     let spec = Arc::make_mut(&mut assignment.spec);
     spec.user = Some(Arc::from("nobody"));
-    spec.demands = vec![Demand::Mounts(all.to_vec())];
+    *spec.demands = vec![Demand::Mounts(all.to_vec())];
     let (fence, assignment) = (session.fence, Arc::new(assignment));
     life.say(session, MasterMessage::Launch { fence, assignment });
     loop {

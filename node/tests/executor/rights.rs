@@ -199,7 +199,7 @@ fn an_ordinary_user_keeps_what_it_was_given() {
     let task = key("t", 1);
     let mut assignment = assignment(&task, shell("touch own && chown 7 own && ! chroot / true"));
     let spec = Arc::make_mut(&mut assignment.spec);
-    (spec.user, spec.demands) = (Some(Arc::from("nobody")), vec![demand]);
+    (spec.user, spec.demands) = (Some(Arc::from("nobody")), vec![demand].into());
     let (fence, assignment) = (session.fence, Arc::new(assignment));
     life.say(&mut session, MasterMessage::Launch { fence, assignment });
     let last = life.updates(&mut session, 3).remove(2);

@@ -17,7 +17,7 @@ fn a_task_has_the_secrets_of_its_agent_and_nothing_beside_them() {
     let mut run = |number: u64, name: &str| {
         let task = key(&format!("t{number}"), number);
         let mut assignment = assignment(&task, shell("test \"$WORD\" = 'open sesame'"));
-        Arc::make_mut(&mut assignment.spec).demands = vec![Demand::Secrets(vec![Secret {
+        *Arc::make_mut(&mut assignment.spec).demands = vec![Demand::Secrets(vec![Secret {
             name: Arc::from(name),
             place: SecretPlace::Variable(Arc::from("WORD")),
         }])];

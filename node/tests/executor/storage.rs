@@ -128,7 +128,7 @@ fn what_is_fetched_beyond_the_quota_fails_its_task_and_goes() {
     let mut assignment = assignment(&key("bomb", 1), shell("true"));
     let spec = Arc::make_mut(&mut assignment.spec);
     spec.resources = Resources::parse("cpus:0.1;mem:8;disk:10").unwrap();
-    spec.demands = vec![Demand::Uris(vec![Uri {
+    *spec.demands = vec![Demand::Uris(vec![Uri {
         value: Arc::from(bomb.to_str().unwrap()),
         file: Arc::from("bomb.gz"),
         executable: false,

@@ -41,6 +41,7 @@ mod algebra;
 pub mod call;
 pub mod check;
 pub mod constraint;
+mod demands;
 pub mod dice;
 mod environment;
 pub mod executor;
@@ -88,6 +89,7 @@ pub mod trash;
 pub mod usage;
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};
+pub use demands::Demands;
 pub use dice::Dice;
 pub use environment::Environment;
 pub use framework::{Capability, FrameworkInfo};

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{Check, CheckKind, HealthCheck, Pace, Probe};
+use crate::demands::Demands;
 use crate::environment::Environment;
 use crate::executor::Host;
 use crate::id::{AgentId, ContainerId, FrameworkId, Role, TaskId, TaskKey, UpdateId};
@@ -71,7 +72,7 @@ pub struct TaskSpec {
     pub raw: Bytes,
     /// What most tasks do not ask for. Ledgers and checkpoints of versions without this have an absent
     /// value in its place, which reads as an empty list.
-    pub demands: Vec<Demand>,
+    pub demands: Demands,
 }
 
 /// Something that a task asks for beside its command. Variants are only ever appended.

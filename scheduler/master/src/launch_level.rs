@@ -69,13 +69,13 @@ mod tests {
             kill_grace: None,
             unsupported: None,
             raw: bytes::Bytes::new(),
-            demands: vec![Demand::Terminal(Terminal::default()), Demand::NoNetwork],
+            demands: vec![Demand::Terminal(Terminal::default()), Demand::NoNetwork].into(),
         });
         let mut spec = Arc::clone(&asked);
         restrict(&mut spec, FormatLevel(2));
         assert_eq!(spec, asked);
         restrict(&mut spec, FormatLevel::FIRST);
-        assert_eq!(spec.demands, [Demand::NoNetwork]);
+        assert_eq!(*spec.demands, [Demand::NoNetwork]);
         assert!(spec.unsupported.as_ref().unwrap().contains("finalize"));
     }
 }

@@ -211,7 +211,7 @@ fn spec(id: &str) -> TaskSpec {
         environment: shoal_api::Environment::default(),
         user: None,
         kill_grace: None,
-        demands: Vec::new(),
+        demands: shoal_api::Demands::default(),
         raw: Bytes::new(),
         unsupported: None,
     }

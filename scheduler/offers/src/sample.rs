@@ -105,7 +105,7 @@ pub fn task(id: &str, resources: Resources) -> TaskSpec {
         kill_grace: None,
         unsupported: None,
         raw: Bytes::new(),
-        demands: Vec::new(),
+        demands: shoal_api::Demands::default(),
     }
 }
 

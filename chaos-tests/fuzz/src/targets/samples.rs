@@ -68,7 +68,7 @@ pub(super) fn spec() -> TaskSpec {
         kill_grace: Some(Duration::from_millis(1_500)),
         unsupported: None,
         raw: Bytes::from_static(b"\x0a\x03web"),
-        demands: Vec::new(),
+        demands: shoal_api::Demands::default(),
     }
 }
 

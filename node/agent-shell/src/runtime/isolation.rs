@@ -418,7 +418,7 @@ mod tests {
         };
         assert_eq!((limit.soft, limit.hard), (1024, 1024));
         let mut ask = |hard| {
-            spec.demands = vec![Demand::Limits(vec![ProcessLimit {
+            *spec.demands = vec![Demand::Limits(vec![ProcessLimit {
                 of: Limited::Core,
                 soft: Some(0),
                 hard,

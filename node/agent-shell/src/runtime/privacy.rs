@@ -343,7 +343,7 @@ mod tests {
     fn launch(sandboxes: &Sandboxes, uid: Option<u32>, demands: Vec<Demand>) -> [PathBuf; 2] {
         let mut task = sample::assignment(None, &[]);
         let spec = Arc::make_mut(&mut task.spec);
-        (spec.resources, spec.demands) = (volumes::tests::volume("data", 1), demands);
+        (spec.resources, spec.demands) = (volumes::tests::volume("data", 1), Vec::into(demands));
         let user = uid.map(|uid| Identity {
             uid,
             gid: GID,

@@ -35,7 +35,7 @@ pub fn assignment(command: Option<Command>, environment: &[(&str, &str)]) -> Ass
             kill_grace: None,
             unsupported: None,
             raw: Bytes::new(),
-            demands: Vec::new(),
+            demands: shoal_api::Demands::default(),
         }),
         framework_user: Arc::from("no-such-user"),
         framework_name: Arc::from("f"),

@@ -434,7 +434,7 @@ pub(super) mod tests {
                 at: Arc::from("in"),
             };
             let spec = Arc::make_mut(&mut task.spec);
-            spec.demands = vec![Demand::Host(host), Demand::Shared(vec![shared])];
+            *spec.demands = vec![Demand::Host(host), Demand::Shared(vec![shared])];
             sandboxes.link_host_volumes(&task, volumes, None)?;
             let mut shared = sandboxes.shared(&task)?;
             Ok::<_, io::Error>(shared.remove(0).folder)

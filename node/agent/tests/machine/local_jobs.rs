@@ -165,7 +165,7 @@ fn assignment(spec: JobSpec) -> Assignment {
             kill_grace: None,
             unsupported: None,
             raw: Bytes::new(),
-            demands: vec![Demand::Pin(Arc::new(job))],
+            demands: vec![Demand::Pin(Arc::new(job))].into(),
         }),
         framework_user: Arc::from(""),
         framework_name: Arc::from(""),

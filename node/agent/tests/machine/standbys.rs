@@ -104,7 +104,7 @@ fn standby() -> Arc<Assignment> {
             kill_grace: Some(Duration::from_secs(60)),
             unsupported: None,
             raw: Bytes::new(),
-            demands: demands(),
+            demands: demands().into(),
         }),
         framework_user: Arc::from(""),
         framework_name: Arc::from(""),

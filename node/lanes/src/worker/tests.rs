@@ -31,7 +31,7 @@ fn pin(version: u64, fixed_command: Option<&str>) -> Arc<Assignment> {
         kill_grace: None,
         unsupported: None,
         raw: Vec::new().into(),
-        demands: vec![Demand::Lane(Arc::new(lane))],
+        demands: vec![Demand::Lane(Arc::new(lane))].into(),
     };
     Arc::new(Assignment {
         key: TaskKey {

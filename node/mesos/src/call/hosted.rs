@@ -325,7 +325,7 @@ fn to_spec(info: &v1::ExecutorInfo, framework: &str) -> Result<(TaskSpec, Option
         kill_grace: grace.map(not_negative),
         unsupported: unsupported(info),
         raw: raw(info),
-        demands: demands(info)?,
+        demands: demands(info)?.into(),
     };
     Ok((spec, role))
 }

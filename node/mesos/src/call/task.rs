@@ -151,7 +151,7 @@ pub fn spec(task: &v1::TaskInfo) -> Result<(TaskSpec, Option<Role>), String> {
         kill_grace,
         unsupported: unsupported_text(&rest),
         raw: Bytes::new(),
-        demands: demands(task, limits)?,
+        demands: demands(task, limits)?.into(),
     };
     if !secrets.is_empty() {
         spec.demands.push(Demand::Secrets(secrets));

@@ -97,7 +97,7 @@ fn task(name: &str, raw: &v1::TaskInfo, group: Tasks, said: Vec<Said>) -> Record
             kill_grace: None,
             unsupported: None,
             raw: Codec::Protobuf.encode(raw),
-            demands: Vec::new(),
+            demands: shoal_api::Demands::default(),
         },
         group,
         said,

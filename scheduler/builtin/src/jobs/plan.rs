@@ -153,6 +153,6 @@ pub(super) fn task_spec(
         kill_grace: task.kill_grace,
         unsupported: None,
         raw: bytes::Bytes::new(),
-        demands,
+        demands: demands.into(),
     })
 }

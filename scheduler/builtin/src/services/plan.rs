@@ -446,7 +446,7 @@ fn task_spec(
         kill_grace: spec.task.kill_grace,
         unsupported: None,
         raw: bytes::Bytes::new(),
-        demands,
+        demands: demands.into(),
     })
 }
 

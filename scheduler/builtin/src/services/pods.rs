@@ -182,7 +182,7 @@ fn task(instance: &Instance<'_>, container: &Container, resources: Resources) ->
         kill_grace: template.kill_grace,
         unsupported: None,
         raw: Bytes::new(),
-        demands,
+        demands: demands.into(),
     })
 }
 
@@ -244,9 +244,7 @@ mod tests {
     }
 
     fn value<'a>(task: &'a TaskSpec, name: &str) -> Option<&'a str> {
-        let mut all = task.environment.iter();
-        let found = all.find(|(own, _)| **own == *name);
-        found.map(|(_, value)| &**value)
+        task.environment.first(name)
     }
 
     #[test]

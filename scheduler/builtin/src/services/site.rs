@@ -215,7 +215,7 @@ impl Standby<'_> {
         let variables = [("MESOS_TASK_ID", task.id.as_str()), (STANDBY_VARIABLE, "1")];
         let variables = variables.map(|(name, value)| (Arc::from(name), Arc::from(value)));
         task.environment.extend(variables);
-        for demand in &mut task.demands {
+        for demand in task.demands.iter_mut() {
             if let Demand::SiteTask(own) = demand {
                 Arc::make_mut(own).is_standby = true;
             }

@@ -100,6 +100,6 @@ fn task_of(name: &str, record: &LaneRecord, lane: &LaneSpec) -> Option<TaskSpec>
         kill_grace: task.kill_grace,
         unsupported: None,
         raw: bytes::Bytes::new(),
-        demands,
+        demands: demands.into(),
     })
 }

@@ -333,7 +333,7 @@ fn spec(id: &str) -> Arc<TaskSpec> {
         kill_grace: None,
         unsupported: None,
         raw: Bytes::new(),
-        demands: Vec::new(),
+        demands: shoal_api::Demands::default(),
     })
 }
 

@@ -404,7 +404,7 @@ pub fn spec(id: &str, resources: &str) -> Arc<TaskSpec> {
         kill_grace: None,
         unsupported: None,
         raw: Bytes::from_static(b"{}"),
-        demands: Vec::new(),
+        demands: shoal_api::Demands::default(),
     })
 }
 

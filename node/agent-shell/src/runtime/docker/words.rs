@@ -333,7 +333,10 @@ mod tests {
 
     fn spec(demands: Vec<Demand>) -> TaskSpec {
         let spec = TaskSpec::clone(&sample::assignment(None, &[]).spec);
-        TaskSpec { demands, ..spec }
+        TaskSpec {
+            demands: demands.into(),
+            ..spec
+        }
     }
 
     #[test]

@@ -404,7 +404,7 @@ fn assignment(key: TaskKey, words: &Words<'_>) -> Assignment {
             kill_grace: words.duration("grace"),
             unsupported: words.get("unsupported").map(|why| Arc::new(why.to_owned())),
             raw: Bytes::new(),
-            demands: demands(words),
+            demands: demands(words).into(),
         }),
         framework_user: Arc::from(""),
         framework_name: Arc::from(""),

@@ -420,7 +420,7 @@ mod tests {
             kill_grace: None,
             unsupported: None,
             raw: bytes::Bytes::new(),
-            demands: Vec::new(),
+            demands: shoal_api::Demands::default(),
         };
         let assignment = Assignment {
             key: key(),
