@@ -51,8 +51,8 @@ pub(super) fn everywhere() -> ServiceSpec {
     }
 }
 
-#[test]
-fn a_new_one_wants_all_agents_at_once() {
+/// Deploys a system service on two agents.
+fn deployed() -> (Cluster, RaftId, ServiceId) {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
@@ -77,6 +77,37 @@ fn a_new_one_wants_all_agents_at_once() {
             request,
         },
     );
+    (cluster, leader, service)
+}
+
+#[test]
+fn a_new_one_wants_all_agents_at_once() {
+    let (cluster, leader, service) = deployed();
     let row = cluster.masters[&leader].state().services.service(&service);
     assert_eq!(row.expect("it is applied").goal.instances, 2);
+}
+
+#[test]
+fn updates_of_two_agents_in_one_entry_finish_the_deployment() {
+    let (mut cluster, leader, _) = deployed();
+    cluster.run(Duration::from_secs(1));
+    let is_deploying = |cluster: &Cluster| {
+        let mut all = cluster.masters[&leader].state().services.deployments();
+        all.any(|(_, row)| row.runs())
+    };
+    assert!(is_deploying(&cluster));
+    let before = cluster.masters[&leader].stats();
+    for (_, conn, message) in std::mem::take(&mut cluster.to_agents) {
+        if let MasterMessage::Launch { assignment, .. } = message {
+            let message =
+                AgentMessage::Update(cluster.status(&assignment.key, 1, TaskState::Running));
+            let master = cluster.masters.get_mut(&leader).unwrap();
+            master.step(cluster.now, Input::Session { conn, message });
+        }
+    }
+    cluster.settle();
+    let after = cluster.masters[&leader].stats();
+    assert_eq!(after.entries - before.entries, 1);
+    assert_eq!(after.commands - before.commands, 2);
+    assert!(!is_deploying(&cluster));
 }
