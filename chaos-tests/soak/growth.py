@@ -1,11 +1,12 @@
 """Compares the memory and the descriptors of long-lived processes after the warm-up and at the end."""
 
-import os
 import re
+from contextlib import suppress
+from pathlib import Path
 from statistics import median
 
 import host
-from cluster import MASTERS, NEVER_KILLED, Cluster
+from cluster import MASTERS, NEVER_KILLED, NODES, Cluster
 
 INTERVAL = 2
 # The run is cut into this many periods. The first is the warm-up, and the last is compared with the second.
@@ -16,6 +17,23 @@ DESCRIPTORS_PER_TASK = 5
 ALLOWED_MIB = 4
 # A master keeps Raft entries, events and completed tasks up to limits that an hour of this load does not reach.
 ALLOWED_MASTER_MIB = 16
+PEER_PORT = 7947
+# Each other node has up to three connections to a master's peer port, and faults move them between masters.
+PEER_CONNECTIONS = 3 * (len(NODES) - 1)
+TCP_ESTABLISHED = "01"
+
+
+def count_descriptors(name: str, pid: int) -> int:
+    """The open descriptors of a process, without the connections that other nodes may have to a master."""
+    targets = []
+    for path in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            targets.append(str(path.readlink()))
+    if name not in MASTERS:
+        return len(targets)
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    peers = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{PEER_PORT:04X}") and row[3] == TCP_ESTABLISHED}
+    return len(targets) - min(len(peers.intersection(targets)), PEER_CONNECTIONS)
 
 
 class Growth:
@@ -39,7 +57,7 @@ class Growth:
                 self._exited.add(name)
                 continue
             self._mib[name].append(int(anonymous[1]) / 1024)
-            self._descriptors[name].append(len(os.listdir(f"/proc/{pid}/fd")))
+            self._descriptors[name].append(count_descriptors(name, pid))
             self._tasks[name].append(parents.count(self._pids.get(f"{name} keeper", -1)))
 
     def judge(self) -> tuple[list[str], list[str]]:
