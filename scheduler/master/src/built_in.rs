@@ -14,7 +14,7 @@ use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{
     AgentId, FormatLevel, FrameworkId, FrameworkInfo, InstanceId, NodeId, Reason, Role, Slot,
-    Source, StreamId, TaskId, TaskState,
+    Source, StreamId, TaskId, TaskKey, TaskState,
 };
 use shoal_builtin::services::{Claim, Consequence, Moment, Seen};
 use shoal_builtin::{JobsCommand, ServicesCommand, jobs};
@@ -64,8 +64,18 @@ pub const JOBS_STREAM: StreamId = StreamId(2);
 pub const RUNS_HOLDER: NodeId = NodeId(0);
 
 impl Join<'_> {
+    /// Assigns the tasks of an accept, which all run on one agent, to the rows that it claimed.
+    pub(crate) fn place_launched(&mut self, claims: &Claims, launched: &[TaskKey]) {
+        let row = launched.last().and_then(|key| self.state.offers.task(key));
+        if let Some(agent) = row.map(|row| row.assignment.agent) {
+            for key in launched {
+                self.place_claimed(claims, &key.task, agent);
+            }
+        }
+    }
+
     /// A claimed row has a task.
-    pub(crate) fn place_claimed(&mut self, claims: &Claims, task: &TaskId, agent: AgentId) {
+    fn place_claimed(&mut self, claims: &Claims, task: &TaskId, agent: AgentId) {
         match claims {
             Claims::Slots(_) => {
                 if let Some(slot) = Slot::of_task(task) {

@@ -682,13 +682,7 @@ impl Join<'_> {
         let made_on = row.map(|row| row.offer.agent);
         let result = self.offers(command);
         if let Ok(shoal_offers::Outcome::Accepted { launched, .. }) = &result {
-            // All tasks of an accept run on one agent.
-            let row = launched.last().and_then(|key| self.state.offers.task(key));
-            if let Some(agent) = row.map(|row| row.assignment.agent) {
-                for key in launched {
-                    self.place_claimed(&claims, &key.task, agent);
-                }
-            }
+            self.place_launched(&claims, launched);
         }
         if let (Claims::Instances(claims), Some(agent)) = (&claims, made_on) {
             self.leave_no_home(claims, agent);
