@@ -64,7 +64,10 @@ fn inner(node: &Node) -> Option<Pid> {
 }
 
 fn order(place: &Place, size: usize) -> Result<String, String> {
-    let env = format!("A={}", "x".repeat(size));
+    // Random letters, because the log is compressed.
+    let mut dice = shoal_api::Dice::new(1);
+    let letters = (0..size).map(|_| char::from(b'a' + dice.below(26) as u8));
+    let env = format!("A={}", String::from_iter(letters));
     let arguments = ["run", "--detach", "--env", &env, "--", "true"];
     let mut command = place.shoal(&arguments);
     let (code, out, err) = run(command.env("SHOAL_ADDR", place.http()));
