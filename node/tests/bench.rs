@@ -40,6 +40,13 @@ fn the_page_knows_every_measurement() {
 }
 
 #[test]
+fn a_scale_whose_tasks_cannot_fit_is_refused() {
+    let output = bench(&["scale", "--services", "10"]);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("a multiple of 50"));
+}
+
+#[test]
 fn a_figure_comes_with_its_conditions() {
     let small = ["--agents", "50", "--frameworks", "2", "--rounds", "2"];
     let arguments = [&["allocator", "-o", "json"], &small[..]].concat();

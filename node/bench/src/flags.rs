@@ -99,12 +99,20 @@ pub struct ClusterFlags {
 /// `shoal bench scale`.
 #[derive(Args, Clone, Debug)]
 pub struct ScaleFlags {
-    /// The number of services. Each has 1,000 instances, and adds 5 agents.
-    #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(10..=1000))]
+    /// The number of services, a multiple of 50. Each has 1,000 instances, and adds 5 agents.
+    #[arg(long, default_value = "1000", value_parser = service_count)]
     pub services: u32,
     /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
+}
+
+/// The run at a tenth of the size must fill its five zones evenly, or its tasks do not fit.
+fn service_count(text: &str) -> Result<u32, &'static str> {
+    match text.parse::<u32>() {
+        Ok(count @ 50..=1000) if count.is_multiple_of(50) => Ok(count),
+        _ => Err("expected a multiple of 50, from 50 to 1000"),
+    }
 }
 
 /// `shoal bench sites`.
