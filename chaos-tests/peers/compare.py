@@ -197,7 +197,7 @@ class Store:
         leader, times = self.leader(), []
         for _ in range(300):
             began = time.monotonic()
-            self.put(leader)
+            until("a write", lambda: self.put(leader), 0)
             times.append((time.monotonic() - began) * 1e3)
         return statistics.median(times)
 
