@@ -191,6 +191,7 @@ class Store:
 
     def leader(self) -> str:
         until("every server", lambda: all(self.put(address) for address in HOSTS))
+        until("a leader", lambda: any(self.leads(address) for address in HOSTS))
         return next(address for address in HOSTS if self.leads(address))
 
     def latency(self) -> float:
@@ -233,7 +234,7 @@ def etcd(host: Machine) -> None:
     ours = Store(
         lambda it: host.shoal_node(it, "--roles", "master", "--bootstrap-expect", "3"),
         lambda it: call(it, 5050, "POST", "/shoal/v1/kv/put", {"path": "/key", "value": {"base64": value}}, 0.1),
-        lambda it: f"@{it}:" in call(it, 5050, "GET", "/state")["leader"],
+        lambda it: f"@{it}:" in call(it, 5050, "GET", "/state").get("leader", ""),
     )
     theirs = Store(
         start_etcd, lambda it: call(it, 2379, "POST", "/v3/kv/put", {"key": "a2V5", "value": value}, 0.1), etcd_leads
