@@ -32,15 +32,21 @@ pub fn openat2(
     mode: Mode,
     resolve: ResolveFlags,
 ) -> Result<OwnedFd, Errno> {
-    path.into_with_c_str(
-        |path| match rustix::fs::openat2(&start, path, flags, mode, resolve) {
-            // Older container runtimes answer an unknown system call with EPERM.
-            Err(Errno::NOSYS | Errno::PERM) => {
-                walk(start.as_fd(), path.to_bytes(), flags, mode, resolve)
+    /// A rename or a mount anywhere on the host makes a concurrent lookup of `..` fail with EAGAIN.
+    const ATTEMPTS: usize = 256;
+    path.into_with_c_str(|path| {
+        for _ in 0..ATTEMPTS {
+            match rustix::fs::openat2(&start, path, flags, mode, resolve) {
+                // Older container runtimes answer an unknown system call with EPERM.
+                Err(Errno::NOSYS | Errno::PERM) => {
+                    return walk(start.as_fd(), path.to_bytes(), flags, mode, resolve);
+                }
+                Err(Errno::AGAIN) => {}
+                opened => return opened,
             }
-            opened => opened,
-        },
-    )
+        }
+        Err(Errno::AGAIN)
+    })
 }
 
 /// Resolves a path without `openat2`.
