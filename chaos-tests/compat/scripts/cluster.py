@@ -18,10 +18,12 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+C = TypeVar("C", bound="Cluster")
 
 HTTP, AGENT_HTTP, GOSSIP, PEER = 15050, 15051, 17946, 17947
 # The gossip key of chaos-tests/tests/real/nodes.rs, which starts nodes on recorded directories.
 KEY = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=\n"
+RESOURCES = "cpus:4;mem:4096;disk:8192;ports:[31000-31099]"
 TIMEOUT_SECONDS = 180
 
 
@@ -68,11 +70,10 @@ class Cluster:
     def masters(self) -> list[str]:
         return sorted(name for name in list(self.nodes) if name[0] == "m")
 
-    def start(self, name: str, *flags: str, binary: Path | None = None) -> None:
+    def node_flags(self, name: str) -> list[str]:
         host = self.host(name)
-        command = [
-            str(binary or self.binary),
-            "node",
+        roles = ["--roles=master"] if name[0] == "m" else ["--roles=agent", f"--resources={RESOURCES}"]
+        return [
             f"--name={name}",
             f"--data={self.directory / name}",
             f"--http={host}:{HTTP}",
@@ -82,15 +83,18 @@ class Cluster:
             f"--gossip-key-file={self.directory / 'key'}",
             "--gossip-profile=lan",
             *(f"--join={self.host(seed)}:{GOSSIP}" for seed in ("m1", "m2", "m3")),
-            *flags,
+            *roles,
         ]
-        if name[0] == "m":
-            command.append("--roles=master")
-        else:
-            command += [
-                "--roles=agent",
-                "--resources=cpus:4;mem:4096;disk:8192;ports:[31000-31099]",
-            ]
+
+    def client_environment(self) -> dict[str, str]:
+        addresses = ",".join(f"{self.host(name)}:{HTTP}" for name in self.masters())
+        return {"SHOAL_ADDR": addresses or f"{self.host('m1')}:{HTTP}"}
+
+    def credentials(self) -> dict[str, str]:
+        return {}
+
+    def start(self, name: str, *flags: str, binary: Path | None = None) -> None:
+        command = [str(binary or self.binary), "node", *self.node_flags(name), *flags]
         with (self.directory / f"{name}.log").open("ab") as log:
             self.nodes[name] = subprocess.Popen(
                 command,
@@ -119,11 +123,10 @@ class Cluster:
 
     def shoal(self, *arguments: str, binary: Path | None = None) -> str:
         """Runs a command against the running masters and returns its standard output."""
-        addresses = ",".join(f"{self.host(name)}:{HTTP}" for name in self.masters())
         done = subprocess.run(
             [str(binary or self.binary), *arguments],
             cwd=self.directory,
-            env={"SHOAL_ADDR": addresses or f"{self.host('m1')}:{HTTP}"},
+            env=self.client_environment(),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -146,7 +149,7 @@ class Cluster:
         headers: dict[str, str] | None = None,
     ) -> Any:
         """Calls the API and returns the JSON of a successful response."""
-        headers = {"Content-Type": "application/json", **(headers or {})}
+        headers = {"Content-Type": "application/json", **self.credentials(), **(headers or {})}
         try:
             with contextlib.closing(self.connect(master)) as connection:
                 text = None if body is None else json.dumps(body)
@@ -179,10 +182,10 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def running(binary: Path) -> Iterator[Cluster]:
+def running(kind: type[C], binary: Path) -> Iterator[C]:
     """Yields an empty cluster and kills all its processes afterwards. A failure keeps the logs."""
     directory = Path(tempfile.mkdtemp(prefix="shoal-compat-", dir="/tmp"))
-    cluster = Cluster(directory, binary)
+    cluster = kind(directory, binary)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     step(f"data and logs are in {directory}")
     try:

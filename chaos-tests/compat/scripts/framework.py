@@ -44,7 +44,11 @@ class Framework:
             ],
         }
         self.connection = cluster.connect()
-        call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
+        has_hostname = {"selector": {"pseudoattribute_type": "HOSTNAME"}, "predicate": {"exists": {}}}
+        groups = {"groups": [{"attribute_constraints": [has_hostname]}]}
+        constraints = {"role_constraints": {ROLE: groups}}
+        subscribe = {"framework_info": info, "offer_constraints": constraints}
+        call = {"type": "SUBSCRIBE", "subscribe": subscribe}
         headers = {"Content-Type": "application/json", "Accept": "application/json"}
         self.connection.request("POST", PATH, json.dumps(call), headers)
         self.events = self.connection.getresponse()
@@ -124,6 +128,9 @@ def exercise(cluster: Cluster, agent: str) -> None:
         framework.launch("store", "echo 42 > out/answer; exec sleep 1000", CPUS, MEM, VOLUME),
     )
     framework.until_state("TASK_RUNNING")
+    cluster.shoal("maintenance", "schedule", "--in", "86400", agent)
+    framework.until(lambda event: "inverse_offers" in event)
+    cluster.shoal("maintenance", "cancel", agent)
     framework.call("RECONCILE", {"tasks": []})
     framework.call("SUPPRESS")
     framework.call("REVIVE")

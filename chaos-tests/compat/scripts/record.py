@@ -11,7 +11,9 @@ import sys
 from pathlib import Path
 
 import framework
+import secure
 from cluster import GOSSIP, CheckError, Cluster, check, running, step, until
+from secure import SecureCluster
 from tap import TAP, Tap, exec_lines
 
 SPECS = Path(__file__).with_name("specs")
@@ -29,10 +31,10 @@ class Starter:
 
     def __call__(self, name: str, *flags: str) -> None:
         if name[0] == "m":
-            flags += (f"--advertise-peer={self.cluster.host(name)}:{TAP}",)
+            flags += (f"--advertise-peer={self.cluster.host(name)}:{TAP}", "--domain=west/w1")
         else:
             # Control groups would put paths of this machine into the keeper's journal.
-            flags += ("--isolation=posix",)
+            flags += ("--isolation=posix", "--oversubscribe=50")
         self.cluster.start(name, *flags)
 
 
@@ -80,6 +82,9 @@ def services(cluster: Cluster) -> None:
         cluster.shoal("scale", *WAIT, "/shop/web", count)
     cluster.shoal("apply", *WAIT, edited(cluster, "web.toml", "cpus = 0.1", "cpus = 0.2"))
     cluster.shoal("rollback", *WAIT, "/shop/web")
+    partial = edited(cluster, "web.toml", "cpus = 0.1", "cpus = 0.3")
+    cluster.shoal("apply", "--indexes", "0", *WAIT, partial)
+    cluster.shoal("apply", *WAIT, str(SPECS / "web.toml"))
     for ending in ("resume", "/shop/api"), ("rollback", "--force", "/shop/api"):
         seconds = str(200000 + len(ending))
         cluster.shoal("apply", "--stops", "1", edited(cluster, "api.toml", "100000", seconds))
@@ -129,7 +134,7 @@ def jobs(cluster: Cluster) -> None:
     cluster.shoal("job", "run", "backup")
     until_job(cluster, "report", "successes", 1)
     cluster.shoal("apply", edited(cluster, "backup.toml", "echo saved", "exit 1"))
-    apply(cluster, {"name": "tick", "command": "true", "schedule": "R//PT2S"})
+    apply(cluster, {"name": "tick", "command": "true", "schedule": "R//PT2S", "epsilon": "PT30S"})
     until_job(cluster, "tick", "successes", 2)
     apply(cluster, {"name": "tick", "command": "false", "schedule": "R//PT3S", "retries": 0})
     until_job(cluster, "tick", "errors", 1)
@@ -220,9 +225,53 @@ def archive(cluster: Cluster, target: Path) -> None:
     before = [journal.read_bytes() for journal in journals]
     flag.touch()
     until("the exit is journaled", lambda: [j.read_bytes() for j in journals] != before)
+    pack(cluster, target, *names)
+
+
+def pack(cluster: Cluster, target: Path, *names: str) -> None:
     tar = ["tar", "--create", "--gzip", "--sparse", "--sort=name", "--numeric-owner"]
     tar += ["--warning=no-file-ignored", f"--file={target}", "backup", "responses.json", *names]
     subprocess.run(tar, cwd=cluster.directory, check=True)
+
+
+def archive_secure(cluster: SecureCluster, target: Path) -> None:
+    """Stops all nodes, and archives their data directories with the credentials."""
+    (cluster.directory / "responses.json").write_text(json.dumps(cluster.responses(), indent=1))
+    (cluster.directory / "backup").unlink(missing_ok=True)
+    cluster.shoal("backup", "backup")
+    for name in sorted(cluster.nodes, reverse=True):
+        cluster.stop(name)
+    credentials = ("admin.toml", "team.toml", "revoked.toml", "recovery.key")
+    pack(cluster, target, *credentials, *secure.MASTERS, *secure.SITES)
+
+
+def record_secure(cluster: SecureCluster, release: Path) -> None:
+    secure.bootstrap(cluster)
+    secure.populate(cluster)
+    # Removing a service whose agent is dark leaves a trash label next to the dark services.
+    cluster.apply(
+        """[service.archive]
+        command = "exec sleep 100000"
+        site = "depot"
+        standby = 0
+        volumes = [{ path = "data", size = "16MiB" }]
+        """,
+        *WAIT,
+    )
+    secure.darken(cluster)
+    archive_secure(cluster, release / "secure.tar.gz")
+    if cluster.shoal("--version").split()[1] != "0.2.0":
+        return
+    for name in (*secure.MASTERS, *secure.SITES):
+        if name != secure.DARK_AGENT:
+            cluster.start(name)
+    cluster.until_caught_up()
+    cluster.until_site("shop", "connected")
+    cluster.shoal("stop", "--force", "/archive")
+    secure.force_snapshots(cluster)
+    secure.halt(cluster, "m1")
+    cluster.until_caught_up()
+    archive_secure(cluster, release / "halted.tar.gz")
 
 
 def record(cluster: Cluster, release: Path) -> None:
@@ -241,6 +290,16 @@ def record(cluster: Cluster, release: Path) -> None:
     operations(cluster, start)
     archive(cluster, release / "bootstrapped.tar.gz")
 
+    step("a service that the backup does not know")
+    names = ("m1", "m2", "m3", "a1", "a2")
+    for name in names:
+        start(name)
+    cluster.until_caught_up()
+    apply(cluster, {"id": "/late", "cmd": "exec sleep 100000", "cpus": 0.1, "mem": 16}, *WAIT)
+    late = task_of(cluster, "/late")
+    for name in reversed(names):
+        cluster.stop(name)
+
     step("restore: a new master from the backup, and a second that receives its snapshot")
     cluster.shoal("restore", "backup", "--data", "m4")
     seed = f"--join={cluster.host('m4')}:{GOSSIP}"
@@ -250,6 +309,7 @@ def record(cluster: Cluster, release: Path) -> None:
     until("m5 is promoted", lambda: cluster.shoal("quorum", "promote", "m5"))
     for name in "a1", "a2":
         cluster.until_agent(name)
+    cluster.shoal("kill", late)
     cluster.shoal("restart", *WAIT, "/shop/web")
     cluster.shoal("scale", *WAIT, "/shop/api", "1")
     cluster.shoal("job", "run", "backup")
@@ -267,8 +327,10 @@ def main() -> None:
         sys.exit(f"{release} already has fixtures; a release is recorded only once")
     release.mkdir(parents=True, exist_ok=True)
     try:
-        with running(binary) as cluster:
+        with running(Cluster, binary) as cluster:
             record(cluster, release)
+        with running(SecureCluster, binary) as secure_cluster:
+            record_secure(secure_cluster, release)
     except CheckError as error:
         sys.exit(f"recording failed: {error}")
     step(f"recorded {release}")

@@ -1,0 +1,190 @@
+"""A cluster with TLS and remote sites, and a workload that uses the features of format level 2.
+
+Agents a1 and a2 are next to the masters, a3 and a4 form the site `shop`, and a5 is the site `depot`.
+"""
+
+import http.client
+import json
+import signal
+import ssl
+import tomllib
+from pathlib import Path
+from typing import Any
+
+from cluster import AGENT_HTTP, GOSSIP, HTTP, PEER, RESOURCES, Cluster, check, step, until
+
+MASTERS = ("m1", "m2", "m3")
+SITES = {"a1": None, "a2": None, "a3": "shop", "a4": "shop", "a5": "depot"}
+DARK_AGENT = "a5"
+WAIT = ("--wait", "--timeout", "120")
+WORKLOAD = Path(__file__).with_name("secure.toml")
+# Responses that stay the same across a restart and an upgrade.
+STABLE_PATHS = ("/shoal/v1/secrets/%2Fdb", "/shoal/v1/kv?path=/shop/mode", "/shoal/v1/specs")
+
+
+class SecureCluster(Cluster):
+    def enroll(self, name: str, site: str | None = None) -> None:
+        """Sets a node up with `shoal cluster init` or `join`, and starts it."""
+        setup = self.directory / f"{name}.d"
+        setup.mkdir()
+        keys: dict[str, object] = {"data": str(self.directory / name), "chaos": True}
+        if name[0] == "m":
+            keys["notify"] = str(self.directory / "notify.json")
+        else:
+            keys |= {"resources": RESOURCES, "isolation": ["posix"], "switch_user": False}
+        lines = [f"{key} = {json.dumps(value)}\n" for key, value in keys.items()]
+        (setup / "shoal.toml").write_text("".join(lines))
+        ports = {"http": HTTP, "agent-http": AGENT_HTTP, "gossip": GOSSIP, "peer": PEER}
+        flags = [f"--dir={setup}", f"--name={name}", f"--bind={self.host(name)}"]
+        flags += [f"--{key}-port={port}" for key, port in ports.items()]
+        if name == MASTERS[0]:
+            self.shoal("cluster", "init", "--roles=master", *flags)
+            for file in "admin.toml", "recovery.key":
+                (setup / file).rename(self.directory / file)
+        else:
+            role = "--roles=master" if name[0] == "m" else "--roles=agent"
+            create = ("cluster", "token", "create", f"--site={site}" if site else role)
+            token = until("a join token is issued", lambda: self.shoal(*create)).strip()
+            self.shoal("cluster", "join", token, *flags)
+        self.start(name)
+
+    def node_flags(self, name: str) -> list[str]:
+        return [f"--config={self.directory / f'{name}.d/shoal.toml'}"]
+
+    def client_environment(self) -> dict[str, str]:
+        context = self.directory / "admin.toml"
+        if not context.exists():
+            return {}
+        addresses = ",".join(f"https://{self.host(name)}:{HTTP}" for name in self.masters())
+        return {"SHOAL_CONTEXT": str(context), "SHOAL_ADDR": addresses}
+
+    def context(self, name: str = "admin") -> dict[str, Any]:
+        return tomllib.loads((self.directory / f"{name}.toml").read_text())
+
+    def connect(self, master: str | None = None) -> http.client.HTTPConnection:
+        tls = ssl.create_default_context(cadata=self.context()["ca"])
+        host = self.host(master or self.masters()[0])
+        return http.client.HTTPSConnection(host, HTTP, timeout=60, context=tls)
+
+    def credentials(self) -> dict[str, str]:
+        return {"Authorization": f"Bearer {self.context()['token']}"}
+
+    def apply(self, text: str, *flags: str) -> None:
+        (self.directory / "spec.toml").write_text(text)
+        self.shoal("apply", *flags, "spec.toml")
+
+    def apply_workload(self, *flags: str) -> None:
+        starts = self.directory / "starts"
+        self.apply(WORKLOAD.read_text().replace("$STARTS", str(starts)), *flags)
+
+    def responses(self) -> dict[str, Any]:
+        return {path: self.call("GET", path) for path in STABLE_PATHS}
+
+    def until_site(self, name: str, state: str) -> None:
+        path = f"/shoal/v1/sites/{name}"
+        until(f"site {name} is {state}", lambda: self.call("GET", path)["state"] == state)
+
+
+def bootstrap(cluster: SecureCluster) -> None:
+    step("bootstrapping a secure cluster with two remote sites")
+    channels = cluster.directory / "notify.json"
+    channels.touch(0o600)
+    # The channel fails, so notifications stay queued.
+    channels.write_text(json.dumps({"channels": [{"name": "ops", "command": "exit 1"}]}))
+    for name in MASTERS:
+        cluster.enroll(name)
+    until("three masters vote", lambda: cluster.shoal("quorum", "list").count(" true") == 3)
+    for name, site in SITES.items():
+        cluster.enroll(name, site)
+        cluster.until_agent(name)
+
+
+def populate(cluster: SecureCluster) -> None:
+    step("secrets, tokens and the key-value store")
+    for password in "first", "second":
+        (cluster.directory / "value").write_text(password)
+        cluster.shoal("secret", "set", "/db", "--file", "value")
+    for name in "team", "revoked":
+        flags = ("--role=deployer", f"--prefix=/{name}", f"--context-file={name}.toml")
+        cluster.shoal("token", "create", name, "--no-expiry", *flags)
+    cluster.shoal("token", "revoke", "revoked")
+    cluster.shoal("kv", "put", "/shop/mode", "live")
+    cluster.shoal("lock", "migration", "--", "true")
+
+    step("the trash, and a secret that restarts its service")
+    cluster.apply(
+        """[service.scratch]
+        command = "echo $PASSWORD > data/rows; exec sleep 100000"
+        env = { PASSWORD = { secret = "other" } }
+        volumes = [{ path = "data", size = "16MiB" }]
+        notify = ["down", "crash-loop"]
+        """
+    )
+    for _ in range(2):
+        cluster.shoal("secret", "set", "/other", "--file", "value")
+        until("/scratch runs", lambda: cluster.rows("tasks") and not cluster.rows("deployments"))
+    cluster.shoal("run", "--secret-env", "PASSWORD=/other", "--", "true")
+    cluster.shoal("stop", "--force", *WAIT, "/scratch")
+    until("the volume is in the trash", lambda: "/scratch" in cluster.shoal("trash", "list"))
+    cluster.apply('[job.fails]\ncommand = "exit 1"\nretries = 1\nbackoff.delay = "1s"')
+    cluster.shoal("job", "run", "fails")
+
+    step("a drain, services, sites, a lane and chaos")
+    cluster.shoal("drain", *WAIT, "a2")
+    cluster.shoal("undrain", "a2")
+    cluster.apply_workload(*WAIT)
+    cluster.shoal("run", "--lane", "quick", "--", "true")
+    cluster.shoal("chaos", "inject", "pause", "tasks", "--service=front", "--duration=1s")
+    until("the fault has ended", lambda: " active " not in cluster.shoal("chaos", "list"))
+    (cluster.directory / "experiment.toml").write_text(
+        """title = "front survives a pause"
+        steady_state = [{ service = "front", min_healthy = 1 }]
+        step = [{ fault = { action = "pause", target = "tasks", service = "front", duration = "1s" } }]
+        """
+    )
+    cluster.shoal("chaos", "run", "experiment.toml")
+
+
+def darken(cluster: SecureCluster) -> None:
+    """Stops the only agent of `depot`. Its tasks keep running."""
+    step("the site depot goes dark")
+    cluster.stop(DARK_AGENT, signal.SIGKILL)
+    cluster.until_site("depot", "dark")
+
+    def has_dark_rows() -> bool:
+        (cluster.directory / "probe.backup").unlink(missing_ok=True)
+        cluster.shoal("backup", "probe.backup")
+        sections = cluster.shoal("inspect", "probe.backup")
+        return " 4/29 " in sections or " 4/31 " in sections
+
+    until("its services are paused", has_dark_rows)
+
+
+def snapshots(cluster: Cluster, master: str) -> set[Path]:
+    return set((cluster.directory / master / "master").glob("snapshot-" + "?" * 16))
+
+
+def force_snapshots(cluster: SecureCluster) -> None:
+    """An idle master takes a snapshot after 1 MiB of log."""
+    step("writing until every master has taken a snapshot")
+    before = {master: snapshots(cluster, master) for master in cluster.masters()}
+    # The value repeats, so that it takes little space in a fixture.
+    value = {"text": "ballast " * 80_000}
+    for _ in range(3):
+        cluster.call("POST", "/shoal/v1/kv/put", {"path": "/ballast", "value": value})
+    cluster.shoal("kv", "delete", "/ballast")
+    until(
+        "the snapshots are written",
+        lambda: all(snapshots(cluster, master) - old for master, old in before.items()),
+    )
+
+
+def halt(cluster: SecureCluster, master: str) -> None:
+    """Restarts a master of release 0.2.0 on a snapshot with a dark site, which halts it."""
+    step(f"restarting {master}, which halts")
+    cluster.stop(master)
+    cluster.start(master)
+    until(f"{master} exits", lambda: cluster.nodes[master].poll() is not None)
+    del cluster.nodes[master]
+    marker = (cluster.directory / master / "halted").read_text()
+    check("section 4/29" in marker, f"{master} halted for another reason: {marker}")
