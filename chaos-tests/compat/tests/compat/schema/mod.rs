@@ -35,6 +35,17 @@ const MARKERS: [&str; 8] = [
 /// The files whose `u8` constants are tags in a hand-written encoding.
 const TAG_FILES: [&str; 2] = ["membership/src/codec.rs", "membership/src/message.rs"];
 
+/// The crates whose types are written only as JSON or TOML. Their structs may gain fields, as the API's responses may.
+const TEXT_CRATES: [&str; 7] = [
+    "node/cli/",
+    "node/client/",
+    "node/experiment/",
+    "node/kv-cli/",
+    "node/setup/",
+    "node/spec/",
+    "node/v1/",
+];
+
 /// Collects the facts of all product source below `directory`, by path relative to `root`.
 fn scan_tree(root: &Path, directory: &Path, files: &mut BTreeMap<PathBuf, Vec<Fact>>) {
     for entry in fs::read_dir(directory).unwrap() {
@@ -81,6 +92,18 @@ fn record(files: &BTreeMap<PathBuf, Vec<Fact>>) -> String {
     text
 }
 
+/// Whether two lines describe one struct, and `current` has all the released fields in their order.
+fn extends(current: &str, released: &str) -> bool {
+    fn parts(line: &str) -> Option<(&str, impl Iterator<Item = &str>)> {
+        let (head, fields) = line.strip_prefix("struct ")?.split_once(" { ")?;
+        Some((head, fields.strip_suffix(" }")?.split(", ")))
+    }
+    let both = parts(current).zip(parts(released));
+    both.is_some_and(|((head, mut fields), (old_head, mut old_fields))| {
+        head == old_head && old_fields.all(|old| fields.any(|field| field == old))
+    })
+}
+
 /// Describes each released line that `current` lacks. Types share names, so a line matches only once.
 fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<String> {
     let mut unmatched: Vec<&str> = current.map(|fact| fact.line.as_str()).collect();
@@ -88,10 +111,18 @@ fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<S
     for line in released.lines() {
         if let Some(path) = line.strip_prefix("# ") {
             file = path;
-        } else if let Some(index) = unmatched.iter().position(|other| *other == line) {
-            unmatched.swap_remove(index);
-        } else {
-            changes.push(format!("{line}\n    (released in {file})"));
+            continue;
+        }
+        let is_text = TEXT_CRATES.iter().any(|it| file.starts_with(it));
+        let same = unmatched.iter().position(|other| *other == line);
+        let extended = || {
+            unmatched
+                .iter()
+                .position(|other| is_text && extends(other, line))
+        };
+        match same.or_else(extended) {
+            Some(index) => _ = unmatched.swap_remove(index),
+            None => changes.push(format!("{line}\n    (released in {file})")),
         }
     }
     changes
@@ -188,5 +219,22 @@ fn compatible_edits_pass() {
         ("impl $name {}", "impl $name { fn added() {} }"),
     ] {
         assert_eq!(changes_after(old, new), 0, "`{old}` became `{new}`");
+    }
+}
+
+#[test]
+fn a_json_document_may_gain_a_field_and_may_not_lose_one() {
+    let files = BTreeMap::from([("node/v1/sample.rs".into(), scan(SAMPLE).unwrap())]);
+    for (new, count) in [
+        ("id: api::Id, added: u8", 0),
+        ("renamed: api::Id", 1),
+        ("id: u8", 1),
+    ] {
+        let edited = scan(&SAMPLE.replacen("id: api::Id", new, 1)).unwrap();
+        assert_eq!(
+            changes(&record(&files), edited.iter()).len(),
+            count,
+            "{new}"
+        );
     }
 }

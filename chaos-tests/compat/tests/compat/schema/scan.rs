@@ -138,7 +138,12 @@ impl Visit<'_> for Scanner {
     }
 
     fn visit_field_value(&mut self, field: &syn::FieldValue) {
-        if let syn::Expr::Call(call) = &field.expr
+        // `Table::stored_in` does not change the number that seeds the row hashes.
+        let value = match &field.expr {
+            syn::Expr::MethodCall(call) if call.method == "stored_in" => &call.receiver,
+            value => value,
+        };
+        if let syn::Expr::Call(call) = value
             && call.func.to_token_stream().to_string() == "Table :: new"
             && call.args.len() == 1
         {
