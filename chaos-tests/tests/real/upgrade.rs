@@ -4,7 +4,7 @@
 //! rolling upgrade from one is `chaos-tests/compat/rolling-upgrade`.
 
 #[path = "../../compat/tests/compat/fixtures/recording.rs"]
-mod recording;
+pub mod recording;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use shoal_api::FormatLevel;
 use shoal_keeper::Blocking;
 use shoal_keeper::protocol::{Body, End, Request, State};
 use tempfile::TempDir;
@@ -247,7 +248,7 @@ fn upgrade_in_place(archive: &str) {
         cluster.assert_reapplying_restarts_nothing();
         cluster.assert_handshake_accepted();
 
-        let level = cluster.level();
+        assert!(cluster.level() < u64::from(FormatLevel::NEWEST.0));
         let tasks = until("tasks run", SOON, || cluster.tasks());
         let mut finalize = cluster
             .nodes
@@ -257,7 +258,7 @@ fn upgrade_in_place(archive: &str) {
             let output = finalize.output().expect("shoal runs");
             check(output.status.success(), || crate::cluster::said(&output))
         });
-        assert!(cluster.level() >= level.max(2));
+        assert_eq!(cluster.level(), u64::from(FormatLevel::NEWEST.0));
         cluster.assert_reapplying_restarts_nothing();
         assert_eq!(until("tasks run", SOON, || cluster.tasks()), tasks);
         cluster.assert_handshake_accepted();

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The first release (major, minor) of each level, from level 1.
-const RELEASES: [(u64, u64); 2] = [(0, 1), (0, 2)];
+const RELEASES: [(u64, u64); 3] = [(0, 1), (0, 2), (0, 3)];
 
 /// The commands, tables and apply rules that a cluster uses. A cluster's level never falls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -96,6 +96,7 @@ mod tests {
             );
         }
         assert_eq!(FormatLevel::of_version("0.2.1-rc.1"), FormatLevel(2));
+        assert_eq!(FormatLevel::of_version("0.3.0"), FormatLevel(3));
         assert_eq!(FormatLevel::of_version("10.0.0"), FormatLevel::NEWEST);
     }
 }

@@ -162,18 +162,15 @@ impl Master {
         members.filter(|raft| *raft != self.config.raft)
     }
 
-    /// The level of a new cluster: the newest one if every founder supports it, else the first.
+    /// The level of a new cluster: the lowest that its founders support.
     /// `None` while gossip may still report a founder.
     pub(crate) fn founding_level(&self) -> Option<FormatLevel> {
         let since = self.lead.as_ref()?.since;
-        for raft in self.other_masters() {
-            match self.members.level_of(raft) {
-                Some(FormatLevel::NEWEST) => {}
-                None if self.now.since(since) < FOUNDER_WAIT => return None,
-                Some(_) | None => return Some(FormatLevel::FIRST),
-            }
-        }
-        Some(FormatLevel::NEWEST)
+        let unreported = (self.now.since(since) >= FOUNDER_WAIT).then_some(FormatLevel::FIRST);
+        self.other_masters()
+            .try_fold(FormatLevel::NEWEST, |lowest, raft| {
+                Some(lowest.min(self.members.level_of(raft).or(unreported)?))
+            })
     }
 
     /// As leader: the level that a master must support to join the quorum.

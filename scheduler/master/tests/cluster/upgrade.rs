@@ -11,7 +11,7 @@ use super::*;
 
 const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
-const SECOND: FormatLevel = FormatLevel(2);
+const NEWEST: FormatLevel = FormatLevel::NEWEST;
 
 impl Cluster {
     /// Three masters at level 1 that are all upgraded.
@@ -123,7 +123,7 @@ fn tick() -> (ModuleNumber, Bytes) {
 }
 
 fn raise() -> (ModuleNumber, Bytes) {
-    LedgerCommand::LevelRaised(SECOND).encode()
+    LedgerCommand::LevelRaised(NEWEST).encode()
 }
 
 fn unknown() -> (ModuleNumber, Bytes) {
@@ -191,6 +191,25 @@ fn a_new_cluster_starts_at_the_newest_level() {
 }
 
 #[test]
+fn a_new_cluster_starts_at_its_founders_lowest_level_and_can_be_finalized() {
+    for (version, level) in [(OLD, FormatLevel::FIRST), ("0.2.0", FormatLevel(2))] {
+        let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
+        cluster.run(Duration::from_secs(5));
+        assert_eq!(cluster.levels(), [level; 3]);
+        let refusal = cluster.finalize().unwrap_err();
+        let why = format!("supports only format level {level}");
+        assert!(refusal.contains(&why), "{refusal}");
+
+        for id in 1..=3 {
+            cluster.gossip(RaftId(id), NEW, Generation(1), MemberStatus::Alive);
+        }
+        assert_eq!(cluster.finalize(), Ok(()));
+        cluster.run(Duration::from_secs(1));
+        assert_eq!(cluster.levels(), [NEWEST; 3]);
+    }
+}
+
+#[test]
 fn level_1_writes_nothing_that_the_first_release_cannot_read() {
     let mut cluster = Cluster::unfinalized();
     cluster.run(Duration::from_secs(30));
@@ -203,20 +222,20 @@ fn finalizing_raises_every_replica_and_can_be_repeated() {
     let mut cluster = Cluster::unfinalized();
     assert_eq!(cluster.finalize(), Ok(()));
     cluster.run(Duration::from_secs(1));
-    assert_eq!(cluster.levels(), [SECOND; 3]);
+    assert_eq!(cluster.levels(), [NEWEST; 3]);
     assert_eq!(cluster.finalize(), Ok(()));
 
     let state = cluster.masters[&RaftId(1)].state();
     assert!(has_level_section(state));
     let read = State::read(&state.write(), Plants::NONE).unwrap();
-    assert_eq!((read.level(), read.hash()), (SECOND, state.hash()));
-    assert_eq!(header_versions(&cluster.forward(tick())), [2]);
+    assert_eq!((read.level(), read.hash()), (NEWEST, state.hash()));
+    assert_eq!(header_versions(&cluster.forward(tick())), [NEWEST.0]);
 }
 
 #[test]
 fn the_entry_that_raises_the_level_stops_the_first_release() {
     let mut cluster = Cluster::unfinalized();
-    assert_eq!(header_versions(&cluster.forward(raise())), [2]);
+    assert_eq!(header_versions(&cluster.forward(raise())), [NEWEST.0]);
 }
 
 #[test]
@@ -271,7 +290,7 @@ fn an_old_master_is_not_admitted_after_finalizing() {
     assert_eq!(learners(&cluster), []);
     cluster.add_master(RaftId(4), NEW);
     assert_eq!(learners(&cluster), [RaftId(4)]);
-    assert_eq!(cluster.levels(), [SECOND; 4]);
+    assert_eq!(cluster.levels(), [NEWEST; 4]);
 }
 
 #[test]
@@ -315,7 +334,8 @@ fn level_1_skips_and_counts_an_undecodable_command() {
 #[test]
 fn level_2_stops_at_an_undecodable_command() {
     for command in [unknown(), with_trailing_byte(tick())] {
-        let log = log_of(vec![(2, raise()), (2, command), (2, tick())]);
+        let raise = LedgerCommand::LevelRaised(FormatLevel(2)).encode();
+        let log = log_of(vec![(2, raise), (2, command), (2, tick())]);
         assert!(life::replay(&log, RaftId(1)).is_err());
         let (master, reports) = start_on(log);
         assert_eq!(reports, ["raised", "too old"]);
