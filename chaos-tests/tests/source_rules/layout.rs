@@ -266,3 +266,22 @@ fn the_layout_rules_find_violations() {
     assert!(!may_use("agent-shell", "master-shell") && !may_use("master-shell", "agent-shell"));
     assert!(!may_use("serve-native", "serve-mesos") && !may_use("config", "cli"));
 }
+
+/// Records of all kinds share one table, and are declared in many crates.
+#[test]
+fn no_two_kinds_of_record_share_a_number() {
+    let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (path, text) in texts(&["rs"]) {
+        let lines = text.lines().zip(test_lines(&path, &text));
+        for (line, _) in lines.filter(|(_, is_test)| !is_test) {
+            if let Some(number) = line.trim().strip_prefix("const KIND: u32 = ") {
+                let users = kinds.entry(number.to_owned()).or_default();
+                users.push(path.display().to_string());
+            }
+        }
+    }
+    assert!(kinds.len() >= 15, "the rule finds only {kinds:?}");
+    let shared = kinds.values().filter(|users| users.len() > 1);
+    let shared = shared.map(|users| users.join(", ")).collect();
+    none("`Record::KIND` is unique", shared);
+}

@@ -7,6 +7,7 @@
 //! payload, checksum`, all numbers little endian. Each section begins a chunk of its own. The last
 //! chunk is the trailer: how many chunks and rows there are, and the hash of the whole state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -96,6 +97,12 @@ pub enum SnapshotError {
         /// Which.
         section: SectionId,
     },
+    /// Two sections have the same number.
+    #[error("section {section} occurs twice")]
+    Duplicate {
+        /// The number.
+        section: SectionId,
+    },
     /// A row cannot be read.
     #[error("row {row} of section {section} is malformed")]
     Malformed {
@@ -130,6 +137,7 @@ impl SnapshotError {
             SnapshotError::Damaged { .. }
             | SnapshotError::Incomplete(_)
             | SnapshotError::Missing { .. }
+            | SnapshotError::Duplicate { .. }
             | SnapshotError::Malformed { .. }
             | SnapshotError::Disordered { .. }
             | SnapshotError::WrongHash { .. } => false,
@@ -147,7 +155,10 @@ pub struct Writer {
     count: u32,
     chunks: Vec<Bytes>,
     sink: Option<Sink>,
-    level: Option<FormatLevel>,
+    level: FormatLevel,
+    /// The number of rows of every declared table.
+    tables: BTreeMap<SectionId, usize>,
+    aliases: BTreeMap<SectionId, SectionId>,
 }
 
 /// Where chunks go as soon as they are full.
@@ -176,13 +187,38 @@ impl Writer {
     /// Compresses chunks if this format level allows it.
     #[must_use]
     pub fn at_level(mut self, level: FormatLevel) -> Writer {
-        self.level = Some(level);
+        self.level = level;
         self
+    }
+
+    /// The format level of the snapshot.
+    pub fn level(&self) -> FormatLevel {
+        self.level
+    }
+
+    /// Stores a section under another number, for a release that expects it there.
+    pub fn alias(&mut self, section: SectionId, stored_as: SectionId) {
+        self.aliases.insert(section, stored_as);
+    }
+
+    /// Registers a table, whether or not it is written.
+    ///
+    /// # Panics
+    /// Another table has the same number. Empty tables count, so every snapshot detects this.
+    pub(crate) fn declare(&mut self, section: SectionId, rows: usize) {
+        let other = self.tables.insert(section, rows);
+        assert!(other.is_none(), "two tables share section {section}");
+    }
+
+    /// The number of rows of every table so far, empty tables included.
+    pub fn tables(&self) -> &BTreeMap<SectionId, usize> {
+        &self.tables
     }
 
     /// Begins a section; an empty one is still there when read.
     pub fn begin(&mut self, section: SectionId, version: u16) {
         self.close_chunk();
+        let section = self.aliases.get(&section).copied().unwrap_or(section);
         self.section = Some((section, version));
     }
 
@@ -231,9 +267,7 @@ impl Writer {
     }
 
     fn push(&mut self, kind: u8, section: SectionId, version: u16, rows: u32, payload: &[u8]) {
-        let block = self
-            .level
-            .and_then(|level| compression::compress(level, payload));
+        let block = compression::compress(self.level, payload);
         let (format, payload) = match &block {
             Some(block) => (COMPRESSED, &block[..]),
             None => (FORMAT, payload),
@@ -308,6 +342,8 @@ pub struct Snapshot {
     sections: Vec<Section>,
     rows: u64,
     hash: StateHash,
+    /// Whether tables keep the rows that they decode.
+    pub(crate) keeps_rows: bool,
 }
 
 #[derive(Debug)]
@@ -318,7 +354,7 @@ struct Section {
 }
 
 /// One chunk, its checksum verified.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Chunk {
     format: u8,
     kind: u8,
@@ -354,6 +390,7 @@ impl Snapshot {
             sections: Vec::new(),
             rows: 0,
             hash: StateHash::EMPTY,
+            keeps_rows: true,
         };
         for (position, bytes) in body.iter().enumerate() {
             let chunk = verify(position, bytes)?;
@@ -386,6 +423,29 @@ impl Snapshot {
         Ok(snapshot)
     }
 
+    /// Makes tables decode and hash each row and then drop it, except the row of a table without a key.
+    /// Only the hash of a state that is read this way is meaningful.
+    #[must_use]
+    pub fn discarding_rows(mut self) -> Snapshot {
+        self.keeps_rows = false;
+        self
+    }
+
+    /// Separates two tables that were written under one number: moves each chunk of `shared` that decodes
+    /// exactly as rows of type `T` to the section `to`.
+    pub fn separate<T: DeserializeOwned>(&mut self, shared: SectionId, to: SectionId) {
+        let sections = self.sections.extract_if(.., |it| it.id == shared);
+        let chunks = sections.flat_map(|section| section.pieces);
+        let (moved, kept): (Vec<_>, Vec<_>) = chunks.partition(|chunk| {
+            SectionRows::<T>::new(to, vec![chunk.clone()]).all(|row| row.is_ok())
+        });
+        for (section, chunks) in [(shared, kept), (to, moved)] {
+            for chunk in chunks {
+                self.place(Chunk { section, ..chunk });
+            }
+        }
+    }
+
     /// The hash of the state that was written.
     pub fn hash(&self) -> StateHash {
         self.hash
@@ -406,7 +466,7 @@ impl Snapshot {
     /// Takes a section's rows out.
     ///
     /// # Errors
-    /// The section is missing or newer than `known`; later, for each row: it is malformed.
+    /// The section is missing, duplicated or newer than `known`; later, for each row: it is malformed.
     pub fn take<T: DeserializeOwned>(
         &mut self,
         id: SectionId,
@@ -425,15 +485,10 @@ impl Snapshot {
                 known,
             });
         }
-        Ok(SectionRows {
-            id,
-            pieces: section.pieces.into_iter(),
-            current: Bytes::new(),
-            left: 0,
-            row: 0,
-            done: false,
-            marker: std::marker::PhantomData,
-        })
+        if self.version(id).is_some() {
+            return Err(SnapshotError::Duplicate { section: id });
+        }
+        Ok(SectionRows::new(id, section.pieces))
     }
 
     /// Ends the reading: every section must have been taken, and the restored state be the written.
@@ -527,6 +582,18 @@ pub struct SectionRows<T> {
 }
 
 impl<T: DeserializeOwned> SectionRows<T> {
+    fn new(id: SectionId, chunks: Vec<Chunk>) -> SectionRows<T> {
+        SectionRows {
+            id,
+            pieces: chunks.into_iter(),
+            current: Bytes::new(),
+            left: 0,
+            row: 0,
+            done: false,
+            marker: std::marker::PhantomData,
+        }
+    }
+
     fn malformed(&mut self) -> Option<Result<T, SnapshotError>> {
         self.done = true;
         Some(Err(SnapshotError::Malformed {

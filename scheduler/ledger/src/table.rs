@@ -33,7 +33,10 @@ pub trait Row: Clone + Serialize + DeserializeOwned {
 /// - the key of a row that holds none is in `changed`; others may be there, too, and twice;
 /// - a clone is never changed by writes to another.
 pub struct Table<K, V> {
+    /// Seeds the hashes of the rows.
     id: SectionId,
+    /// The table's section in a snapshot.
+    section: SectionId,
     rows: Sorted<K, Hashed<V>>,
     sum: StateHash,
     /// Rows that are changed again and again: their hashes are taken when they are asked for.
@@ -65,11 +68,18 @@ where
     pub fn new(id: SectionId) -> Table<K, V> {
         Table {
             id,
+            section: id,
             rows: Sorted::new(),
             sum: StateHash::EMPTY,
             changed: Vec::new(),
             scratch: Vec::new(),
         }
+    }
+
+    /// Moves the table to another snapshot section. The hashes of its rows stay the same.
+    #[must_use]
+    pub fn stored_in(self, section: SectionId) -> Table<K, V> {
+        Table { section, ..self }
     }
 
     /// The sum of all rows' hashes; at the cost of those that [`Table::hash_changed`] would take.
@@ -188,7 +198,8 @@ where
 
     /// Writes all rows as one section of a snapshot.
     pub fn write(&self, version: u16, writer: &mut Writer) {
-        writer.begin(self.id, version);
+        writer.declare(self.section, self.len());
+        writer.begin(self.section, version);
         for (key, value) in self.iter() {
             writer.row(&(key, value));
         }
@@ -199,8 +210,9 @@ where
     /// Every table added after level 1 is written this way: an older release refuses a snapshot with a
     /// section that it does not know, even an empty one.
     pub fn write_unless_empty(&self, version: u16, writer: &mut Writer) {
-        if !self.is_empty() {
-            self.write(version, writer);
+        match self.is_empty() {
+            true => writer.declare(self.section, 0),
+            false => self.write(version, writer),
         }
     }
 
@@ -213,10 +225,38 @@ where
         version: u16,
         snapshot: &mut Snapshot,
     ) -> Result<Table<K, V>, SnapshotError> {
-        match snapshot.version(id) {
-            Some(_) => Table::read(id, version, snapshot),
-            None => Ok(Table::new(id)),
+        Table::new(id).filled(version, snapshot)
+    }
+
+    /// Fills an empty table from its section, if the snapshot has one.
+    ///
+    /// # Errors
+    /// [`SnapshotError`]: the section is newer, or a row is malformed or out of order.
+    pub fn filled(
+        mut self,
+        version: u16,
+        snapshot: &mut Snapshot,
+    ) -> Result<Table<K, V>, SnapshotError> {
+        let section = self.section;
+        if snapshot.version(section).is_none() {
+            return Ok(self);
         }
+        let keeps_rows = snapshot.keeps_rows || size_of::<K>() == 0;
+        let mut dropped: Option<K> = None;
+        for row in snapshot.take::<(K, V)>(section, version)? {
+            let (key, value) = row?;
+            let previous = dropped.as_ref().or(self.last().map(|(key, _)| key));
+            if previous.is_some_and(|previous| *previous >= key) {
+                return Err(SnapshotError::Disordered { section });
+            }
+            if keeps_rows {
+                self.insert(key, value);
+            } else {
+                self.sum = self.hash_of(&key, &value).with(self.sum);
+                dropped = Some(key);
+            }
+        }
+        Ok(self)
     }
 
     /// Reads a table back from its section, which this version must know.
@@ -228,15 +268,10 @@ where
         version: u16,
         snapshot: &mut Snapshot,
     ) -> Result<Table<K, V>, SnapshotError> {
-        let mut table: Table<K, V> = Table::new(id);
-        for row in snapshot.take::<(K, V)>(id, version)? {
-            let (key, value) = row?;
-            if table.last().is_some_and(|(last, _)| *last >= key) {
-                return Err(SnapshotError::Disordered { section: id });
-            }
-            table.insert(key, value);
+        match snapshot.version(id) {
+            Some(_) => Table::new(id).filled(version, snapshot),
+            None => Err(SnapshotError::Missing { section: id }),
         }
-        Ok(table)
     }
 
     /// The hash as it is when every row's is taken anew: equal to [`Table::hash`], or a row was
@@ -303,6 +338,7 @@ impl<K: Clone, V> Clone for Table<K, V> {
     fn clone(&self) -> Table<K, V> {
         Table {
             id: self.id,
+            section: self.section,
             rows: self.rows.clone(),
             sum: self.sum,
             changed: self.changed.clone(),
@@ -431,5 +467,28 @@ mod tests {
         a.insert(1_u64, "x".to_owned());
         b.insert(1_u64, "x".to_owned());
         assert_ne!(a.hash(), b.hash());
+    }
+
+    #[test]
+    #[should_panic(expected = "two tables share section 9/1")]
+    fn two_tables_with_one_number_fail_even_while_they_are_empty() {
+        let mut writer = Writer::new();
+        Table::<u64, String>::new(ID).write_unless_empty(1, &mut writer);
+        Table::<String, String>::new(ID).write_unless_empty(1, &mut writer);
+    }
+
+    #[test]
+    fn discarded_rows_are_decoded_and_hashed() {
+        let mut table: Table<u64, String> = Table::new(ID);
+        (0..100).for_each(|key| drop(table.insert(key, "row".to_owned())));
+        let mut writer = Writer::new();
+        table.write(1, &mut writer);
+        let chunks = writer.finish(table.hash());
+        let open = || Snapshot::open(&chunks).unwrap().discarding_rows();
+
+        let read = Table::<u64, String>::read(ID, 1, &mut open()).unwrap();
+        assert_eq!((read.len(), read.hash()), (0, table.hash()));
+        let other_type = Table::<String, String>::read(ID, 1, &mut open());
+        assert!(other_type.is_err());
     }
 }
