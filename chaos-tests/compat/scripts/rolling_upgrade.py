@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from cluster import HTTP, CheckError, Cluster, check, running, step, until
+from rescue import Rescue
+from secure import SecureCluster, snapshots
 
 MASTERS = ("m1", "m2", "m3")
 AGENTS = ("a1", "a2")
@@ -141,13 +143,9 @@ class Upgrade:
 
     def force_snapshots(self) -> None:
         step("writing until every master has taken a snapshot")
-
-        def snapshots(master: str) -> set[Path]:
-            return set((self.cluster.directory / master / "master").glob("snapshot-" + "?" * 16))
-
-        before = {master: snapshots(master) for master in MASTERS}
+        before = {master: snapshots(self.cluster, master) for master in MASTERS}
         for number in range(BALLAST_WRITES):
-            if all(snapshots(master) - before[master] for master in MASTERS):
+            if all(snapshots(self.cluster, master) - before[master] for master in MASTERS):
                 return
             write_job(self.cluster, "m1", "ballast", f"{number}".ljust(BALLAST_BYTES, "."))
         raise CheckError(f"{BALLAST_WRITES} large writes caused no snapshot")
@@ -206,7 +204,8 @@ class Upgrade:
         step(f"finalizing from level {level}")
         epochs = [self.epoch(agent) for agent in AGENTS]
         self.upgrade("m1", "finalize")
-        check(self.level() == level + 1, "finalize did not raise the level by one")
+        newest = json.loads(cluster.shoal("version", "-o", "json", binary=self.new))["max_level"]
+        check(self.level() == newest > level, "finalize did not raise the level to the newest")
         self.verify()
         self.deploy("on-old-agents", 2, kind="everywhere")
         check([self.epoch(agent) for agent in AGENTS] == epochs, "finalize closed a session")
@@ -236,8 +235,12 @@ def main() -> None:
         sys.exit(__doc__)
     old, new = (Path(argument).resolve() for argument in sys.argv[1:])
     try:
-        with running(old) as cluster:
+        with running(Cluster, old) as cluster:
             Upgrade(cluster, new).run()
+            has_shared_section = cluster.shoal("--version").split()[1] == "0.2.0"
+        if has_shared_section:
+            with running(SecureCluster, old) as secure_cluster:
+                Rescue(secure_cluster, new).run()
     except CheckError as error:
         sys.exit(f"the rolling upgrade failed: {error}")
 

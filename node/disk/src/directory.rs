@@ -9,9 +9,8 @@ use shoal_api::{ClusterId, FormatLevel, Generation, NodeId, RaftId};
 use thiserror::Error;
 
 use crate::copy::{COPY, refuse_copy};
-use crate::file::atomic_write;
-use crate::log::mark_path;
-use crate::recovery::segments;
+use crate::file::{atomic_write, is_full, overwrite_sector};
+use crate::recovery::{has_synced, segments};
 
 /// The newest directory format that this version reads. A directory's format is a format level.
 const FORMAT: FormatLevel = FormatLevel::NEWEST;
@@ -20,6 +19,8 @@ const TOO_OLD: [&str; 2] = [
     "has header version 2, this version reads 1",
     "section 6/1 is not known to this version",
 ];
+/// The two parts of what release 0.2 writes into [`HALTED`] for a snapshot with a dark site.
+const SHARED_SECTION: [&str; 2] = ["the snapshot of index ", " of section 4/29 "];
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const HALTED: &str = "halted";
 pub(crate) const LOCK: &str = "lock";
@@ -327,7 +328,8 @@ impl DataDirectory {
             true => segments(&master).map_err(io_error(&self.folder, "look for the log"))?,
             false => Vec::new(),
         };
-        let has_log = !numbers.is_empty() || mark_path(&master).exists();
+        // A log that is missing after a sync is refused when it is opened.
+        let has_log = !numbers.is_empty() || has_synced(&master);
         if has_log || self.identity.cluster.is_none() {
             return Ok(());
         }
@@ -357,6 +359,19 @@ impl DataDirectory {
     /// The disk refuses.
     pub fn halt(folder: &Path, why: &str) -> io::Result<()> {
         atomic_write(&folder.join(HALTED), why.as_bytes())
+    }
+
+    /// Removes the halt marker that an earlier release wrote for a ledger that this build can read. Call it once
+    /// the ledger has been read and its hash verified. Returns whether there was such a marker.
+    ///
+    /// # Errors
+    /// The marker cannot be removed.
+    pub fn clear_obsolete_halt(&self) -> io::Result<bool> {
+        let marker = self.folder.join(HALTED);
+        match std::fs::read_to_string(&marker).is_ok_and(|why| is_obsolete(&why)) {
+            true => std::fs::remove_file(marker).map(|()| true),
+            false => Ok(false),
+        }
     }
 
     /// Makes the directory that of a new master: its ledger is put aside, it gets a new voter id, and
@@ -411,8 +426,12 @@ impl DataDirectory {
 }
 
 fn write_identity(folder: &Path, identity: &Identity) -> Result<(), DirectoryError> {
-    atomic_write(&folder.join(IDENTITY), text(identity).as_bytes())
-        .map_err(io_error(folder, "write the identity"))
+    let (path, text) = (folder.join(IDENTITY), text(identity));
+    let written = match atomic_write(&path, text.as_bytes()) {
+        Err(error) if is_full(&error) && path.exists() => overwrite_sector(&path, text.as_bytes()),
+        written => written,
+    };
+    written.map_err(io_error(folder, "write the identity"))
 }
 
 pub(crate) fn io_error(
@@ -435,7 +454,7 @@ pub(crate) fn lock_existing(folder: &Path) -> Result<File, DirectoryError> {
     lock(folder)
 }
 
-fn lock(folder: &Path) -> Result<File, DirectoryError> {
+pub(crate) fn lock(folder: &Path) -> Result<File, DirectoryError> {
     let lock = OpenOptions::new()
         .write(true)
         .create(true)
@@ -452,7 +471,7 @@ fn lock(folder: &Path) -> Result<File, DirectoryError> {
 
 fn refuse_halted(folder: &Path) -> Result<(), DirectoryError> {
     match std::fs::read_to_string(folder.join(HALTED)) {
-        Ok(why) if is_too_old(&why) => Ok(()),
+        Ok(why) if is_obsolete(&why) => Ok(()),
         Ok(why) => Err(DirectoryError::Halted {
             folder: folder.to_owned(),
             why: why.trim().to_owned(),
@@ -462,11 +481,10 @@ fn refuse_halted(folder: &Path) -> Result<(), DirectoryError> {
     }
 }
 
-/// Whether a master halted only because release 0.1 could not read its ledger. This build can.
-pub(crate) fn is_too_old(why: &str) -> bool {
-    TOO_OLD
-        .iter()
-        .any(|ending| why.trim_end().ends_with(ending))
+/// Whether a master halted only because an earlier release could not read a ledger that this build can read.
+pub(crate) fn is_obsolete(why: &str) -> bool {
+    TOO_OLD.iter().any(|end| why.trim_end().ends_with(end))
+        || SHARED_SECTION.iter().all(|part| why.contains(part))
 }
 
 pub(crate) fn read_identity(folder: &Path) -> Result<Option<Identity>, DirectoryError> {
@@ -650,6 +668,19 @@ mod tests {
         DataDirectory::halt(folder.path(), "state differs").unwrap();
         let error = DataDirectory::open(folder.path(), mint).unwrap_err();
         assert!(error.to_string().contains("state differs"));
+    }
+
+    #[test]
+    fn only_the_halt_of_a_shared_section_is_cleared() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::open(folder.path(), mint).unwrap();
+        for (section, is_cleared) in [("4/29", true), ("4/2", false), ("14/29", false)] {
+            let why = "the snapshot of index 9 cannot be read: row 0 of section";
+            DataDirectory::halt(folder.path(), &format!("{why} {section} is malformed")).unwrap();
+            assert_eq!(DataDirectory::look(folder.path()).is_ok(), is_cleared);
+            assert_eq!(directory.clear_obsolete_halt().unwrap(), is_cleared);
+            assert_eq!(folder.path().join(HALTED).exists(), !is_cleared);
+        }
     }
 
     #[test]

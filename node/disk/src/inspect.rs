@@ -266,7 +266,7 @@ pub fn identity(folder: &Path) -> Result<Identity, DirectoryError> {
 pub fn halted(folder: &Path) -> Option<String> {
     let why = std::fs::read_to_string(folder.join(directory::HALTED))
         .ok()
-        .filter(|why| !directory::is_too_old(why))?;
+        .filter(|why| !directory::is_obsolete(why))?;
     Some(why.trim().to_owned())
 }
 

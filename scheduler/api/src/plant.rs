@@ -84,6 +84,8 @@ pub enum Plant {
     DecideRightAfterBoot,
     /// An agent does not store the job times that its neighbours took.
     ForgetJobMarks,
+    /// Snapshots store the dark services in the section of the trash labels.
+    ShareSection,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

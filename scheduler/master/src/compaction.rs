@@ -18,6 +18,7 @@ pub(crate) struct Compaction {
     snapshot_index: Index,
     snapshot_bytes: u64,
     log_bytes: u64,
+    is_forced: bool,
 }
 
 impl Compaction {
@@ -28,7 +29,12 @@ impl Compaction {
 
     /// A snapshot replaces the log up to this index.
     pub(crate) fn reset(&mut self, index: Index) {
-        (self.snapshot_index, self.log_bytes) = (index, 0);
+        (self.snapshot_index, self.log_bytes, self.is_forced) = (index, 0, false);
+    }
+
+    /// Makes a snapshot due at the next entry.
+    pub(crate) fn force(&mut self) {
+        self.is_forced = true;
     }
 
     /// Records the size of that snapshot.
@@ -43,7 +49,8 @@ impl Compaction {
     pub(crate) fn is_due(&self, applied: Index, tuning: &Tuning) -> bool {
         let is_long = applied.0 >= self.snapshot_index.0 + tuning.snapshot_entries
             || self.log_bytes >= tuning.snapshot_bytes;
-        is_long && self.log_bytes >= self.snapshot_bytes * tuning.snapshot_expansion
+        self.is_forced
+            || is_long && self.log_bytes >= self.snapshot_bytes * tuning.snapshot_expansion
     }
 
     /// Whether a snapshot is due after a burst of work. The log of the burst would otherwise stay in memory, and slow down

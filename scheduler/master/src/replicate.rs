@@ -331,6 +331,10 @@ impl Master {
         }
         self.compaction.reset(index);
         self.compaction.measure(chunks);
+        if self.state.may_be_unreadable_by_0_2() {
+            // This master may roll back to that release, or send the snapshot to a master that runs it.
+            self.compaction.force();
+        }
         self.hashes.note(index, self.state.hash());
         let waiting: Vec<_> = self.proposals.waiting().collect();
         for request in waiting {

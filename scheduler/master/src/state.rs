@@ -23,8 +23,8 @@ use shoal_kv::Kv;
 use shoal_ledger::hash::append_postcard;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_ledger::{
-    Admission, Command, DecodeError, Entry, Header, Module, ModuleNumber, Outcomes, Snapshot,
-    SnapshotError, StateHash, Violation, Writer,
+    Admission, Command, DecodeError, Entry, Header, Module, ModuleNumber, Outcomes, StateHash,
+    Violation,
 };
 use shoal_offers::{AgentOrder, Context, DisconnectCause, Effect, Offers, OffersCommand, Refusal};
 
@@ -219,8 +219,8 @@ pub struct State {
     pub records: Records,
     /// The coordination store.
     pub kv: Kv,
-    format: Format,
-    outcomes: Outcomes,
+    pub(crate) format: Format,
+    pub(crate) outcomes: Outcomes,
     pub(crate) plants: Plants,
     /// Where outcomes are encoded.
     scratch: Vec<u8>,
@@ -348,65 +348,6 @@ impl State {
             .streams_of(node)
             .map(|(framework, stream, _)| (framework.clone(), stream))
             .collect()
-    }
-
-    /// Serialises an image.
-    pub fn write(&self) -> Arc<[Bytes]> {
-        self.write_with(Writer::new().at_level(self.level()))
-    }
-
-    /// Serialises an image, and gives each chunk away as soon as it is full.
-    pub fn write_into(&self, sink: impl FnMut(Bytes) + 'static) {
-        self.write_with(Writer::into_sink(sink).at_level(self.level()));
-    }
-
-    fn write_with(&self, mut writer: Writer) -> Arc<[Bytes]> {
-        if self.plants.has(Plant::ForgetOutcomes) && !self.outcomes.is_empty() {
-            let outcomes = Outcomes::new();
-            let bare = State {
-                outcomes,
-                ..self.clone()
-            };
-            return bare.write_with(writer);
-        }
-        self.outcomes.write(&mut writer);
-        self.offers.write(&mut writer);
-        self.runs.write(&mut writer);
-        self.services.write(&mut writer);
-        self.jobs.write(&mut writer);
-        self.charter.write(&mut writer);
-        self.format.write(&mut writer);
-        self.drains.write(&mut writer);
-        self.records.write(&mut writer);
-        self.kv.write(&mut writer);
-        writer.finish(self.hash())
-    }
-
-    /// Reads an image.
-    ///
-    /// # Errors
-    /// [`SnapshotError`] names the damaged section.
-    pub fn read(chunks: &[Bytes], plants: Plants) -> Result<State, SnapshotError> {
-        let mut snapshot = Snapshot::open(chunks)?;
-        let state = State {
-            // First, so that a snapshot of a newer level is not reported as damaged.
-            format: Format::read(&mut snapshot)?,
-            outcomes: Outcomes::read(&mut snapshot)?,
-            offers: Offers::read(&mut snapshot)?,
-            runs: Runs::read(&mut snapshot)?,
-            services: Services::read(&mut snapshot)?,
-            jobs: Jobs::read(&mut snapshot)?,
-            charter: Charter::read(&mut snapshot)?,
-            drains: Drains::read(&mut snapshot)?,
-            records: Records::read(&mut snapshot)?,
-            kv: Kv::read(&mut snapshot)?,
-            plants,
-            scratch: Vec::new(),
-            room: BytesMut::new(),
-            unsettled: std::collections::BTreeSet::new(),
-        };
-        snapshot.finish(state.hash())?;
-        Ok(state)
     }
 
     /// Applies one entry.
@@ -574,6 +515,7 @@ impl Join<'_> {
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
             Some(LedgerCommand::LevelRaised(level)) => {
                 self.state.format.raise(level);
+                // This changes nothing in a ledger whose instances have indexes.
                 if !level1::counts_instances(self.state.level()) {
                     self.state.services.assign_all_indexes();
                 }
@@ -587,6 +529,7 @@ impl Join<'_> {
 
     /// Lets the built-in frameworks react to the command.
     fn conclude(&mut self, before: Queued, ticks: bool) {
+        self.subscribe_for_orphans();
         self.answer_for_built_in();
         self.follow_runs(before.runs);
         // A service whose delay is over waits as if it were new.

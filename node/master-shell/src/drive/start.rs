@@ -15,7 +15,7 @@ use shoal_peer::{Connection, Identity};
 use tokio::sync::{mpsc, oneshot};
 
 use super::addresses::Addresses;
-use super::disk::Disk;
+use super::disk::{Disk, remedy};
 use super::founding::{Found, belong};
 use super::level::LevelGuard;
 use super::machine::{self, End, Parts};
@@ -72,6 +72,10 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
     let (mailbox, replies, waiting) = mailbox();
     let log = parts.data.master();
     let (disk, recovered) = Disk::open(&log, parts.found.founding, replies.clone())?;
+    if parts.data.identity().cluster.is_some() && recovered.snapshot.is_none() {
+        let (directory, hint) = (log.display(), remedy(&log));
+        tracing::warn!(%directory, hint, "this master has no snapshot, and waits for one from the leader");
+    }
     belong(parts.data, parts.found.cluster)?;
     let config = Config {
         node: me.node,
@@ -90,10 +94,16 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
     let master = Master::new(config, clock::now(), recovered).map_err(|error| {
         Failure::new(
             Exit::Failed,
-            format!("cannot resume the log in {}: {error}", log.display()),
-            "move the data directory away; this node then rejoins as a new master",
+            format!(
+                "a snapshot or a log file in {} is missing: {error}",
+                log.display()
+            ),
+            remedy(&log),
         )
     })?;
+    if master.halted().is_none() {
+        clear_obsolete_halt(parts.data);
+    }
     let refused = |error: io::Error| {
         Failure::new(
             Exit::Failed,
@@ -126,6 +136,14 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
     tokio::spawn(inbound::links(events, mailbox.clone()));
     tokio::spawn(feed::run(parts.gossip, parts.changes, mailbox.clone()));
     Ok(Running { mailbox, ended })
+}
+
+fn clear_obsolete_halt(data: &DataDirectory) {
+    match data.clear_obsolete_halt() {
+        Ok(true) => tracing::info!("verified the ledger at which an earlier release had halted"),
+        Ok(false) => {}
+        Err(error) => tracing::warn!(%error, "cannot remove the obsolete halt marker"),
+    }
 }
 
 impl Running {

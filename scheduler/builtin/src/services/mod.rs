@@ -22,6 +22,7 @@ mod history;
 mod homes;
 mod index;
 mod level1;
+pub mod level2;
 mod migrate;
 mod networks;
 mod observe;
@@ -91,6 +92,7 @@ use row::{Count, Due, Mark, Named, RootRow};
 pub use scale::{Leaning, Measurement, Resized, ScaleRow};
 pub use site::Standby;
 pub use trash::TrashMoves;
+pub use unknown::Unmanaged;
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -334,7 +336,7 @@ impl Default for Services {
             indexes: IndexTables::default(),
             trash: TrashMoves::default(),
             recovery: Recovery::default(),
-            dark: Table::new(section(29)),
+            dark: Table::new(section(29)).stored_in(level2::DARK),
         }
     }
 }
@@ -632,7 +634,12 @@ impl Module for Services {
         self.homes.write(VERSION, writer);
         self.indexes.write(writer);
         self.version_records.write_unless_empty(1, writer);
-        self.trash.write(writer);
+        if level2::shares_section(writer.level()) && !self.dark.is_empty() {
+            writer.alias(level2::DARK, level2::SHARED);
+            self.trash.write_even_if_empty(writer);
+        } else {
+            self.trash.write(writer);
+        }
         self.recovery.write(writer);
         self.dark.write_unless_empty(VERSION, writer);
     }
@@ -668,7 +675,7 @@ impl Module for Services {
             indexes: IndexTables::read(snapshot)?,
             trash: TrashMoves::read(snapshot)?,
             recovery: Recovery::read(snapshot)?,
-            dark: Table::read_or_empty(section(29), VERSION, snapshot)?,
+            dark: Services::default().dark.filled(VERSION, snapshot)?,
         })
     }
 

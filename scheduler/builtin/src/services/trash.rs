@@ -113,6 +113,11 @@ impl TrashMoves {
         self.moves.write_unless_empty(VERSION, writer);
     }
 
+    pub(super) fn write_even_if_empty(&self, writer: &mut Writer) {
+        self.labels.write(VERSION, writer);
+        self.moves.write(VERSION, writer);
+    }
+
     pub(super) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
         Ok(TrashMoves {
             labels: Table::read_or_empty(section(LABELS), VERSION, snapshot)?,
@@ -174,7 +179,7 @@ mod tests {
     use shoal_ledger::Module as _;
 
     use super::super::tests::{World, id, spec};
-    use super::super::{HomeRow, Others, ServiceChange, ServicesCommand, Wanted};
+    use super::super::{HomeRow, Mark, Others, ServiceChange, ServicesCommand, Wanted, level2};
     use super::*;
 
     const AGENT: AgentId = AgentId {
@@ -251,6 +256,44 @@ mod tests {
             assert_eq!(world.services.trash.pending(AGENT).count(), left);
         }
         assert_eq!(world.services.trash.hash(), StateHash::EMPTY);
+    }
+
+    /// Every combination of the three tables, as release 0.2 writes it and as this build does.
+    #[test]
+    fn labels_moves_and_dark_services_survive_a_snapshot() {
+        let mut world = World::new(0);
+        remove(&mut world, false);
+        // Large enough to fill several chunks.
+        for (labels, dark) in [0, 1, 40_000].into_iter().zip([1, 200_000, 3]) {
+            for has_moves in [false, true] {
+                let mut services = world.services.clone();
+                if !has_moves {
+                    services.trash.forget_agent(AGENT);
+                }
+                for number in 0..labels {
+                    let home = InstanceId { service: 1, number };
+                    services.trash.labels.insert(home, Proto::default());
+                }
+                for service in 0..dark {
+                    services.dark.insert(service, Mark);
+                }
+                let mut released = Writer::new();
+                released.alias(level2::DARK, level2::SHARED);
+                let at = |level| Writer::new().at_level(FormatLevel(level));
+                for mut writer in [released, at(2), at(3)] {
+                    let is_shared = writer.level() < FormatLevel(3);
+                    services.write(&mut writer);
+                    let mut snapshot = Snapshot::open(&writer.finish(services.hash())).unwrap();
+                    if is_shared {
+                        level2::separate(&mut snapshot);
+                    }
+                    let read = Services::read(&mut snapshot).unwrap();
+                    snapshot.finish(read.hash()).unwrap();
+                    assert_eq!(read.dark.len() as u64, dark);
+                    assert_eq!(read.trash.labels.len() as u64, labels);
+                }
+            }
+        }
     }
 
     #[test]

@@ -1,0 +1,28 @@
+//! The snapshot layout of format level 2, in which two tables share section 4/29.
+//!
+//! Release 0.2 writes both the trash labels and the services of dark sites as that section, and seeds the row
+//! hashes of both with its number. It reads the first such section as labels and the second as dark services.
+//! So it can read a snapshot with a dark site only if section 4/30 lies between the two, which it does not ensure.
+//! From level 3, the dark services are stored as section 4/31.
+
+use shoal_api::FormatLevel;
+use shoal_ledger::{SectionId, Snapshot};
+
+use super::{Mark, section};
+
+/// The section of the trash labels, and at level 2 also of the dark services.
+pub const SHARED: SectionId = section(29);
+/// The section of the dark services.
+pub const DARK: SectionId = section(31);
+
+/// Whether a snapshot stores the dark services as [`SHARED`].
+pub fn shares_section(level: FormatLevel) -> bool {
+    level == FormatLevel(2)
+}
+
+/// Moves the dark services of a level 2 snapshot to [`DARK`].
+///
+/// No chunk decodes as both tables: a dark service is one varint, and a label has at least three.
+pub fn separate(snapshot: &mut Snapshot) {
+    snapshot.separate::<(u64, Mark)>(SHARED, DARK);
+}
