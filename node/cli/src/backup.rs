@@ -9,7 +9,8 @@ use serde_json::json;
 use shoal_client::client::Client;
 use shoal_disk::{Backup, create_private};
 use shoal_host::failure::{Exit, Failure};
-use shoal_host::progress::Progress;
+use shoal_host::progress::{Progress, Sign};
+use shoal_master::State;
 use shoal_v1::backups::{self, ScheduledBackup, ScheduledBackups};
 
 use crate::flags::BackupFlags;
@@ -123,17 +124,19 @@ fn fetch(client: &Client, partial: &Path) -> Result<(), Failure> {
     out.get_ref().sync_all().map_err(refused)
 }
 
-/// Reads the whole file again: what is kept for years is looked at once.
+/// Reads the file back and decodes every row of its ledger.
 fn check(partial: &Path) -> Result<Backup, Failure> {
     let mut backup = Backup::open(partial).map_err(|error| failed(&error))?;
-    let mut progress = Progress::new("backup: verifying the file");
-    let size = std::fs::metadata(partial).map(|file| file.len()).ok();
-    while backup
-        .next_chunk()
-        .map_err(|error| failed(&error))?
-        .is_some()
-    {
-        progress.show(backup.offset(), size);
-    }
+    let _sign = Sign::of("backup: verifying the file");
+    let chunks = std::iter::from_fn(|| backup.next_chunk().transpose());
+    let chunks: Result<Vec<_>, _> = chunks.collect();
+    State::verify(&chunks.map_err(|error| failed(&error))?).map_err(|error| {
+        let hint = match error.needs_newer_build() {
+            true => "take the backup with the version of `shoal` that the masters run",
+            false => "take the backup from another master with --addr",
+        };
+        let error = format!("the backup could not be restored, so it was discarded: {error}");
+        Failure::new(Exit::Failed, error, hint)
+    })?;
     Ok(backup)
 }

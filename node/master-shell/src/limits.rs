@@ -109,8 +109,6 @@ pub struct Bound {
 }
 /// The free space that a scheduled backup leaves on its disk, besides twice the size of the previous backup.
 pub const BACKUP_HEADROOM_BYTES: u64 = 256 << 20;
-/// The uncompressed size up to which a master decodes a scheduled backup to verify it. Larger: it verifies the checksums.
-pub const BACKUP_DECODE_BYTES: usize = 32 << 20;
 /// How long a scheduled backup waits after the master's start or a change of keys.
 pub const BACKUP_SETTLE: Duration = Duration::from_secs(10);
 /// The pause after a scheduled backup has failed.

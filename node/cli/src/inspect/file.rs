@@ -12,6 +12,7 @@ use shoal_disk::{Backup, BackupError};
 use shoal_host::clock;
 use shoal_ledger::SectionId;
 use shoal_ledger::snapshot::{ChunkSeen, look_at};
+use shoal_master::{MODULES, State};
 use shoal_quorum::Membership;
 
 use super::entries::Wanted;
@@ -165,7 +166,7 @@ pub fn segment(path: &Path, wanted: &mut Wanted) -> Seen {
 /// The chunks of a ledger, counted by section.
 #[derive(Debug, Default)]
 struct Chunks {
-    count: usize,
+    all: Vec<Bytes>,
     sections: BTreeMap<SectionId, (u16, u64, u64)>,
     hash: Option<String>,
     wrong: Option<(u64, &'static str)>,
@@ -173,7 +174,7 @@ struct Chunks {
 
 impl Chunks {
     fn show(&mut self, offset: u64, chunk: &Bytes) {
-        match look_at(self.count, chunk) {
+        match look_at(self.all.len(), chunk) {
             Ok(ChunkSeen::Rows {
                 section,
                 version,
@@ -189,19 +190,23 @@ impl Chunks {
                 self.wrong.get_or_insert((offset, why));
             }
         }
-        self.count += 1;
+        self.all.push(chunk.clone());
     }
 
-    /// The file's own ending, unless a chunk was wrong before.
-    fn ending(&self, ending: Ending) -> Ending {
-        match self.wrong {
-            Some((offset, why)) => Ending::Damaged { offset, why },
-            None => ending,
+    /// The file's own ending, unless a chunk is damaged or a row does not decode.
+    fn ending(&self, ending: Ending) -> Result<Ending, String> {
+        if let Some((offset, why)) = self.wrong {
+            return Ok(Ending::Damaged { offset, why });
         }
+        // The snapshot of a bootstrap has no chunks.
+        if matches!(ending, Ending::Whole(_)) && !self.all.is_empty() {
+            State::verify(&self.all).map_err(|error| error.to_string())?;
+        }
+        Ok(ending)
     }
 
     fn lines(&self) -> Vec<(&'static str, String)> {
-        let mut lines = vec![("chunks", self.count.to_string())];
+        let mut lines = vec![("chunks", self.all.len().to_string())];
         for (section, (version, rows, bytes)) in &self.sections {
             let text = format!(
                 "{section} ({}) version {version}: {rows} rows, {bytes} bytes",
@@ -224,38 +229,17 @@ impl Chunks {
             })
         };
         json!({
-            "chunks": self.count,
+            "chunks": self.all.len(),
             "sections": self.sections.iter().map(section).collect::<Vec<_>>(),
             "state_hash": self.hash,
         })
     }
 }
 
-/// Whose section it is.
+/// The name of a section's module.
 fn module(section: SectionId) -> &'static str {
-    use shoal_ledger::{Module, Outcomes};
-    let number = section.module;
-    if number == shoal_offers::Offers::NUMBER {
-        "offers"
-    } else if number == shoal_builtin::Runs::NUMBER {
-        "runs"
-    } else if number == shoal_builtin::services::Services::NUMBER {
-        "services"
-    } else if number == shoal_builtin::jobs::Jobs::NUMBER {
-        "jobs"
-    } else if number == shoal_master::Charter::NUMBER {
-        "charter"
-    } else if number == shoal_master::format::Format::NUMBER {
-        "format"
-    } else if number == shoal_master::drains::Drains::NUMBER {
-        "drains"
-    } else if number == shoal_ledger::records::Records::NUMBER {
-        "records"
-    } else if number == Outcomes::NUMBER {
-        "outcomes"
-    } else {
-        "unknown"
-    }
+    let found = MODULES.iter().find(|(number, _)| *number == section.module);
+    found.map_or("unknown", |(_, name)| name)
 }
 
 fn members(membership: &Membership) -> (String, Value) {
@@ -288,7 +272,7 @@ pub fn snapshot(path: &Path) -> Seen {
     let mut chunks = Chunks::default();
     let read = read_snapshot(path, |offset, chunk| chunks.show(offset, &chunk));
     let (head, ending) = match read {
-        Ok((head, ending)) => (head, Ok(chunks.ending(ending))),
+        Ok((head, ending)) => (head, chunks.ending(ending)),
         Err(error) => (None, Err(error.to_string())),
     };
     let mut lines = Vec::new();
@@ -347,7 +331,7 @@ pub fn backup(path: &Path) -> Seen {
         Ok(Ending::Whole(backup.offset() + 8))
     });
     let ending = match read {
-        Ok(ending) => Ok(chunks.ending(ending)),
+        Ok(ending) => chunks.ending(ending),
         Err(BackupError::Damaged { offset, why, .. }) => Ok(Ending::Damaged { offset, why }),
         Err(error) => Err(error.to_string()),
     };

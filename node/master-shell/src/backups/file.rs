@@ -8,7 +8,7 @@ use bytes::Bytes;
 use shoal_api::Plants;
 use shoal_disk::{Backup, BackupBytes, BackupHeader};
 use shoal_host::clock;
-use shoal_ledger::{Snapshot, StateHash, snapshot};
+use shoal_ledger::StateHash;
 use shoal_master::{State, View};
 
 /// The header of a backup of this view. `None` until the cluster is founded.
@@ -55,16 +55,10 @@ pub fn read(path: &Path) -> Result<(BackupHeader, State), String> {
     Ok((header, state))
 }
 
-/// Verifies the checksums and the completeness of a backup, and returns the hash of its ledger. Rows are decoded only if
-/// they take at most `decode_bytes`, because that builds a second copy of the ledger in memory.
-pub(super) fn verify(path: &Path, decode_bytes: usize) -> Result<StateHash, String> {
+/// Decodes every row of a backup without keeping it, and returns the hash of the ledger.
+pub(super) fn verify(path: &Path) -> Result<StateHash, String> {
     let (_, chunks) = read_chunks(path)?;
-    let lengths = chunks.iter().map(|chunk| snapshot::original_len(chunk));
-    let hash = match lengths.sum::<usize>() <= decode_bytes {
-        true => State::read(&chunks, Plants::NONE).map(|state| state.hash()),
-        false => Snapshot::open(&chunks).map(|snapshot| snapshot.hash()),
-    };
-    hash.map_err(|error| format!("{} is unreadable: {error}", path.display()))
+    State::verify(&chunks).map_err(|error| format!("{} is unreadable: {error}", path.display()))
 }
 
 fn read_chunks(path: &Path) -> Result<(BackupHeader, Vec<Bytes>), String> {

@@ -58,6 +58,11 @@ impl Backups {
         self.error.borrow().clone()
     }
 
+    /// Follows [`Backups::error`].
+    pub fn watch_error(&self) -> watch::Receiver<Option<String>> {
+        self.error.subscribe()
+    }
+
     /// Takes backups until `stop` is set: on the schedule, and after the CA or the gossip key has changed, because
     /// nodes do not return to a ledger with older keys.
     pub async fn run(
@@ -97,7 +102,8 @@ impl Backups {
                 }
                 None => interval,
             };
-            self.error.send_replace(error);
+            self.error
+                .send_if_modified(|known| std::mem::replace(known, error) != *known);
         }
     }
 

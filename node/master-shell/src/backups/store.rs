@@ -74,7 +74,6 @@ impl Store {
         }
         written?;
         File::open(&self.directory)?.sync_all()?;
-        // The new backup stays even if the clock went back.
         let others = self.paths().into_iter().filter(|other| *other != path);
         let expired = others.rev().skip(keep.saturating_sub(1));
         expired.into_iter().try_for_each(fs::remove_file)?;
@@ -98,7 +97,11 @@ impl Store {
         let entries = entries.filter_map(Result::ok);
         let own = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_own));
         let mut paths: Vec<PathBuf> = own.map(|entry| entry.path()).collect();
-        paths.sort();
+        // Not by the time in the name, which a wrong clock may have written. An unreadable file sorts first.
+        paths.sort_by_cached_key(|path| {
+            let header = Backup::open(path).ok().map(|it| it.header().clone());
+            (header.map(|it| (it.incarnation, it.index)), path.clone())
+        });
         paths
     }
 
@@ -128,7 +131,7 @@ fn write(path: &std::path::Path, header: &BackupHeader, state: &State) -> io::Re
         }
     });
     errors.try_recv().map_or_else(|_| out.sync_all(), Err)?;
-    let hash = file::verify(path, limits::BACKUP_DECODE_BYTES).map_err(io::Error::other)?;
+    let hash = file::verify(path).map_err(io::Error::other)?;
     match hash == state.hash() {
         true => Ok(()),
         false => Err(io::Error::other("the file differs from the ledger")),
@@ -156,20 +159,18 @@ mod tests {
     }
 
     #[test]
-    fn verification_finds_damage_with_and_without_decoding() {
+    fn verification_finds_damage() {
         let (directory, state) = (tempfile::tempdir().unwrap(), State::default());
         let path = directory.path().join("backup");
-        for decode_bytes in [0, usize::MAX] {
-            write(&path, &header(1), &state).unwrap();
-            assert_eq!(file::verify(&path, decode_bytes), Ok(state.hash()));
-            let mut bytes = fs::read(&path).unwrap();
-            let middle = bytes.len() / 2;
-            fs::write(&path, &bytes[..middle]).unwrap();
-            assert!(file::verify(&path, decode_bytes).is_err());
-            bytes[middle] ^= 1;
-            fs::write(&path, bytes).unwrap();
-            assert!(file::verify(&path, decode_bytes).is_err());
-        }
+        write(&path, &header(1), &state).unwrap();
+        assert_eq!(file::verify(&path), Ok(state.hash()));
+        let mut bytes = fs::read(&path).unwrap();
+        let middle = bytes.len() / 2;
+        fs::write(&path, &bytes[..middle]).unwrap();
+        assert!(file::verify(&path).is_err());
+        bytes[middle] ^= 1;
+        fs::write(&path, bytes).unwrap();
+        assert!(file::verify(&path).is_err());
     }
 
     #[test]
@@ -192,6 +193,15 @@ mod tests {
 
         let earlier = store("m").add(&header(0), &state, 2).unwrap();
         assert_eq!(hours(store("m")), [0, 4]);
+        // A backup from a clock that was ahead ages like any other.
+        let ahead = BackupHeader {
+            taken: header(10_000).taken,
+            ..header(5)
+        };
+        for header in [ahead, header(6), header(7)] {
+            store("m").add(&header, &state, 2).unwrap();
+        }
+        assert_eq!(hours(store("m")), [6, 7]);
         assert!(earlier.ends_with("shoal-00000000-m-19700101T000000Z.backup"));
     }
 }
