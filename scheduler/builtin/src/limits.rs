@@ -133,3 +133,7 @@ pub const SITE_SERVICES: usize = 100;
 pub const SITE_JOBS: usize = 100;
 /// Agents that hold one site job. Ours: the job survives the loss of two.
 pub const SITE_JOB_HOLDERS: usize = 3;
+/// How far the leader's clock must move to count as a jump. After a smaller correction, schedules wait for the clock. Ours.
+pub const CLOCK_JUMP: std::time::Duration = std::time::Duration::from_secs(600);
+/// Periods without a run that are remembered for each job, to recognize a corrected clock. More: the oldest is dropped. Ours.
+pub const JOB_GAPS: usize = 8;

@@ -141,6 +141,7 @@ fn of_jobs(command: &JobsCommand) -> FormatLevel {
         Trigger::Parents(_) => false,
     };
     match command {
+        JobsCommand::Rewind(_) => FormatLevel(3),
         JobsCommand::Write(..) => FormatLevel(2),
         JobsCommand::Set { spec, .. } if starts_in_gap(spec) => FormatLevel(2),
         JobsCommand::Start {

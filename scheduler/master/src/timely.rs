@@ -128,6 +128,15 @@ impl Master {
         }
     }
 
+    /// Resumes the schedules that a clock which was ahead has moved into the future.
+    pub(crate) fn rewind_jobs(&mut self) {
+        let rewinds = self.state.jobs.find_rewinds(self.wall).take(FIRED_AT_ONCE);
+        for rewind in rewinds.collect::<Vec<_>>() {
+            let command = JobsCommand::Rewind(shoal_ledger::Proto(rewind));
+            self.decide(LedgerCommand::Jobs(command), Decision::Other);
+        }
+    }
+
     /// Runs of a job whose agents are not heard of.
     fn unheard(&self, job: u64) -> Vec<JobRunId> {
         let placed = self

@@ -220,6 +220,7 @@ impl Jobs {
         }
         self.took.remove(&row.number);
         self.demands.remove(&row.number);
+        self.gaps.remove(&row.number);
         self.jobs.remove(name);
         self.names.remove(&row.number);
         Ok(())

@@ -17,6 +17,7 @@ mod orders;
 mod output;
 mod plan;
 mod restore;
+mod rewind;
 mod row;
 pub mod site;
 #[cfg(test)]
@@ -32,7 +33,7 @@ use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Switch, Trigger, Ur
 use shoal_api::{AgentId, Instant, TaskState, Timestamp};
 pub use shoal_calendar::{calendar, cron};
 use shoal_ledger::{
-    Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
+    Module, ModuleNumber, Proto, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
     Violation, Writer,
 };
 
@@ -43,6 +44,7 @@ use local::{PinOrder, PinRow};
 pub use observe::Seen;
 pub use orders::RunOrder;
 pub use plan::place;
+pub use rewind::Rewind;
 pub use row::{
     Cause, EndedRow, Fate, JobRow, OutputRow, Past, Place, RunRow, Stage, Tail, TookRow,
 };
@@ -115,6 +117,8 @@ pub enum JobsCommand {
     Pin(PinOrder),
     /// Creates or edits a job.
     Write(Box<JobWrite>),
+    /// Resumes a schedule after a clock that was ahead has been corrected.
+    Rewind(Proto<Rewind>),
 }
 
 /// What a change brings for others.
@@ -195,6 +199,8 @@ pub struct Jobs {
     killed: Table<JobRunId, Mark>,
     /// Networks and mounts, by job number. From level 2.
     demands: Table<u64, Demands>,
+    /// Long periods without a run, by job number. From level 3.
+    gaps: Table<u64, Proto<rewind::Gaps>>,
 }
 
 impl Default for Jobs {
@@ -219,6 +225,7 @@ impl Default for Jobs {
             pins: Table::new(section(21)),
             killed: Table::new(section(22)),
             demands: Table::new(section(23)),
+            gaps: Table::new(section(24)),
         }
     }
 }
@@ -352,6 +359,10 @@ impl Jobs {
         self.finish_restore(now);
         match command {
             JobsCommand::Write(write) => self.write_job(*write, now),
+            JobsCommand::Rewind(Proto(rewind)) => {
+                self.rewind(&rewind, now);
+                Ok(())
+            }
             JobsCommand::Set {
                 job,
                 spec,
@@ -466,6 +477,7 @@ impl Module for Jobs {
             .with(self.pins.hash())
             .with(self.killed.hash())
             .with(self.demands.hash())
+            .with(self.gaps.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -488,6 +500,7 @@ impl Module for Jobs {
         self.pins.write(VERSION, writer);
         self.killed.write_unless_empty(VERSION, writer);
         self.demands.write_unless_empty(VERSION, writer);
+        self.gaps.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Jobs, SnapshotError> {
@@ -516,6 +529,7 @@ impl Module for Jobs {
             pins: Table::read(section(21), VERSION, snapshot)?,
             killed: Table::read_or_empty(section(22), VERSION, snapshot)?,
             demands: Table::read_or_empty(section(23), VERSION, snapshot)?,
+            gaps: Table::read_or_empty(section(24), VERSION, snapshot)?,
         })
     }
 

@@ -54,6 +54,14 @@ impl Jobs {
         locals.into_iter().for_each(|job| self.end_rest(job, now));
     }
 
+    /// Ends the lost period now, if a clock that was ahead has recorded its end.
+    pub(super) fn shorten_lost_period(&mut self, now: Moment) {
+        let now = now.wall.as_nanos().max(0) as u64;
+        if self.counter(Counter::RestoredUntil) > now {
+            self.set(Counter::RestoredUntil, now);
+        }
+    }
+
     /// Whether the job or run with this number was created before the last restore.
     pub(super) fn is_restored(&self, number: u64) -> bool {
         let last = self.counters.get(&Counter::LastRestored);

@@ -4,6 +4,7 @@ mod clocks;
 mod interrupt;
 mod local;
 mod restore;
+mod rewind;
 mod site;
 mod waves;
 mod write;

@@ -234,6 +234,7 @@ impl Jobs {
             row.beginning.taken = row.beginning.taken.max(taken);
             row.number
         });
+        number.and_then(|number| self.gaps.remove(&number));
         if let Some(number) = number.filter(|_| taken.is_some()) {
             self.finish_schedule(number, now);
         }
