@@ -239,6 +239,8 @@ impl Master {
             self.keep_system_services();
             self.make_room();
             self.supervise_migrations();
+            self.rewind_jobs();
+            self.kill_duplicate_orphans();
             self.pin_jobs();
             self.supervise_edge();
         }

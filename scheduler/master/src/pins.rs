@@ -1,7 +1,7 @@
 //! Jobs that agents run by themselves: which agents can take them. The ledger's module of jobs sees no agents, so the
 //! leader tells it, as it does for services that are to be on every one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::AgentId;
 use shoal_builtin::JobsCommand;
@@ -24,7 +24,11 @@ impl Master {
             return;
         }
         let time = lead.ledger_time(self.now);
-        let there = offers.agents().filter_map(|(id, row)| {
+        // Such an agent has yet to report the last runs of its old pin.
+        let orphans = self.state.orphaned_pins();
+        let orphans: BTreeSet<_> = orphans.iter().map(|it| it.row.assignment.agent).collect();
+        let there = offers.agents().filter(|(id, _)| !orphans.contains(id));
+        let there = there.filter_map(|(id, row)| {
             let candidate = Candidate {
                 info: &row.info,
                 registered: row.registered,
@@ -44,7 +48,8 @@ impl Master {
             None => jobs.repin(job, &there, is_known, self.state.charter.region(), time),
         });
         let orders: Vec<PinOrder> = orders.collect();
-        for order in orders {
+        for mut order in orders {
+            self.state.skip_times_of_orphans(&mut order, self.wall);
             let command = LedgerCommand::Jobs(JobsCommand::Pin(order));
             self.decide(command, Decision::Other);
         }

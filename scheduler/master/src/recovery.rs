@@ -6,12 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use shoal_api::{AgentId, InstanceId, Reason, TaskKey, TaskState};
+use shoal_api::notice::Notice;
+use shoal_api::{
+    AgentId, FrameworkId, Incarnation, InstanceId, Reason, StreamId, TaskKey, TaskState,
+};
 use shoal_builtin::Services;
 use shoal_builtin::services::{Fate, Orphan, Seen};
-use shoal_offers::{Standing, TaskRef, TaskRow};
+use shoal_offers::{Effect, Standing, TaskRef, TaskRow};
 
-use crate::built_in::{SERVICES_STREAM, services_framework};
+use crate::built_in::{
+    JOBS_STREAM, RUNS_HOLDER, SERVICES_STREAM, jobs_framework, services_framework,
+};
+use crate::edge::{PINS_STREAM, pins_framework};
+use crate::level2;
 use crate::state::{Join, State};
 
 /// A task of which no status update in a hello gives the present state.
@@ -34,6 +41,49 @@ impl Join<'_> {
         if self.state.services.was_restored() {
             // Without the framework, the status updates of orphans would never be acknowledged.
             self.ensure(services_framework(), "marathon", SERVICES_STREAM);
+        }
+    }
+
+    /// Creates the built-in frameworks that were first used after the backup, once an agent reports a task of theirs.
+    pub(crate) fn subscribe_for_orphans(&mut self) {
+        let was_restored = self.state.incarnation() > Incarnation(1);
+        if !was_restored || level2::ignores_orphans_without_framework(self.state.level()) {
+            return;
+        }
+        for (framework, name, stream) in [
+            (services_framework(), "marathon", SERVICES_STREAM),
+            (jobs_framework(), "chronos", JOBS_STREAM),
+            (pins_framework(), "pins", PINS_STREAM),
+        ] {
+            if (self.state.offers.tasks_of_framework(&framework).next()).is_some() {
+                self.ensure(framework.clone(), name, stream);
+                self.resend_updates(&framework, stream);
+            }
+        }
+    }
+
+    /// Delivers the status updates that arrived while a built-in framework did not exist. No master holds its stream,
+    /// so none resends them.
+    fn resend_updates(&mut self, framework: &FrameworkId, stream: StreamId) {
+        let delivered = self.applied.effects.iter().filter_map(|effect| {
+            let Effect::Notice { notice, .. } = effect else {
+                return None;
+            };
+            let Notice::Update(status) = &**notice else {
+                return None;
+            };
+            status.update
+        });
+        let delivered: BTreeSet<_> = delivered.collect();
+        for (_, status) in self.state.offers.pending_updates(framework) {
+            if status.update.is_some_and(|id| !delivered.contains(&id)) {
+                self.applied.effects.push(Effect::Notice {
+                    framework: framework.clone(),
+                    stream,
+                    holder: RUNS_HOLDER,
+                    notice: Box::new(Notice::Update(status)),
+                });
+            }
         }
     }
 

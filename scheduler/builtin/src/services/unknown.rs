@@ -1,15 +1,19 @@
 //! Services that a restored ledger does not know, although their tasks still run.
 //!
-//! Their orphans are instances without a service: nothing replaces or stops them. A service that is created at the
-//! same path takes over their service number, and with it the instances and their volumes.
+//! Their orphans are instances without a service, so nothing replaces them. A service that is created at the same path
+//! takes over their service number, and with it the instances and their volumes. If they are reported only after that,
+//! the leader stops those without volumes once the new service is healthy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use shoal_api::service::ServiceKind;
 use shoal_api::{InstanceId, ServiceId, ServiceSpec};
 use shoal_ledger::Proto;
 
-use super::{Consequence, Context, Others, Pace, ServiceChange, Services, ServicesCommand, Wanted};
+use super::{
+    Consequence, Context, Others, Pace, Placed, ServiceChange, Services, ServicesCommand, Wanted,
+};
 
 /// A service number of an earlier incarnation that no current service has.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -23,7 +27,46 @@ pub(super) struct UnknownService {
     is_removed: bool,
 }
 
+/// The tasks that still run of a service that the ledger does not know.
+#[derive(Clone, Debug)]
+pub struct Unmanaged {
+    /// The service's path.
+    pub path: ServiceId,
+    /// The ids of the tasks.
+    pub tasks: Vec<Arc<str>>,
+    /// Set if the tasks have no volumes and the service was created again before they were reported, as at a dark site.
+    /// True once that newer service is healthy.
+    pub is_replaced: Option<bool>,
+}
+
 impl Services {
+    /// The orphans that no service has taken over.
+    pub fn unmanaged(&self) -> impl Iterator<Item = Unmanaged> {
+        self.recovery.unknown.iter().filter_map(|(number, row)| {
+            let path = ServiceId::new(&row.0.path).ok()?;
+            let placed = self.instances_of(*number);
+            let placed = placed.filter_map(|(id, row)| Some(row.placed()?.tasks(id, &path)));
+            let tasks: Vec<_> = placed.flatten().collect();
+            let has_volumes = self.homes_of(*number).next().is_some();
+            let newer = self.services.get(&path);
+            let newer = newer.filter(|newer| newer.number > *number && !has_volumes);
+            let is_replaced = newer.map(|newer| {
+                let instances = self.instances_of(newer.number);
+                let healthy = instances.filter(|(_, it)| it.placed().is_some_and(Placed::serves));
+                let wanted = match newer.spec.kind {
+                    ServiceKind::Everywhere => newer.goal.instances.max(1),
+                    ServiceKind::Counted | ServiceKind::Scaled(_) => newer.spec.instances,
+                };
+                healthy.count() >= wanted as usize
+            });
+            (!tasks.is_empty()).then_some(Unmanaged {
+                path,
+                tasks,
+                is_replaced,
+            })
+        })
+    }
+
     /// Records the service of an orphan, unless the ledger knows it.
     pub(super) fn note_service(&mut self, number: u64, path: &ServiceId, is_pod: bool) {
         if !self.names.contains(&number) && !self.recovery.unknown.contains(&number) {

@@ -1,0 +1,85 @@
+//! The leader stops the tasks from after a restored backup that duplicate newer ones.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::{Incarnation, Timestamp};
+use shoal_builtin::jobs::local::PinOrder;
+use shoal_offers::{OffersCommand, Standing, TaskRef};
+
+use crate::built_in::{JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework};
+use crate::limits::PIN_KILLS;
+use crate::master::Master;
+use crate::proposals::Decision;
+use crate::state::{LedgerCommand, State};
+
+impl State {
+    /// The orphans that are pins of jobs. The ledger launches its own, and an agent with both would start each run twice.
+    pub(crate) fn orphaned_pins(&self) -> Vec<TaskRef<'_>> {
+        let framework = jobs_framework();
+        if self.incarnation() == Incarnation(1) || self.offers.framework(&framework).is_none() {
+            return Vec::new();
+        }
+        let tasks = self.offers.tasks_of_framework(&framework);
+        let orphans =
+            tasks.filter(|task| task.row.standing == Standing::Orphan && task.row.holds());
+        let pins = orphans.filter(|task| task.row.assignment.spec.local_job().is_some());
+        pins.collect()
+    }
+
+    /// Makes new pins skip the times that orphaned ones have run. The history has those, but the jobs' progress does not.
+    pub(crate) fn skip_times_of_orphans(&self, order: &mut PinOrder, now: Timestamp) {
+        if self.incarnation() == Incarnation(1) {
+            return;
+        }
+        let history = self.jobs.ended_of(order.job).map(|(_, row)| row);
+        let taken = history.filter(|row| row.taker().is_some() && row.due <= now);
+        let taken: Vec<_> = taken.collect();
+        for (agent, progress) in &mut order.on {
+            let own = taken.iter().filter(|row| row.taker() == Some(*agent));
+            progress.taken = progress.taken.max(own.map(|row| row.due).max());
+        }
+    }
+
+    /// The orphans of services that were created again and are healthy.
+    fn replaced_instances(&self) -> Vec<TaskRef<'_>> {
+        let unmanaged = self.services.unmanaged();
+        let replaced = unmanaged.filter(|it| it.is_replaced == Some(true));
+        let ids: BTreeSet<_> = replaced.flat_map(|it| it.tasks).collect();
+        if ids.is_empty() {
+            return Vec::new();
+        }
+        let framework = services_framework();
+        let tasks = self.offers.tasks_of_framework(&framework);
+        tasks
+            .filter(|task| ids.contains(task.key.task.as_str()))
+            .collect()
+    }
+}
+
+impl Master {
+    pub(crate) fn kill_duplicate_orphans(&mut self) {
+        if self.state.incarnation() == Incarnation(1) {
+            return;
+        }
+        let state = self.state.clone();
+        for (tasks, stream) in [
+            (state.orphaned_pins(), JOBS_STREAM),
+            (state.replaced_instances(), SERVICES_STREAM),
+        ] {
+            let alive = tasks
+                .iter()
+                .filter(|task| task.row.holds() && task.row.kill.is_none());
+            for task in alive.take(PIN_KILLS) {
+                let kill = OffersCommand::Kill {
+                    framework: task.key.framework.clone(),
+                    stream: Some(stream),
+                    task: Arc::from(task.key.task.as_str()),
+                    agent: None,
+                    grace: None,
+                };
+                self.decide(LedgerCommand::Offers(kill), Decision::Other);
+            }
+        }
+    }
+}
