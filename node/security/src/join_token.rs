@@ -248,16 +248,18 @@ pub fn is_expired(record: &JoinTokenRecord, now: Timestamp) -> bool {
     to_seconds(now) >= record.expires
 }
 
-/// Deletes the expired tokens, and returns how many tokens remain.
-pub fn prune(records: &Records, transaction: &mut Transaction, now: Timestamp) -> usize {
-    let mut remaining = 0;
-    for (id, record) in records.list::<JoinTokenRecord>() {
-        match is_expired(&record, now) {
-            true => transaction.delete::<JoinTokenRecord>(id),
-            false => remaining += 1,
-        }
+/// Makes room for one more token, and returns whether there is room. At the limit, it deletes the token that expired
+/// first. No other expired token is deleted, because the clock may be wrong.
+pub fn make_room(records: &Records, transaction: &mut Transaction, now: Timestamp) -> bool {
+    let all: Vec<_> = records.list::<JoinTokenRecord>().collect();
+    if all.len() < limits::JOIN_TOKENS {
+        return true;
     }
-    remaining
+    let first = all.iter().min_by_key(|(_, record)| record.expires);
+    let expired = first.filter(|(_, record)| is_expired(record, now));
+    expired
+        .inspect(|(id, _)| transaction.delete::<JoinTokenRecord>(id))
+        .is_some()
 }
 
 #[cfg(test)]
@@ -274,6 +276,29 @@ mod tests {
         let (token, record) = JoinToken::create(&authority, masters, &terms, now).unwrap();
         assert_eq!((record.expires, record.uses_left), (1_000_003_600, Some(2)));
         token
+    }
+
+    #[test]
+    fn an_expired_token_is_deleted_only_at_the_limit() {
+        let (mut records, now) = (Records::default(), Timestamp::from_seconds(1e9));
+        let deletes = |records: &Records| {
+            let mut transaction = Transaction::new(records);
+            assert!(make_room(records, &mut transaction, now));
+            !transaction.is_empty()
+        };
+        for number in 0..limits::JOIN_TOKENS {
+            assert!(!deletes(&records));
+            let mut transaction = Transaction::new(&records);
+            transaction.put(&number.to_string(), &JoinTokenRecord::default());
+            assert!(records.apply(transaction));
+        }
+        assert!(deletes(&records));
+        let earlier = Timestamp::from_seconds(-1.0);
+        assert!(!make_room(
+            &records,
+            &mut Transaction::new(&records),
+            earlier
+        ));
     }
 
     #[test]

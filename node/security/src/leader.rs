@@ -73,6 +73,7 @@ async fn rotate_gossip_keys(master: &Master, mut feed: Feed) {
 
 async fn rotate_cas(master: &Master, mut feed: Feed) {
     let mut grace: Option<(u32, Instant)> = None;
+    let mut due: Option<((), Instant)> = None;
     loop {
         let snapshot = tick(master, &mut feed).await;
         let Some((authority, current)) = snapshot
@@ -95,7 +96,9 @@ async fn rotate_cas(master: &Master, mut feed: Feed) {
         }
         let now = clock::calendar();
         let age = to_seconds(now).saturating_sub(current.created);
-        if age >= limits::CA_ROTATION_AGE.as_secs().cast_signed() {
+        let is_due = age >= limits::CA_ROTATION_AGE.as_secs().cast_signed();
+        due = is_due.then(|| due.unwrap_or(((), Instant::now())));
+        if has_lasted(due.as_ref(), limits::CA_ROTATION_DELAY) {
             let rotate =
                 |records: &Records, transaction: &mut Transaction| match Authority::of(records)?
                     .current()?

@@ -70,6 +70,8 @@ pub const GOSSIP_KEY_STAGE: Duration = Duration::from_secs(2);
 pub const CA_GRACE: Duration = Duration::from_secs(8);
 /// The age at which the leader rotates the CA: half of its lifetime.
 pub const CA_ROTATION_AGE: Duration = Duration::from_secs(1_825 * 86_400);
+/// How long a leader must see that age before it rotates. A rotation revokes the join tokens, and the clock may be wrong.
+pub const CA_ROTATION_DELAY: Duration = Duration::from_hours(24);
 /// How long a request to evict a master waits for the revocation. Longer: it reports the eviction as started.
 pub const EVICTION_WAIT: Duration = Duration::from_secs(6);
 

@@ -185,7 +185,6 @@ fn redeem(
         token.uses_left = Some(left.checked_sub(1).ok_or(Refusal::UsedUp)?);
         transaction.put(credential.id(), &token);
     }
-    join_token::prune(records, transaction, now);
     Ok(NodeRecord {
         roles: application.roles,
         site: token.site,

@@ -88,6 +88,11 @@ fn a_retry_is_the_same_use_even_after_the_token_is_gone() {
     assert_eq!(cluster.join(&third), Err("expired"));
     let later = cluster.token(AGENT, None);
     cluster.join(&application(&later, 4, AGENT)).unwrap();
+    // The clock may be wrong, so only a revocation deletes the expired token.
+    assert_eq!(cluster.join(&third), Err("expired"));
+    let mut revocation = Transaction::new(&cluster.records);
+    revocation.delete::<JoinTokenRecord>(&third.token_id);
+    assert!(cluster.records.apply(revocation));
     assert_eq!(cluster.records.list::<JoinTokenRecord>().count(), 1);
     assert_eq!(cluster.join(&third), Err("unknown_token"));
     cluster.join(&first).unwrap();

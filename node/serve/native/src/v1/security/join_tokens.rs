@@ -9,7 +9,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::Records;
 use shoal_pki::Authority;
 use shoal_pki::records::JoinTokenRecord;
-use shoal_security::join_token::{JoinToken, Terms, is_expired, prune};
+use shoal_security::join_token::{JoinToken, Terms, is_expired, make_room};
 use shoal_security::{enroll, limits};
 use shoal_serve_core::route::security::JoinTokenRoute;
 use shoal_v1::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
@@ -41,7 +41,7 @@ impl Call<'_> {
         let terms = terms(self.json()?).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
         let created = self.update_records(|records, transaction| {
             let now = clock::calendar();
-            if prune(records, transaction, now) >= limits::JOIN_TOKENS {
+            if !make_room(records, transaction, now) {
                 let error = format!("the cluster has {} join tokens", limits::JOIN_TOKENS);
                 return Err(problem(StatusCode::CONFLICT, error, "revoke one"));
             }
@@ -70,7 +70,6 @@ impl Call<'_> {
                 let hint = "`shoal cluster token list` shows the ids";
                 problem(StatusCode::NOT_FOUND, "no join token has this id", hint)
             })?;
-            prune(records, transaction, clock::calendar());
             transaction.delete::<JoinTokenRecord>(id);
             Ok(JoinTokenInfo::of(id, &record))
         });

@@ -145,14 +145,14 @@ fn publish_ports(request: &NewToken) -> Result<Vec<u32>, &'static str> {
     }
 }
 
-/// Stores a token, and deletes the expired ones.
+/// Stores a token. An expired one is deleted only for its name or its place, because the clock may be wrong.
 fn add(
     records: &Records,
     transaction: &mut Transaction,
     new: &ApiTokenRecord,
     now: i64,
 ) -> Result<(), Box<Reply>> {
-    let (expired, valid): (Vec<_>, Vec<_>) =
+    let (mut expired, valid): (Vec<_>, Vec<_>) =
         list(records, now).into_iter().partition(|it| it.expired);
     if valid
         .iter()
@@ -176,8 +176,12 @@ fn add(
             "revoke those that are not in use",
         ));
     }
-    for token in expired {
-        transaction.delete::<ApiTokenRecord>(&token.id);
+    let surplus = (valid.len() + expired.len() + 1).saturating_sub(API_TOKENS);
+    expired.sort_by_key(|it| (it.name != new.name, it.expires));
+    for (position, token) in expired.iter().enumerate() {
+        if position < surplus || token.name == new.name {
+            transaction.delete::<ApiTokenRecord>(&token.id);
+        }
     }
     transaction.put(&new.id, new);
     Ok(())
