@@ -1,5 +1,6 @@
 //! An agent's trash of persistent volumes, and the archive format that copies an entry to another machine.
 
+mod ages;
 pub mod archive;
 pub mod limits;
 mod store;

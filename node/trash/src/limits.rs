@@ -6,3 +6,5 @@ use std::time::Duration;
 pub const TRASH_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Entries in the trash of one agent. Beyond that the oldest are purged, with a warning.
 pub const TRASH_ENTRIES: usize = 10_000;
+/// How far the purge of an entry may move before its listed expiry follows.
+pub const EXPIRY_SLACK: Duration = Duration::from_secs(60);

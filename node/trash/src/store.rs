@@ -20,6 +20,7 @@ use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
 use shoal_telemetry::metrics::{catalogue, counter, gauge};
 
+use crate::ages::Ages;
 use crate::{archive, limits};
 
 const RECORD: &str = "entry.json";
@@ -78,6 +79,7 @@ pub struct Trash {
     claimed: Arc<Mutex<BTreeSet<String>>>,
     /// Disk usage by id. The contents of an entry never change.
     sizes: Arc<Mutex<BTreeMap<String, u64>>>,
+    ages: Arc<Mutex<Ages>>,
     /// Held during a [`Trash::put`], so that a listing that follows it includes the new entry.
     adding: Arc<Mutex<()>>,
 }
@@ -102,6 +104,7 @@ impl Trash {
             retention,
             claimed: Arc::default(),
             sizes: Arc::default(),
+            ages: Arc::default(),
             adding: Arc::default(),
         }
     }
@@ -131,6 +134,7 @@ impl Trash {
         record.sync_all()?;
         sync_parent(&claim.path(RECORD))?;
         rename(directory, &claim.data())?;
+        self.remaining(&claim.id);
         Ok(claim.id.clone())
     }
 
@@ -195,6 +199,7 @@ impl Trash {
         entries.sort_by_key(|(entry, recorded)| (entry.deleted, *recorded));
         let entries: Vec<Entry> = entries.into_iter().map(|(entry, _)| entry).collect();
         lock(&self.sizes).retain(|id, _| ids.contains(id));
+        lock(&self.ages).retain(&ids);
         let bytes: u64 = entries.iter().map(|entry| entry.size_bytes).sum();
         gauge(&catalogue::TRASH_ENTRIES, &[]).set(entries.len() as f64);
         gauge(&catalogue::TRASH_BYTES, &[]).set(bytes as f64);
@@ -235,20 +240,30 @@ impl Trash {
         let known = lock(&self.sizes).get(id).copied();
         let size_bytes = known.unwrap_or_else(|| disk_usage(&data));
         lock(&self.sizes).insert(id.to_owned(), size_bytes);
+        let planned = entry.deleted.saturating_add(self.retention.as_secs());
+        let actual = now().saturating_add(self.remaining(id).as_secs());
+        // The two differ after the agent was down or the clock has jumped.
+        let is_on_plan = planned.abs_diff(actual) < limits::EXPIRY_SLACK.as_secs();
         let entry = Entry {
             id: id.to_owned(),
             size_bytes,
-            expires: entry.deleted.saturating_add(self.retention.as_secs()),
+            expires: if is_on_plan { planned } else { actual },
             ..entry
         };
         Some((entry, (about.mtime(), about.mtime_nsec())))
     }
 
-    /// Purges expired entries, and then the oldest ones for as long as `is_short_of_space` is true.
+    /// How much of its retention an entry has left.
+    fn remaining(&self, id: &str) -> Duration {
+        let age = lock(&self.ages).of(id, &self.root.join(id), self.retention);
+        self.retention.saturating_sub(age)
+    }
+
+    /// Purges expired entries, and the oldest ones beyond [`limits::TRASH_ENTRIES`]. A full disk purges none.
     ///
     /// # Errors
     /// The trash cannot be listed.
-    pub fn sweep(&self, is_short_of_space: impl Fn() -> bool) -> io::Result<()> {
+    pub fn sweep(&self) -> io::Result<()> {
         for id in self.ids()? {
             if !self.contents(&id).join(DATA).exists() {
                 // Dropping a claim removes what a crash left.
@@ -258,10 +273,9 @@ impl Trash {
         let entries = self.list()?;
         for (position, entry) in entries.iter().enumerate() {
             let is_surplus = entries.len() - position > limits::TRASH_ENTRIES;
-            let frees_space = || self.remote(&entry.id).is_none() && is_short_of_space();
-            let why = match entry.expires <= now() {
+            let why = match self.remaining(&entry.id).is_zero() {
                 true => Purge::Expired,
-                false if is_surplus || frees_space() => Purge::Pressure,
+                false if is_surplus => Purge::Pressure,
                 false => continue,
             };
             let (id, service, bytes) = (&entry.id, &entry.service, entry.size_bytes);
@@ -274,7 +288,7 @@ impl Trash {
                     id,
                     service,
                     bytes,
-                    "purged a trash entry before its expiry because of disk pressure"
+                    "purged a trash entry before its expiry because the trash has too many entries"
                 ),
                 (Ok(()), Purge::Expired | Purge::Requested) => {
                     tracing::info!(id, service, bytes, "purged an expired trash entry");
@@ -455,7 +469,10 @@ mod tests {
                 ..of(name)
             };
             let record = self.trash.root.join(&id).join(RECORD);
-            fs::write(record, serde_json::to_vec(&entry).unwrap()).unwrap();
+            fs::write(&record, serde_json::to_vec(&entry).unwrap()).unwrap();
+            let millis = (age * 1_000).to_string();
+            fs::write(record.with_file_name(crate::ages::FILE), millis).unwrap();
+            *lock(&self.trash.ages) = Ages::default();
             id
         }
 
@@ -491,15 +508,20 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_purges_expired_entries_and_under_pressure_the_oldest() {
+    fn a_sweep_purges_expired_entries_whatever_the_clock_says() {
         let disk = Disk::new();
         for (name, age) in [("b", 40), ("expired", 100), ("c", 30), ("a", 50)] {
             disk.add(name, age);
         }
-        disk.trash.sweep(|| false).unwrap();
+        disk.trash.sweep().unwrap();
         assert_eq!(disk.services(), ["a", "b", "c"]);
-        disk.trash.sweep(|| disk.services().len() > 1).unwrap();
-        assert_eq!(disk.services(), ["c"]);
+
+        // As after a jump of the clock: deleted long ago, and in the trash for a moment.
+        let id = disk.add("new", 400 * 86_400);
+        fs::remove_file(disk.trash.root.join(id).join(crate::ages::FILE)).unwrap();
+        disk.trash.sweep().unwrap();
+        assert_eq!(disk.services(), ["new", "a", "b", "c"]);
+        assert!(disk.trash.list().unwrap()[0].expires > now());
     }
 
     #[test]
@@ -507,7 +529,7 @@ mod tests {
         let disk = Disk::new();
         let id = disk.add("a", 200);
         let claim = disk.trash.claim(&id).unwrap();
-        disk.trash.sweep(|| true).unwrap();
+        disk.trash.sweep().unwrap();
         assert!(matches!(disk.trash.claim(&id), Err(TrashError::Busy(_))));
         assert_eq!(disk.services(), ["a"]);
         claim.purge().unwrap();
@@ -522,7 +544,7 @@ mod tests {
         fs::rename(half_purged.join(DATA), half_purged.join(SCRATCH)).unwrap();
         fs::write(disk.trash.root.join(&damaged).join(RECORD), "{").unwrap();
         assert_eq!(disk.services(), [""]);
-        disk.trash.sweep(|| false).unwrap();
+        disk.trash.sweep().unwrap();
         assert_eq!(disk.trash.ids().unwrap(), BTreeSet::from([damaged]));
     }
 
@@ -549,9 +571,9 @@ mod tests {
         assert_eq!(fs::read(file).unwrap(), b"db");
         // Neither an unmounted disk nor a full root disk loses the entry.
         fs::rename(&other, &away).unwrap();
-        disk.trash.sweep(|| true).unwrap();
+        disk.trash.sweep().unwrap();
         fs::rename(&away, &other).unwrap();
-        disk.trash.sweep(|| true).unwrap();
+        disk.trash.sweep().unwrap();
         assert_eq!(disk.services(), ["db"]);
 
         assert!(there.claim(&id).unwrap().is_on_disk());

@@ -290,20 +290,11 @@ impl Caretaker {
                     tracing::warn!(%error, "cannot remove old images");
                 }
             }
-            own.sweep_trash(age);
+            if let Err(error) = own.trash.store.sweep() {
+                tracing::warn!(%error, "cannot sweep the trash");
+            }
             drop(turn);
         });
-    }
-
-    /// Purges the trash, after sandboxes and images older than `age` were removed.
-    fn sweep_trash(&self, age: Duration) {
-        let volumes = self.sandboxes.root.join("volumes");
-        let is_full = |path: &Path| used(path) + self.rules.headroom >= 1000;
-        // If the disk filled during this sweep, the next one removes sandboxes and images first.
-        let has_garbage = !age.is_zero() && is_full(&self.sandboxes.root);
-        if let Err(error) = self.trash.store.sweep(|| !has_garbage && is_full(&volumes)) {
-            tracing::warn!(%error, "cannot sweep the trash");
-        }
     }
 }
 
