@@ -54,6 +54,8 @@ pub const ROOM_LOOK: Duration = Duration::from_secs(2);
 pub const ROOM_LEAST: u64 = 4 * 1024 * 1024;
 /// Bytes that must be free before a full disk is used again. Ours.
 pub const ROOM_AGAIN: u64 = 2 * ROOM_LEAST;
+/// The disk space that an agent holds back, and releases when it starts on a full disk. Ours: enough to accept tasks.
+pub const RESERVE_BYTES: u64 = 2 * ROOM_AGAIN;
 /// Inodes that must be free on the agent's disk. Fewer: the disk counts as full. Ours.
 pub const FILES_LEAST: u64 = 64;
 /// Task checks that run concurrently. Full: the next one waits. Ours.

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use shoal_api::NodeId;
 
 use crate::directory::{
-    AGENT, DataDirectory, DirectoryError, HALTED, IDENTITY, MASTER, io_error, lock_existing,
+    AGENT, DataDirectory, DirectoryError, HALTED, IDENTITY, MASTER, io_error, lock, lock_existing,
 };
-use crate::file::{atomic_write, sync_folder};
+use crate::file::{atomic_write, is_full, sync_folder};
 
 /// Holds the node's id and the gossip address of its last start.
 const ADDRESS: &str = "address";
@@ -40,8 +40,11 @@ impl DataDirectory {
             return Ok(());
         }
         let text = format!("{} {address}\n", self.identity().node);
-        atomic_write(&self.address_file(), text.as_bytes())
-            .map_err(io_error(self.folder(), "record the node's address"))
+        match atomic_write(&self.address_file(), text.as_bytes()) {
+            // The address only helps to detect a copy, and the next start records it.
+            Err(error) if is_full(&error) => Ok(()),
+            written => written.map_err(io_error(self.folder(), "record the node's address")),
+        }
     }
 
     /// Marks the directory as a copy of the node at `original`, and returns the error that every start now gets.
@@ -60,7 +63,11 @@ impl DataDirectory {
     /// # Errors
     /// The node runs, the directory is not a node's, or a move fails. A second call finishes an interrupted reset.
     pub fn reset(folder: &Path) -> Result<PathBuf, DirectoryError> {
-        let _lock = lock_existing(folder)?;
+        // A node with a certificate may have lost its identity.
+        let _lock = match folder.join("tls").exists() {
+            true => lock(folder)?,
+            false => lock_existing(folder)?,
+        };
         let aside = (1_u32..)
             .map(|number| folder.join(format!("old-{number}")))
             .find(|path| !path.exists())

@@ -94,6 +94,15 @@ pub fn atomic_write(path: &Path, content: &[u8]) -> io::Result<()> {
     finish(file, &temporary, path, folder, content)
 }
 
+/// Replaces a tiny file in place, which needs no free space. A disk writes one sector whole or not at all.
+pub(crate) fn overwrite_sector(path: &Path, content: &[u8]) -> io::Result<()> {
+    assert!(content.len() <= 512, "the content fits into a sector");
+    let file = OpenOptions::new().write(true).open(path)?;
+    file.write_all_at(content, 0)?;
+    file.set_len(content.len() as u64)?;
+    file.sync_all()
+}
+
 /// As [`atomic_write`], of a secret: nobody but the owner can ever read the file.
 ///
 /// # Errors

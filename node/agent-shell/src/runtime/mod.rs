@@ -47,6 +47,7 @@ mod private;
 mod probe;
 mod pull;
 mod reach;
+mod reserve;
 mod run_as;
 #[doc(hidden)]
 pub mod sample;

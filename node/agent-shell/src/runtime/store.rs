@@ -14,7 +14,7 @@ use shoal_failpoint::{Point, pass};
 use tokio::sync::mpsc;
 
 use super::log::{Log, LogError};
-use super::sandbox;
+use super::{reserve, sandbox};
 use crate::limits;
 
 /// What the thread tells.
@@ -54,10 +54,11 @@ impl Store {
         io: Arc<dyn Io>,
         events: mpsc::Sender<StoreEvent>,
     ) -> Result<(Store, Vec<Record>), LogError> {
+        let folder = path.parent().unwrap_or(path).to_owned();
+        reserve::release_if_full(&folder);
         let (log, records) = Log::open(path, io)?;
         let length = log.length();
         let (orders, receiver) = sync_channel(1);
-        let folder = path.parent().unwrap_or(path).to_owned();
         std::thread::Builder::new()
             .name("shoal-checkpoint".to_owned())
             .spawn(move || write(log, folder, &receiver, &events))
@@ -161,6 +162,7 @@ impl Lookout<'_> {
             self.set(Room::ReadOnly);
             return;
         }
+        reserve::replenish(&self.folder);
         let least = match self.told {
             Room::Free | Room::ReadOnly => limits::ROOM_LEAST,
             Room::Full => limits::ROOM_AGAIN,
