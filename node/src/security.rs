@@ -12,6 +12,7 @@ use shoal_host::stop::{Stop, Stopper};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::{Connection, Identity};
 use shoal_pki::{ClusterKey, TrustStore};
+use shoal_security::damage;
 use shoal_security::master::Master;
 use shoal_security::trust::sync::Syncer;
 use shoal_security::trust::{Local, Standing, keyring};
@@ -40,16 +41,32 @@ pub fn register_metrics() {
     }
 }
 
+fn node(config: &NodeConfig) -> damage::Node<'_> {
+    damage::Node {
+        data: &config.data,
+        name: &config.name,
+        is_master: config.roles.master,
+    }
+}
+
+/// Returns once a master finds that its cluster key is wrong.
+pub async fn wrong_key(config: &NodeConfig, api: &Api) -> Failure {
+    match api.trust.get() {
+        Some(trust) => {
+            node(config)
+                .wrong_key(trust, api.board.watch_records())
+                .await
+        }
+        None => std::future::pending().await,
+    }
+}
+
 /// Opens the trust store, if the configuration says `tls`.
 pub fn open(config: &NodeConfig) -> Result<Option<TrustStore>, Failure> {
     if !config.tls {
         return Ok(None);
     }
-    let trust = TrustStore::open(&config.data).map_err(|error| {
-        let error = format!("tls is set, but the node has no usable certificate: {error}");
-        let hint = "run `shoal cluster init` or `shoal cluster join` on this machine";
-        Failure::new(Exit::Usage, error, hint)
-    })?;
+    let trust = node(config).open_trust()?;
     let state = trust.current();
     let (wanted, granted) = (config.roles, state.info.identity.roles);
     if wanted.bits() & !granted.bits() != 0 {

@@ -28,6 +28,12 @@ pub(crate) fn mark_path(folder: &Path) -> PathBuf {
     folder.join(MARK)
 }
 
+/// The content of a mark: a sequence and its checksum.
+pub(crate) fn mark_bytes(sequence: u64) -> Vec<u8> {
+    let number = sequence.to_le_bytes();
+    [&number[..], &crc32fast::hash(&number).to_le_bytes()].concat()
+}
+
 /// A segment that is only read any more.
 #[derive(Clone, Debug)]
 pub(crate) struct Sealed {
@@ -206,7 +212,7 @@ impl Log {
     /// record looks like a torn tail, so a disk that does not take it is no reason to stop.
     pub(crate) fn mark(&mut self, io: &dyn Io) {
         let is_new = self.marked < self.synced;
-        if is_new && io.write(&self.mark, &self.synced.to_le_bytes(), 0).is_ok() {
+        if is_new && io.write(&self.mark, &mark_bytes(self.synced), 0).is_ok() {
             self.marked = self.synced;
         }
     }

@@ -11,7 +11,7 @@ use shoal_api::Index;
 use shoal_quorum::{HardState, LogEntry, Recovered};
 use thiserror::Error;
 
-use crate::log::{PREFIX, Position, Sealed, mark_path, segment_path};
+use crate::log::{PREFIX, Position, Sealed, mark_bytes, mark_path, segment_path};
 use crate::record::{HEAD, Record};
 use crate::snapshot;
 
@@ -115,6 +115,9 @@ pub(crate) fn read(folder: &Path) -> Result<Found, DamageError> {
     let snapshot = snapshot::load(folder)?;
     let durable = mark(folder);
     let numbers = segments(folder).map_err(|error| DamageError::io("list", folder, error))?;
+    if numbers.is_empty() && has_synced(folder) {
+        return Err(DamageError::Missing(folder.join(format!("{PREFIX}*"))));
+    }
     let mut replay = Replay::default();
     let mut sealed = VecDeque::new();
     let mut current = None;
@@ -238,10 +241,19 @@ pub(crate) fn later(rest: &Bytes) -> u64 {
 
 /// The last sequence that the mark beside the log calls durable, 0 without one.
 pub(crate) fn mark(folder: &Path) -> u64 {
-    let mut bytes = [0; 8];
-    let read = File::open(mark_path(folder)).and_then(|file| file.read_exact_at(&mut bytes, 0));
-    // Without a mark the last record cannot be missed; with a wrong one a log would be refused in vain.
-    read.map_or(0, |()| u64::from_le_bytes(bytes))
+    let bytes = std::fs::read(mark_path(folder)).unwrap_or_default();
+    let sequence = bytes.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
+    // Releases up to 0.2 write no checksum. Without a mark the last record cannot be missed; with a wrong one a log
+    // would be refused in vain.
+    match bytes.len() == 8 || bytes == mark_bytes(sequence) {
+        true => sequence,
+        false => 0,
+    }
+}
+
+/// Whether the mark shows that a record was ever durable.
+pub(crate) fn has_synced(folder: &Path) -> bool {
+    std::fs::read(mark_path(folder)).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0))
 }
 
 /// The numbers of the segments, in order.

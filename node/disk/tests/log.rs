@@ -324,7 +324,8 @@ fn a_batch_is_one_write_and_the_end_is_marked() {
     assert_eq!(counting.writes.load(Ordering::SeqCst) - before, 8);
     drop(writer);
     let mark = std::fs::read(folder.path().join("mark")).unwrap();
-    assert_eq!(mark, 9_u64.to_le_bytes());
+    // Releases up to 0.2 read the first eight bytes. A checksum follows them.
+    assert_eq!(mark, [9, 0, 0, 0, 0, 0, 0, 0, 66, 196, 109, 122]);
 }
 
 #[test]

@@ -64,7 +64,9 @@ impl Journal {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let whole_header = bytes.starts_with(MAGIC);
-        if !whole_header && !MAGIC.starts_with(&bytes) {
+        // Versions differ only in the last byte. Any other header is damage, which is cut like a damaged record.
+        let version_at = MAGIC.len() - 1;
+        if !whole_header && bytes.len() > version_at && bytes.starts_with(&MAGIC[..version_at]) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("{} is not a journal of this version", path.display()),
@@ -247,6 +249,8 @@ mod tests {
             assert_eq!(read, records()[..read.len()]);
         }
         std::fs::write(&path, b"something else").unwrap();
+        assert_eq!(Journal::open(&path).unwrap().1, []);
+        std::fs::write(&path, b"shoalkj2 of another version").unwrap();
         assert!(Journal::open(&path).is_err());
     }
 

@@ -184,6 +184,11 @@ impl Authority {
         public
     }
 
+    /// Whether the current CA was encrypted with this cluster key.
+    pub fn accepts(&self, key: &ClusterKey) -> bool {
+        !matches!(self.issuer(key), Err(PkiError::WrongKey))
+    }
+
     fn issuer(&self, key: &ClusterKey) -> Result<Issuer<'static, KeyPair>, PkiError> {
         let ca = self.current()?;
         let private = key.open(&self.name_of(ca.generation), &ca.sealed_key)?;

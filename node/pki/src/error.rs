@@ -3,6 +3,17 @@
 use std::io;
 use std::path::PathBuf;
 
+/// The files without which a node cannot start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreFile {
+    /// The node's private key.
+    NodeKey,
+    /// The cluster key.
+    ClusterKey,
+    /// The certificate and the bundle.
+    State,
+}
+
 /// Why a key, a certificate or the trust store cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
@@ -13,6 +24,14 @@ pub enum PkiError {
         path: PathBuf,
         /// The cause.
         error: io::Error,
+    },
+    /// A file of the trust store is lost.
+    #[error("{} is missing or damaged", path.display())]
+    Damaged {
+        /// Which one.
+        file: StoreFile,
+        /// Its path.
+        path: PathBuf,
     },
     /// The named value cannot be decoded.
     #[error("{0} is malformed")]

@@ -22,7 +22,7 @@ pub use authority::{Authority, Ca};
 pub use bundle::Bundle;
 pub use certificate::{CertificateInfo, NodeIdentity, NodeKey};
 pub use cluster_key::ClusterKey;
-pub use error::PkiError;
+pub use error::{PkiError, StoreFile};
 pub use store::TrustStore;
 
 #[cfg(test)]

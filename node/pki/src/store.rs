@@ -5,7 +5,7 @@
 //! | `node.key` | The node's private key. |
 //! | `cluster.key` | The cluster key, on masters. |
 //! | `state` | The certificate and the bundle. It is written last, so a store without it does not exist. |
-//! | `ca.crt` | The trusted CAs, for other programs. Shoal does not read it. |
+//! | `ca.crt` | The trusted CAs, for other programs. A node rewrites it when it starts. |
 //! | `seed` | Records that were created offline, until this master has committed them. |
 
 use std::fs::{self, DirBuilder};
@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use crate::bundle::Bundle;
 use crate::certificate::{CertificateInfo, NodeKey};
 use crate::cluster_key::ClusterKey;
-use crate::error::PkiError;
+use crate::error::{PkiError, StoreFile};
 use crate::token::{hex, random};
 
 /// The name of the directory.
@@ -63,6 +63,58 @@ struct Stored {
     certificate: Vec<u8>,
     #[prost(message, required, tag = "2")]
     bundle: Bundle,
+    /// The CRC-32 of the bytes before this field, which is the last. Releases up to 0.2 write none.
+    #[prost(fixed32, optional, tag = "15")]
+    checksum: Option<u32>,
+}
+
+impl Stored {
+    /// The bytes of the tag and the value of `checksum`.
+    const CHECKSUM_BYTES: usize = 5;
+
+    fn new(certificate: Vec<u8>, bundle: Bundle) -> Stored {
+        Stored {
+            certificate,
+            bundle,
+            checksum: None,
+        }
+    }
+
+    fn into_bytes(mut self) -> Vec<u8> {
+        self.checksum = Some(crc32fast::hash(&self.encode_to_vec()));
+        self.encode_to_vec()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Option<Stored> {
+        let stored = Stored::decode(bytes).ok()?;
+        let body = &bytes[..bytes.len().checked_sub(Stored::CHECKSUM_BYTES)?];
+        let is_intact = stored.checksum.is_none_or(|it| it == crc32fast::hash(body));
+        (is_intact && CertificateInfo::parse(&stored.certificate).is_ok()).then_some(stored)
+    }
+}
+
+impl StoreFile {
+    /// The file's path below a data directory.
+    pub fn path(self, data: &Path) -> PathBuf {
+        data.join(DIRECTORY).join(match self {
+            StoreFile::NodeKey => NODE_KEY,
+            StoreFile::ClusterKey => CLUSTER_KEY,
+            StoreFile::State => STATE,
+        })
+    }
+
+    /// The error for this file.
+    pub fn damaged(self, data: &Path) -> PkiError {
+        let (file, path) = (self, self.path(data));
+        PkiError::Damaged { file, path }
+    }
+
+    fn read<T>(self, data: &Path, parse: impl FnOnce(&[u8]) -> Option<T>) -> Result<T, PkiError> {
+        let bytes = read_optional(&self.path(data))?;
+        bytes
+            .and_then(|it| parse(&it))
+            .ok_or_else(|| self.damaged(data))
+    }
 }
 
 /// Records that `shoal cluster init` or `shoal cluster restore` created before the ledger ran.
@@ -127,10 +179,7 @@ impl TrustStore {
         if let Some(cluster_key) = cluster_key {
             write(&directory.join(CLUSTER_KEY), cluster_key.text().as_bytes())?;
         }
-        let stored = Stored {
-            certificate,
-            bundle,
-        };
+        let stored = Stored::new(certificate, bundle);
         persist(&directory, &TrustState::new(stored, &key)?)?;
         TrustStore::open(data)
     }
@@ -141,16 +190,12 @@ impl TrustStore {
     /// It does not exist, or a file is damaged.
     pub fn open(data: &Path) -> Result<TrustStore, PkiError> {
         let directory = data.join(DIRECTORY);
-        let read = |name| fs::read(directory.join(name)).map_err(io_error(&directory.join(name)));
-        let stored = Stored::decode(&read(STATE)?[..]);
-        let stored = stored.map_err(|_| PkiError::Malformed("the file tls/state"))?;
-        let key = NodeKey::from_pem(&String::from_utf8_lossy(&read(NODE_KEY)?))?;
-        let state = TrustState::new(stored, &key)?;
-        let mut cluster_key = None;
-        if state.info.identity.roles.master {
-            let text = read(CLUSTER_KEY)?;
-            cluster_key = Some(ClusterKey::parse(&String::from_utf8_lossy(&text))?);
-        }
+        let key = TrustStore::read_node_key(data)?;
+        let stored = StoreFile::State.read(data, Stored::from_bytes)?;
+        let state = TrustState::new(stored, &key).map_err(|_| StoreFile::NodeKey.damaged(data))?;
+        let is_master = state.info.identity.roles.master;
+        let cluster_key = is_master.then(|| TrustStore::read_cluster_key(data));
+        let cluster_key = cluster_key.transpose()?;
         Ok(TrustStore(Arc::new(Shared {
             directory,
             key,
@@ -158,6 +203,30 @@ impl TrustStore {
             state: watch::Sender::new(Arc::new(state)),
             writing: Mutex::new(()),
         })))
+    }
+
+    /// Reads only the node's key.
+    ///
+    /// # Errors
+    /// Its file is missing or damaged.
+    pub fn read_node_key(data: &Path) -> Result<NodeKey, PkiError> {
+        StoreFile::NodeKey.read(data, |it| NodeKey::from_pem(str::from_utf8(it).ok()?).ok())
+    }
+
+    /// Reads only the cluster key.
+    ///
+    /// # Errors
+    /// Its file is missing or damaged.
+    pub fn read_cluster_key(data: &Path) -> Result<ClusterKey, PkiError> {
+        StoreFile::ClusterKey.read(data, |it| ClusterKey::parse(str::from_utf8(it).ok()?).ok())
+    }
+
+    /// Rewrites `ca.crt` if it differs from the bundle, and `state` if it has no checksum.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn refresh_files(&self) -> Result<(), PkiError> {
+        persist(&self.0.directory, &self.current())
     }
 
     /// The node's key.
@@ -194,10 +263,10 @@ impl TrustStore {
         let _writing = writing.unwrap_or_else(PoisonError::into_inner);
         let old = self.current();
         let bundle = bundle.filter(|new| new.version() >= old.bundle.version());
-        let stored = Stored {
-            certificate: certificate.unwrap_or_else(|| old.certificate.clone()),
-            bundle: bundle.unwrap_or_else(|| old.bundle.clone()),
-        };
+        let stored = Stored::new(
+            certificate.unwrap_or_else(|| old.certificate.clone()),
+            bundle.unwrap_or_else(|| old.bundle.clone()),
+        );
         if stored.certificate == old.certificate && stored.bundle == old.bundle {
             return Ok(());
         }
@@ -238,14 +307,13 @@ impl TrustStore {
 
 fn persist(directory: &Path, state: &TrustState) -> Result<(), PkiError> {
     let trusted = state.bundle.authority.trusted_pem().into_bytes();
-    if read_optional(&directory.join(CA))?.as_ref() != Some(&trusted) {
-        write(&directory.join(CA), &trusted)?;
+    let stored = Stored::new(state.certificate.clone(), state.bundle.clone());
+    for (name, content) in [(CA, trusted), (STATE, stored.into_bytes())] {
+        if read_optional(&directory.join(name))?.as_ref() != Some(&content) {
+            write(&directory.join(name), &content)?;
+        }
     }
-    let stored = Stored {
-        certificate: state.certificate.clone(),
-        bundle: state.bundle.clone(),
-    };
-    write(&directory.join(STATE), &stored.encode_to_vec())
+    Ok(())
 }
 
 fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, PkiError> {

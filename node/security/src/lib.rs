@@ -4,6 +4,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod damage;
 pub mod enroll;
 pub mod eviction;
 pub mod join_token;

@@ -52,6 +52,13 @@ pub(crate) fn provision(flags: &SetupFlags) -> Result<(Plan, TrustStore, Report)
             plan.file.set("bootstrap_expect", 1, comment);
             found(&mut plan)?
         }
+        Stage::Damaged => {
+            let error = shoal_pki::StoreFile::State
+                .damaged(&plan.node.data)
+                .to_string();
+            let hint = "start the node: it repairs the file, or names the remedy";
+            return Err(Failure::new(Exit::Usage, error, hint));
+        }
         Stage::Insecure => {
             check_migration(&plan)?;
             found(&mut plan)?

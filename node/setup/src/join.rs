@@ -162,7 +162,7 @@ fn application(plan: &Plan, node: NodeId, token: &JoinToken) -> Application {
         roles: config.roles.bits(),
         public_key: Vec::new(),
         hosts: plan.node.certificate_hosts(),
-        has_gossip_key: matches!(plan.stage, Stage::Insecure)
+        has_gossip_key: matches!(plan.stage, Stage::Insecure | Stage::Damaged)
             || keyring::find(&config.data, &config.keys).is_ok(),
         is_check: false,
     }

@@ -31,7 +31,7 @@ impl Launch {
     /// Decides. A node that migrates keeps the service manager that it has.
     pub fn choose(flags: &SetupFlags, plan: &Plan, trust: &TrustStore) -> Launch {
         let is_migrating = match plan.stage {
-            Stage::New => false,
+            Stage::New | Stage::Damaged => false,
             Stage::Insecure => true,
             Stage::Enrolled(_) => !plan.original.tls || trust.current().bundle.authority.permissive,
         };

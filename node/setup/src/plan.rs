@@ -13,7 +13,7 @@ use shoal_disk::{DataDirectory, Identity};
 use shoal_gossip_shell::keyring;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::NodeRoles;
-use shoal_pki::TrustStore;
+use shoal_pki::{PkiError, StoreFile, TrustStore};
 
 use crate::config_file::ConfigFile;
 use crate::files::{self, cannot, pki_failure};
@@ -28,6 +28,8 @@ pub enum Stage {
     New,
     /// A node without a certificate has run there, and may still run.
     Insecure,
+    /// The node has its key, and has lost its certificate.
+    Damaged,
     /// The node has its certificate.
     Enrolled(TrustStore),
 }
@@ -73,7 +75,7 @@ impl Plan {
         let data = data_directory(&layout, &file, &original)?;
         preflight::writable(&data)?;
         let identity = DataDirectory::look(&data)?;
-        let stage = stage(&data, identity)?;
+        let stage = stage(&data, identity, &original)?;
         match stage {
             Stage::New => complete(&mut file, flags, defaults, &data)?,
             // With the roles in a flag, the certificate would grant too few.
@@ -82,8 +84,8 @@ impl Plan {
                 let hint = "write the node's flags into the file; a plain member has `roles = []`";
                 return Err(Failure::new(Exit::Usage, error, hint));
             }
-            Stage::Insecure | Stage::Enrolled(_) if file.exists() => {}
-            Stage::Insecure | Stage::Enrolled(_) => {
+            Stage::Insecure | Stage::Damaged | Stage::Enrolled(_) if file.exists() => {}
+            Stage::Insecure | Stage::Damaged | Stage::Enrolled(_) => {
                 let (data, config) = (data.display(), layout.config.display());
                 let error = format!("{data} belongs to a node, but {config} does not exist");
                 let hint = "pass that node's configuration file to --config; if it runs with flags only, \
@@ -122,7 +124,7 @@ impl Plan {
         files::create_directory(&self.layout.directory, 0o755)?;
         files::create_directory(data, 0o751)?;
         let lock = File::open(data).map_err(cannot("open", data))?;
-        if lock.try_lock().is_err() || TrustStore::exists(data) {
+        if lock.try_lock().is_err() || TrustStore::open(data).is_ok() {
             let error = format!("another command is setting up {}", data.display());
             return Err(Failure::new(Exit::Failed, error, "wait for it to finish"));
         }
@@ -194,9 +196,15 @@ pub(crate) fn data_directory(
     }
 }
 
-fn stage(data: &Path, identity: Option<Identity>) -> Result<Stage, Failure> {
+fn stage(data: &Path, identity: Option<Identity>, settings: &Settings) -> Result<Stage, Failure> {
     if TrustStore::exists(data) {
-        let trust = TrustStore::open(data).map_err(pki_failure)?;
+        let trust = match TrustStore::open(data) {
+            Err(PkiError::Damaged {
+                file: StoreFile::State,
+                ..
+            }) if identity.is_some() => return Ok(Stage::Damaged),
+            opened => opened.map_err(pki_failure)?,
+        };
         if identity.map(|it| it.node) != Some(trust.current().info.identity.node) {
             let store = data.join(shoal_pki::store::DIRECTORY);
             let error = format!("{} holds the certificate of another node", store.display());
@@ -211,7 +219,13 @@ fn stage(data: &Path, identity: Option<Identity>) -> Result<Stage, Failure> {
             || DataDirectory::agent_of(data).exists()
             || preflight::is_running(data)
     });
-    Ok(if has_run { Stage::Insecure } else { Stage::New })
+    // A migration sets `tls` only after it has stored the certificate.
+    let had_certificate = settings.tls && StoreFile::NodeKey.path(data).exists();
+    Ok(match (has_run, had_certificate) {
+        (true, true) => Stage::Damaged,
+        (true, false) => Stage::Insecure,
+        (false, _) => Stage::New,
+    })
 }
 
 /// Adds the keys that a new node needs and that the file lacks.

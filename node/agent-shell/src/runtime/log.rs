@@ -34,7 +34,9 @@ pub enum LogError {
         error: io::Error,
     },
     /// It is not what this version writes.
-    #[error("{path} is not a checkpoint log of this version; a newer version may have written it")]
+    #[error(
+        "{path} is not a checkpoint log of this version; start the newer version that wrote it"
+    )]
     Unknown {
         /// The file.
         path: PathBuf,
@@ -50,8 +52,8 @@ pub enum LogError {
     },
     /// Something in the middle is not what was written.
     #[error(
-        "checkpoint log {path} is damaged at byte {offset}: the disk lost data; move the agent's \
-         directory away to start as a new agent, which loses its tasks"
+        "checkpoint log {path} is missing or damaged at byte {offset}; run `rm -f {path} {path}.mark` and start \
+         the node; its tasks are replaced, and its volumes stay"
     )]
     Damaged {
         /// The file.
@@ -110,6 +112,13 @@ impl Log {
         }
         let read = frames::read(&bytes, synced(&mark));
         let (records, length) = read.map_err(|error| match error {
+            // Versions differ only in the last byte of the magic number.
+            FramesError::Unknown if !bytes.starts_with(&MAGIC[..MAGIC.len() - 1]) => {
+                LogError::Damaged {
+                    path: path.to_owned(),
+                    offset: 0,
+                }
+            }
             FramesError::Unknown => LogError::Unknown {
                 path: path.to_owned(),
             },
@@ -326,7 +335,7 @@ mod tests {
             assert!(
                 matches!(
                     read(&path),
-                    Err(LogError::Damaged { offset: 8, .. } | LogError::Unknown { .. })
+                    Err(LogError::Damaged { offset: 0 | 8, .. } | LogError::Unknown { .. })
                 ),
                 "{at}"
             );

@@ -49,7 +49,8 @@ impl Tokens {
             Ok(key) if key.len() == KEY_BYTES => key,
             Ok(_) => {
                 return Err(io::Error::other(format!(
-                    "its file {FILE} is damaged: remove the file and restart the running executors"
+                    "{file} is damaged; run `rm {file}` and start the node; then restart its running executors",
+                    file = file.display()
                 )));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => made(&file),

@@ -88,7 +88,7 @@ impl Disk {
             begin(folder, founding)?;
         }
         let opened = LogWriter::open(folder, Arc::new(System), tell);
-        let (writer, recovered) = opened.map_err(|error| damaged(&error))?;
+        let (writer, recovered) = opened.map_err(|error| damaged(folder, &error))?;
         Ok((Disk { writer, timing }, recovered.unwrap_or_default()))
     }
 
@@ -116,7 +116,7 @@ fn begin(folder: &Path, founding: Recovered) -> Result<(), Failure> {
         // An error means that the beginning is durable and nobody listens any more.
         drop(tell.send(event));
     });
-    let (writer, recovered) = opened.map_err(|error| damaged(&error))?;
+    let (writer, recovered) = opened.map_err(|error| damaged(folder, &error))?;
     if recovered.is_some() {
         return Ok(());
     }
@@ -146,7 +146,7 @@ fn begin(folder: &Path, founding: Recovered) -> Result<(), Failure> {
     }
 }
 
-fn damaged(error: &shoal_disk::DamageError) -> Failure {
+fn damaged(folder: &Path, error: &shoal_disk::DamageError) -> Failure {
     if matches!(error, shoal_disk::DamageError::Newer { .. }) {
         return Failure::new(
             Exit::Failed,
@@ -154,11 +154,14 @@ fn damaged(error: &shoal_disk::DamageError) -> Failure {
             "start that version; the log is intact",
         );
     }
-    Failure::new(
-        Exit::Failed,
-        error.to_string(),
-        "if there are other masters, move the data directory away: this node rejoins as a new master and copies \
-         their state; if this is the only master, `shoal restore` a backup into a new directory, or it starts an \
-         empty cluster",
+    Failure::new(Exit::Failed, error.to_string(), remedy(folder))
+}
+
+/// What to do about a master whose log, in this directory, is lost.
+pub(super) fn remedy(log: &Path) -> String {
+    let data = log.parent().unwrap_or(log).display();
+    format!(
+        "if other masters have a quorum, run `shoal quorum reset {data}` and start the node; otherwise move {data} \
+         away and restore a backup with `shoal cluster restore`, or without TLS with `shoal restore`"
     )
 }

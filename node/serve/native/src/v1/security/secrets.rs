@@ -9,7 +9,7 @@ use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::Request;
-use shoal_pki::ClusterKey;
+use shoal_pki::{Authority, ClusterKey};
 use shoal_secrets::references::{self, Reference};
 use shoal_secrets::rollout;
 use shoal_secrets::store::{self, StoreError};
@@ -76,6 +76,10 @@ impl Call<'_> {
         })?;
         let view = self.ask_for_view(Request::Read).await?;
         let stored = self.update_records(|records, transaction| {
+            if Authority::of(records).is_ok_and(|authority| !authority.accepts(key)) {
+                let error = "this master has the wrong cluster key, and is stopping";
+                return Err(Box::new(reply::unchanged(error, "try another master")));
+            }
             rollout::request(&view.state.services, name, transaction);
             let now = clock::calendar();
             store::set(records, transaction, key, name, &value, now).map_err(rejection)
