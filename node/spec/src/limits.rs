@@ -2,6 +2,8 @@
 
 /// Bytes that the variables of one file may expand to. A file that exceeds it is refused.
 pub const EXPANSION_BYTES: usize = 64 * 1024 * 1024;
+/// The same for a file that is sent to a master, as the console does. It equals the size of the largest change.
+pub const REQUEST_EXPANSION_BYTES: usize = 6 * 1024 * 1024;
 /// Invalid keys that are reported for one service or job. The rest appear once these are corrected.
 pub const ERRORS_PER_OBJECT: usize = 20;
 /// Slots of a lane on one agent. More are refused.
@@ -12,3 +14,5 @@ pub const LANE_MAX_TIMEOUT: std::time::Duration = std::time::Duration::from_secs
 pub const SITE_DEFINITION_BYTES: usize = 256 * 1024;
 /// Bytes that the site variables of one definition may expand to, for one site. A larger definition is refused.
 pub const SITE_EXPANSION_BYTES: usize = 256 * 1024;
+/// Bytes of a definition with `sites` as JSON, added up over the sites that it names. A larger definition is refused.
+pub const SITE_SAMPLES_BYTES: usize = 16 * 1024 * 1024;

@@ -10,11 +10,13 @@ use shoal_builtin::services::{GroupChange, GroupWanted, ServiceChange, Wanted};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, Unparsed, absolute, read_group};
 
+use super::plan::apps_in;
+use crate::definitions::Definition;
 use crate::output::text_at;
 use crate::services::is_group;
 
 /// What there would be after the documents so far. Of groups and pods it knows those in the documents only.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Outlook {
     services: BTreeMap<ServiceId, ServiceSpec>,
     /// Each with what it needs.
@@ -32,11 +34,64 @@ impl Outlook {
         }
     }
 
-    /// Takes in the next document, which has these apps and pods.
+    /// Checks the state after each of these definitions.
     ///
     /// # Errors
-    /// A service needs what needs it then, or has the path of a group.
-    pub fn take(&mut self, document: &Value, apps: Vec<App>) -> Result<(), Failure> {
+    /// After the definition that the error names, a service depends on itself or has the path of a group.
+    pub fn check_all<'a>(self, all: impl Iterator<Item = &'a Definition>) -> Result<(), Failure> {
+        let all: Vec<&Definition> = all.collect();
+        // A definition that only names an earlier version has no apps of its own.
+        let read =
+            |one: &&'a Definition| (&one.document, apps_in(&one.document).unwrap_or_default());
+        let documents: Vec<_> = all.iter().map(read).collect();
+        self.first_problem(&documents)
+            .map_or(Ok(()), |(position, failure)| {
+                let error = format!("{}: {}", all[position].origin, failure.error);
+                Err(Failure { error, ..failure })
+            })
+    }
+
+    /// The first document after which the check fails.
+    ///
+    /// A check reads all services. Only a document that removes something can end a problem, so one check covers all
+    /// documents up to the next such one.
+    fn first_problem(mut self, documents: &[(&Value, Vec<App>)]) -> Option<(usize, Failure)> {
+        let mut start = 0;
+        while start < documents.len() {
+            let (before, mut end) = (self.clone(), start);
+            while let Some((document, apps)) = documents.get(end)
+                && (end == start || !self.may_remove(document, apps))
+            {
+                self.add(document, apps);
+                end += 1;
+            }
+            if self.check().is_err() {
+                let check_up_to = |last: usize| {
+                    let mut outlook = before.clone();
+                    (documents[start..=last].iter()).for_each(|(it, apps)| outlook.add(it, apps));
+                    outlook.check()
+                };
+                let positions: Vec<usize> = (start..end).collect();
+                let first = start + positions.partition_point(|last| check_up_to(*last).is_ok());
+                return Some((first, check_up_to(first).err()?));
+            }
+            start = end;
+        }
+        None
+    }
+
+    /// Whether a document may remove a service, a group or a dependency.
+    fn may_remove(&self, document: &Value, apps: &[App]) -> bool {
+        let drops_dependency = |app: &App| {
+            let old = self.services.get(&app.id).into_iter();
+            let mut old = old.flat_map(|spec| &spec.dependencies);
+            old.any(|need| !app.spec.dependencies.contains(need))
+        };
+        is_group(document) || apps.iter().any(drops_dependency)
+    }
+
+    /// Adds a document, which has these apps and pods.
+    fn add(&mut self, document: &Value, apps: &[App]) {
         let text = is_group(document).then(|| document.to_string());
         let given = text
             .as_ref()
@@ -56,8 +111,7 @@ impl Outlook {
             }
         }
         self.services
-            .extend(apps.into_iter().map(|app| (app.id, app.spec)));
-        self.check()
+            .extend(apps.iter().map(|app| (app.id.clone(), app.spec.clone())));
     }
 
     fn check(&self) -> Result<(), Failure> {
@@ -103,19 +157,31 @@ mod tests {
     #[test]
     fn a_cycle_is_found_with_the_file_that_closes_it() {
         let (there, single) = ([app("/b", &["/a"])], json!({}));
-        let refused = outlook(&there).take(&single, vec![app("/a", &["/b"])]);
-        assert!(refused.unwrap_err().error.contains("cyclic"));
-        let mut mended = outlook(&there);
-        assert_eq!(mended.take(&single, vec![app("/b", &[])]), Ok(()));
-        assert_eq!(mended.take(&single, vec![app("/a", &["/b"])]), Ok(()));
+        let first_problem = |apps: Vec<App>| {
+            let documents: Vec<_> = apps.into_iter().map(|app| (&single, vec![app])).collect();
+            outlook(&there).first_problem(&documents)
+        };
+        let (closes, mends) = (|| app("/a", &["/b"]), || app("/b", &[]));
+        let other = |number| app(&format!("/other-{number}"), &["/b"]);
+        let apps = vec![other(1), other(2), closes(), other(3), mends()];
+        let (position, failure) = first_problem(apps).unwrap();
+        assert!(
+            position == 2 && failure.error.contains("cyclic"),
+            "{failure:?}"
+        );
+        assert_eq!(first_problem(vec![other(1), mends(), closes()]), None);
     }
 
     #[test]
     fn a_cycle_may_lead_through_a_group_unless_that_removes_its_apps() {
         let there = [app("/shop/web", &[]), app("/db", &["/shop"])];
         let mut group = json!({ "id": "/shop", "groups": [], "dependencies": ["/db"] });
-        assert!(outlook(&there).take(&group, Vec::new()).is_err());
+        assert!(
+            outlook(&there)
+                .first_problem(&[(&group, Vec::new())])
+                .is_some()
+        );
         group["apps"] = json!([]);
-        assert_eq!(outlook(&there).take(&group, Vec::new()), Ok(()));
+        assert_eq!(outlook(&there).first_problem(&[(&group, Vec::new())]), None);
     }
 }

@@ -238,18 +238,8 @@ pub fn path_of(id: &str) -> String {
 
 /// Checks that the dependencies among the services of some definitions have no cycle.
 pub(crate) fn check_offline(definitions: &[Definition]) -> Result<(), Failure> {
-    let mut outlook = dependencies::Outlook::of(&Value::Null);
-    for one in definitions
-        .iter()
-        .filter(|one| !matches!(one.kind, Kind::Job | Kind::Lane))
-    {
-        let apps = plan::apps_in(&one.document).unwrap_or_default();
-        outlook.take(&one.document, apps).map_err(|failure| {
-            let error = format!("{}: {}", one.origin, failure.error);
-            Failure { error, ..failure }
-        })?;
-    }
-    Ok(())
+    let services = (definitions.iter()).filter(|one| !matches!(one.kind, Kind::Job | Kind::Lane));
+    dependencies::Outlook::of(&Value::Null).check_all(services)
 }
 
 /// `shoal apply`.

@@ -112,16 +112,7 @@ pub(super) fn check_together(client: &Client, definitions: &[Definition]) -> Res
     if services.is_empty() {
         return Ok(());
     }
-    let mut outlook = Outlook::of(&client.get("/v2/apps")?);
-    for service in services {
-        // A definition that only names an earlier version has no apps of its own.
-        let apps = apps_in(&service.document).unwrap_or_default();
-        outlook.take(&service.document, apps).map_err(|failure| {
-            let error = format!("{}: {}", service.origin, failure.error);
-            Failure { error, ..failure }
-        })?;
-    }
-    Ok(())
+    Outlook::of(&client.get("/v2/apps")?).check_all(services.into_iter())
 }
 
 /// Adds an app, a pod or a group to the rows and to the request for a trial placement.

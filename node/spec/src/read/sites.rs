@@ -13,7 +13,7 @@ use super::Spec;
 use super::path::{self, Step};
 use super::typed::Reading;
 use super::variables::{is_name, placed, size};
-use crate::limits::{SITE_DEFINITION_BYTES, SITE_EXPANSION_BYTES};
+use crate::limits::{SITE_DEFINITION_BYTES, SITE_EXPANSION_BYTES, SITE_SAMPLES_BYTES};
 use crate::model::{Constraint, Job, Service, Sites, is_site_name};
 use crate::translate::{self, KeyError, Translated};
 
@@ -194,9 +194,19 @@ impl<'a> Source<'a> {
             self.report(problems, errors);
             return None;
         }
-        let mut samples = Vec::new();
+        let (mut samples, mut bytes) = (Vec::new(), 0);
         for site in self.sample_sites(&sites) {
-            samples.push(self.render(&sites, site, errors)?);
+            let sample = self.render(&sites, site, errors)?;
+            bytes += sample.typed.to_string().len();
+            if bytes > SITE_SAMPLES_BYTES {
+                let why = format!(
+                    "the definition expands to more than {SITE_SAMPLES_BYTES} bytes for the sites that it names; \
+                     select them by a pattern, or split it"
+                );
+                self.report(vec![problem(&[], &why)], errors);
+                return None;
+            }
+            samples.push(sample);
         }
         let Value::Object(mut definition) = plain(self.node, &samples.first()?.typed) else {
             return None;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use shoal_document::{Content, Diagnostic, Format, Node, Position, nearest};
 
-use crate::limits::EXPANSION_BYTES;
+use crate::limits::{EXPANSION_BYTES, REQUEST_EXPANSION_BYTES};
 
 const START: &str = "${var.";
 
@@ -15,9 +15,19 @@ pub struct Variables {
     values: BTreeMap<String, Content>,
     /// The names that a file has declared or used.
     known: BTreeSet<String>,
+    /// A lower limit than [`EXPANSION_BYTES`].
+    limit: Option<usize>,
 }
 
 impl Variables {
+    /// No values, for a file that a master reads. Its references may expand to [`REQUEST_EXPANSION_BYTES`].
+    pub fn of_request() -> Variables {
+        Variables {
+            limit: Some(REQUEST_EXPANSION_BYTES),
+            ..Variables::default()
+        }
+    }
+
     /// Sets a variable, replacing its earlier value.
     pub fn set(&mut self, name: &str, value: Content) {
         self.values.insert(name.to_owned(), value);
@@ -186,12 +196,13 @@ impl<'a> Scope<'a> {
         let Some(value) = given.or(default) else {
             return Err(self.missing(name));
         };
-        if self.expanded <= EXPANSION_BYTES {
+        let limit = self.given.limit.unwrap_or(EXPANSION_BYTES);
+        if self.expanded <= limit {
             self.expanded += size(value);
         }
-        if self.expanded > EXPANSION_BYTES {
+        if self.expanded > limit {
             return Err(format!(
-                "variables expand to more than {EXPANSION_BYTES} bytes"
+                "variables expand to more than {limit} bytes; split the file"
             ));
         }
         // The command line can give only a string, so the default decides whether it spells a list or a table.
@@ -252,6 +263,18 @@ mod tests {
         let mut given = Variables::default();
         given.set(variable, Content::String(value.to_owned()));
         Scope::new(&mut given).name(text)
+    }
+
+    #[test]
+    fn a_master_expands_less_than_the_command_line() {
+        let text = "${var.a}".repeat(7);
+        for (mut given, fits) in [
+            (Variables::default(), true),
+            (Variables::of_request(), false),
+        ] {
+            given.set("a", Content::String("x".repeat(1 << 20)));
+            assert_eq!(Scope::new(&mut given).name(&text).is_ok(), fits);
+        }
     }
 
     #[test]

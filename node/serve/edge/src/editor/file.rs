@@ -16,7 +16,12 @@ pub(super) fn read(text: &str) -> Result<Vec<Object>, Vec<Diagnostic>> {
     let documents = Format::Toml.parse(text).map_err(|error| vec![error])?;
     let source = |_: &str| Err("only `shoal apply` can read a file; use `content`".to_owned());
     let mut errors = Vec::new();
-    let mut objects = read::read(documents, &mut Variables::default(), &source, &mut errors);
+    let mut objects = read::read(
+        documents,
+        &mut Variables::of_request(),
+        &source,
+        &mut errors,
+    );
     let mut lines = BTreeMap::new();
     for object in &mut objects {
         if matches!(object.spec, Spec::Service(_)) {
