@@ -1594,3 +1594,31 @@ tests:
       - eval_time: 40m
         alertname: ShoalJobOverdue
         exp_alerts: []
+  - name: ShoalProblem fires
+    interval: 15s
+    input_series:
+      - series: "shoal_problems{job=\"shoal\",instance=\"m1\",condition=\"store_full\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalProblem
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              condition: "store_full"
+            exp_annotations:
+              summary: "The cluster has the problem store_full"
+              description: "`shoal status` has reported this condition for five minutes."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalProblem"
+  - name: ShoalProblem is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_problems{job=\"shoal\",instance=\"m1\",condition=\"store_full\"}"
+        values: "0x160"
+      - series: "shoal_problems{job=\"shoal\",instance=\"m1\",condition=\"jobs_paused\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalProblem
+        exp_alerts: []

@@ -513,3 +513,14 @@ groups:
           summary: "Job {{ $labels.job_name }} is due and has not started"
           description: "No agent has room for the run, its start deadline has passed, or an earlier run still blocks it."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobOverdue"
+  - name: shoal-problems
+    rules:
+      - alert: ShoalProblem
+        expr: "max by (job, condition) (shoal_problems{condition=~\"token_expiring|store_full|no_agents|orphans_running|port_taken|rollout_failed|schedules_stalled|clock_behind\"}) > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster has the problem {{ $labels.condition }}"
+          description: "`shoal status` has reported this condition for five minutes."
+          runbook_url: "http://127.0.0.1:5050/runbooks#ShoalProblem"

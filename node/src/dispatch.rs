@@ -113,8 +113,11 @@ async fn answer(
 }
 
 async fn metrics(api: &Arc<Api>, caller: &Caller, headers: &http::HeaderMap) -> Reply {
-    let sight = api.policy.sight(caller);
-    basics::metrics(api, headers, move |view| v1::metrics::samples(view, &sight)).await
+    let (sight, own) = (api.policy.sight(caller), Arc::clone(api));
+    basics::metrics(api, headers, move |view| {
+        v1::metrics::samples(&own, view, &sight)
+    })
+    .await
 }
 
 /// Answers what may be asked.

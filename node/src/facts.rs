@@ -69,6 +69,7 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         cluster: config.cluster.as_str().to_owned(),
         domain: config.domain.clone(),
         hosts: hosts(config),
+        kv_quota: config.kv.quota,
         chaos_max_percent: config.chaos.max_percent,
         libprocess: config.libprocess,
         libprocess_networks: config.libprocess_networks.clone(),

@@ -392,7 +392,7 @@ impl Node {
             routes: routes::start(&self.api, &stop),
         };
         let running = drive::start(parts)?;
-        self.start_backups(cluster, &running.mailbox, &stop);
+        let backup_error = self.start_backups(cluster, &running.mailbox, &stop);
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }
@@ -406,29 +406,30 @@ impl Node {
             for_security,
             &stop,
         );
-        let started = self.api.board.started();
-        let tags = tags::of(
-            &self.config.advertised(),
-            self.me.raft,
-            Some(cluster),
-            started,
-        );
+        let (advertised, started) = (self.config.advertised(), self.api.board.started());
+        let tags = tags::of(&advertised, self.me.raft, Some(cluster), started);
         let tags = tags.map_err(|error| refused(&error))?;
-        let disk_full = self.api.board.watch_disk_full();
-        tokio::spawn(master_tags::publish(self.gossip.clone(), tags, disk_full));
-        running.until_stopped(&self.config.data, stop).await
+        let (gossip, disk_full) = (self.gossip.clone(), self.api.board.watch_disk_full());
+        tokio::spawn(master_tags::publish(gossip, tags, disk_full, backup_error));
+        tokio::select! {
+            ended = running.until_stopped(&self.config.data, stop) => ended,
+            failure = security::wrong_key(&self.config, &self.api) => Err(failure),
+        }
     }
 
+    /// Returns the error of the latest backup.
     fn start_backups(
         &self,
         cluster: shoal_api::ClusterId,
         master: &drive::mailbox::Mailbox,
         stop: &Stop,
-    ) {
+    ) -> watch::Receiver<Option<String>> {
         let backups = Backups::new(self.config.backups.clone(), cluster, &self.config.name);
         let backups = Arc::clone(self.api.backups.get_or_init(|| Arc::new(backups)));
         let records = self.api.board.watch_records();
+        let error = backups.watch_error();
         tokio::spawn(backups.run(master.clone(), records, stop.clone()));
+        error
     }
 
     /// Starts the background tasks that act while this master leads.

@@ -3,6 +3,8 @@
 //! A crate of its own, so that both who counts (`node`) and who draws (`dashboards`) name a metric by
 //! its constant. What deliberately does not live here: any counting.
 
+pub mod conditions;
+
 /// What kind of number a metric is.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
@@ -179,7 +181,7 @@ catalogue! {
     TRASH_BYTES = Kind::Gauge, "shoal_agent_trash_bytes", [],
         "Disk usage of the trash of this node's agent.";
     TRASH_PURGED = Kind::Counter, "shoal_agent_trash_purged_total", ["reason"],
-        "Trash entries that this node's agent deleted permanently, by reason: requested, expired or pressure.";
+        "Trash entries that this node's agent deleted permanently, by reason: requested, expired or pressure (too many entries).";
     TRASH_RESTORED = Kind::Counter, "shoal_agent_trash_restored_total", [],
         "Restores from the trash into a volume of this node's agent.";
     AGENT_TASKS = Kind::Gauge, "shoal_agent_tasks", ["state"],
@@ -260,6 +262,8 @@ catalogue! {
         "Time since a job became due without starting a run; 0 if it is on schedule, disabled or paused.";
     JOB_NEXT_DUE = Kind::Scraped, "shoal_job_next_due_timestamp_seconds", ["job_name"],
         "Unix time at which a job is due next; absent if it has no schedule, or is disabled or paused.";
+    PROBLEMS = Kind::Scraped, "shoal_problems", ["condition"],
+        "Problems that `shoal status` reports, by condition. Every master with a current ledger exports them.";
     METRICS_OMITTED = Kind::Scraped, "shoal_metrics_omitted_objects", ["kind"],
         "Objects that have no series of their own because there are too many, by kind: service or job.";
     LEDGER_OFFERS = Kind::Gauge, "shoal_ledger_offers", [],

@@ -1,6 +1,7 @@
 //! Alerts about certificates and trust bundles. Nodes without TLS report 0, which never fires.
 
 use shoal_catalogue as catalogue;
+use shoal_catalogue::conditions::{CA_DAYS, CERTIFICATE_DAYS};
 
 use crate::alert::Alert;
 use crate::query::select;
@@ -12,7 +13,7 @@ pub fn alerts() -> Vec<Alert> {
 
 fn ca_expiring() -> Alert {
     let expiry = select(&catalogue::CA_EXPIRY, &[]);
-    let expression = format!("max by (job) ({expiry} > 0) - time() < 90 * 86400");
+    let expression = format!("max by (job) ({expiry} > 0) - time() < {CA_DAYS} * 86400");
     Alert::warning("ShoalCaExpiring", "15m", expression)
         .says(
             "The cluster's CA expires in less than 90 days",
@@ -38,7 +39,7 @@ fn expiring() -> Alert {
     Alert::warning(
         "ShoalCertificateExpiring",
         "15m",
-        format!("({expiry} > 0) - time() < 30 * 86400"),
+        format!("({expiry} > 0) - time() < {CERTIFICATE_DAYS} * 86400"),
     )
     .says(
         "The certificate of {{ $labels.instance }} expires in less than 30 days",

@@ -7,6 +7,7 @@ mod gossip;
 mod jobs;
 mod ledger;
 mod nodes;
+mod problems;
 mod quorum;
 mod services;
 
@@ -37,6 +38,7 @@ pub fn all() -> Vec<Group> {
         group("shoal-edge", edge::alerts()),
         group("shoal-services", services::alerts()),
         group("shoal-jobs", jobs::alerts()),
+        group("shoal-problems", problems::alerts()),
     ]
 }
 

@@ -6,18 +6,32 @@ use shoal_membership::NodeTags;
 use tokio::sync::watch;
 
 use crate::gossip::Gossip;
-use crate::tags::DISK_FULL;
+use crate::tags::{BACKUP_FAILED, DISK_FULL};
 
-/// Publishes a master's `own` tags, and adds a tag while its disk is full. Runs until the gossip ends.
-pub async fn publish(gossip: Gossip, own: NodeTags, mut disk_full: watch::Receiver<bool>) {
+/// Publishes a master's `own` tags, and adds one while its disk is full and one while its backups fail. Runs until the
+/// gossip ends.
+pub async fn publish(
+    gossip: Gossip,
+    own: NodeTags,
+    mut disk_full: watch::Receiver<bool>,
+    mut backup_error: watch::Receiver<Option<String>>,
+) {
     loop {
         let mut tags = own.get().clone();
-        if *disk_full.borrow_and_update() {
-            tags.insert(Arc::from(DISK_FULL), Arc::from("true"));
+        for (tag, is_set) in [
+            (DISK_FULL, *disk_full.borrow_and_update()),
+            (BACKUP_FAILED, backup_error.borrow_and_update().is_some()),
+        ] {
+            tags.extend(is_set.then(|| (Arc::from(tag), Arc::from("true"))));
         }
         let tags = NodeTags::new(tags).unwrap_or_else(|_| own.clone());
-        if gossip.set_tags(tags).await.is_err() || disk_full.changed().await.is_err() {
+        if gossip.set_tags(tags).await.is_err() {
             return;
+        }
+        tokio::select! {
+            Ok(()) = disk_full.changed() => {}
+            Ok(()) = backup_error.changed() => {}
+            else => return,
         }
     }
 }

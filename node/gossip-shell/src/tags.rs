@@ -28,11 +28,25 @@ pub(crate) const LANES: &str = "shoal_lanes";
 pub(crate) const ANY_LANE: &str = "*";
 /// The tag that a master carries while its disk is full.
 pub const DISK_FULL: &str = shoal_master::DISK_FULL_TAG;
+/// The tag that a master carries while its scheduled backups fail.
+pub const BACKUP_FAILED: &str = "shoal_backup_failed";
 
 /// Keys that the node itself says.
 pub const OWN: &[&str] = &[
-    ROLES, HTTP, AGENT_HTTP, PEER, RAFT_ID, CLUSTER, BOOTSTRAP, VERSION, STARTED, DOMAIN,
-    DISK_FULL, TLS, LANES,
+    ROLES,
+    HTTP,
+    AGENT_HTTP,
+    PEER,
+    RAFT_ID,
+    CLUSTER,
+    BOOTSTRAP,
+    VERSION,
+    STARTED,
+    DOMAIN,
+    DISK_FULL,
+    BACKUP_FAILED,
+    TLS,
+    LANES,
 ];
 
 /// The part of a node's configuration that it publishes in its tags.

@@ -52,8 +52,11 @@ pub enum Severity {
 pub struct Problem {
     /// How urgent it is.
     pub severity: Severity,
-    /// `leader`, `masters`, `agents`, `site`, `service`, `rollout`, `job` or `port`.
+    /// `leader`, `masters`, `certificate`, `token`, `store`, `agents`, `site`, `service`, `rollout`, `job` or `port`.
     pub kind: String,
+    /// The name of its condition, such as `master_disk_full`. Masters up to release 0.2 send none.
+    #[serde(default)]
+    pub condition: String,
     /// The name of the service, job, site or agent that it concerns, if there is exactly one.
     #[serde(default)]
     pub object: Option<String>,

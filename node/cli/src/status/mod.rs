@@ -12,7 +12,7 @@ use shoal_client::lanes::{self, LaneRow, Lanes};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::published::{self, Published, PublishedPort};
-use shoal_v1::status::{Detail, Overview, PATH, Problem, Severity};
+use shoal_v1::status::{Detail, Overview, PATH, Problem};
 
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
@@ -47,8 +47,8 @@ struct Output<'a, T> {
 pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<(), Failure> {
     let mut page = Page::new(Style::stdout());
     let Some(name) = &flags.name else {
-        let mut overview: Overview = parse(client.get(PATH).map_err(too_old)?)?;
-        let published = published(client, None, &mut overview.problems)?;
+        let overview: Overview = parse(client.get(PATH).map_err(too_old)?)?;
+        let published = published(client, None, &overview.problems)?;
         let has_leader = has_leader(&overview.problems);
         let lanes = has_leader.then(|| lanes(client)).flatten();
         let lanes = lanes.unwrap_or_default();
@@ -64,12 +64,12 @@ pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<
     if let Some(rollout) = site_rollouts::find(client, name)? {
         return site_rollouts::status(form, &rollout);
     }
-    let mut detail: Detail = parse(find(client, name)?)?;
+    let detail: Detail = parse(find(client, name)?)?;
     let id = detail
         .service
         .as_ref()
         .map_or("", |service| &service.summary.service);
-    let published = published(client, Some(id), &mut detail.problems)?;
+    let published = published(client, Some(id), &detail.problems)?;
     detail::write(&mut page, &detail, &published);
     print(form, &detail, &published, &[], page)
 }
@@ -136,11 +136,11 @@ fn lanes(client: &Client) -> Option<Lanes> {
     client.get(lanes::PATH).and_then(parse).ok()
 }
 
-/// The published ports of all services or of one. Adds a problem for each port that an agent cannot listen on.
+/// The published ports of all services or of one.
 fn published(
     client: &Client,
     only: Option<&str>,
-    problems: &mut Vec<Problem>,
+    problems: &[Problem],
 ) -> Result<Published, Failure> {
     let has_leader = has_leader(problems);
     let query = if has_leader { "" } else { "?stale=ok" };
@@ -151,26 +151,5 @@ fn published(
     published
         .ports
         .retain(|port| only.is_none_or(|id| id == port.service));
-    problems.extend(published.ports.iter().filter_map(taken));
-    problems.sort_by_key(|problem| problem.severity);
     Ok(published)
-}
-
-fn taken(port: &PublishedPort) -> Option<Problem> {
-    let first = port.taken.first()?;
-    let others = match port.taken.len() - 1 {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    let (service, number) = (&port.service, port.port);
-    Some(Problem {
-        object: None,
-        severity: Severity::Error,
-        kind: "port".to_owned(),
-        message: format!(
-            "service {service} cannot publish port {number} on {}{others}: {}",
-            first.agent, first.error
-        ),
-        next: format!("ss -ltnp 'sport = :{number}'  # on {}", first.agent),
-    })
 }

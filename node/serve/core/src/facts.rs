@@ -15,6 +15,8 @@ pub struct Facts {
     pub chaos_max_percent: Option<u32>,
     /// Whether the node serves the v0 drivers of Mesos.
     pub libprocess: bool,
+    /// The size limit of the key-value store in bytes.
+    pub kv_quota: u64,
     /// The networks in which it may dial a driver that called from another address.
     pub libprocess_networks: Vec<ipnet::IpNet>,
     /// Of a master, in order of name.

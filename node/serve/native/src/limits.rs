@@ -149,3 +149,12 @@ pub const SEARCH_BYTES: usize = 256;
 pub const SUMMARY_PROBLEMS: usize = 50;
 /// Recent deployments in the summary of a cluster. More: the oldest are left out. Ours.
 pub const SUMMARY_CHANGES: usize = 12;
+/// The share of `kv_quota` from which `shoal status` warns about the key-value store. Ours.
+pub const STORE_WARNING_PERCENT: u64 = 90;
+/// With less than this left of `kv_quota`, the store counts as full. Ours: a few small nodes.
+pub const STORE_FULL_BYTES: u64 = 1024;
+/// How long the instances of a disconnected agent still count as healthy, unless it announced a restart. Ours: an agent
+/// moves to another master sooner.
+pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
+/// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.
+pub const STATUS_STALLED: Duration = Duration::from_secs(60);

@@ -10,11 +10,11 @@ const toneOf = ({ severity }) => (severity === "error" ? "bad" : "warning");
 
 /** @param {Api<"Problem">} problem */
 function causeOf({ kind, object }) {
-  if (kind === "service" || kind === "rollout") return object ? link.service(object) : href("services");
+  if (kind === "service" || kind === "rollout" || kind === "port") return object ? link.service(object) : href("services");
   if (kind === "job") return object ? link.job(object) : href("jobs");
   if (kind === "site") return object ? link.site(object) : href("sites");
   if (kind === "agents") return object ? link.agent(object) : href("agents");
-  return href(kind === "leader" || kind === "masters" ? "masters" : "services");
+  return href(kind === "store" ? "kv" : "masters");
 }
 
 /** @param {{problems: Api<"Problem">[]}} props */

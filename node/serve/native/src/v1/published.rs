@@ -22,9 +22,7 @@ impl Call<'_> {
         let paging = Paging::of(self.query)?;
         self.written(self.view().await?, move |view| {
             let state = &*view.state;
-            let mut endpoints = Deriver::default().endpoints(state);
-            endpoints.retain(|it| it.exposure.publish.is_some() && is_visible(state, &sight, it));
-            endpoints.sort_by(|a, b| a.service.cmp(&b.service));
+            let mut endpoints = endpoints(state, &sight);
             let unpublished = match adds_unpublished {
                 true => unpublished(state, &sight, &paging, &endpoints),
                 false => Vec::new(),
@@ -41,6 +39,14 @@ impl Call<'_> {
     }
 }
 
+/// The published endpoints that a caller can see, by service.
+pub(super) fn endpoints(state: &State, sight: &Sight) -> Vec<Endpoint> {
+    let mut endpoints = Deriver::default().endpoints(state);
+    endpoints.retain(|it| it.exposure.publish.is_some() && is_visible(state, sight, it));
+    endpoints.sort_by(|a, b| a.service.cmp(&b.service));
+    endpoints
+}
+
 /// Whether a caller can see the service of an endpoint.
 pub(super) fn is_visible(state: &State, sight: &Sight, endpoint: &Endpoint) -> bool {
     let row = state.services.service(&endpoint.service);
@@ -48,7 +54,7 @@ pub(super) fn is_visible(state: &State, sight: &Sight, endpoint: &Endpoint) -> b
 }
 
 /// Adds to each endpoint the agents that publish it.
-fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Vec<PublishedPort> {
+pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Vec<PublishedPort> {
     let mut agents: Vec<_> = state.offers.agents().map(|(_, row)| row).collect();
     agents.sort_by_key(|row| (!row.is_connected(), row.info.name.as_str()));
     let reports = hub.failures();

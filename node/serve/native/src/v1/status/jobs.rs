@@ -6,12 +6,14 @@ use shoal_builtin::jobs::site::HistoryEntry;
 use shoal_builtin::jobs::{JobRow, RunRow, Stage};
 use shoal_chronos::show;
 use shoal_serve_core::visibility::sees;
+use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
 
 use super::super::jobs::describe;
+use super::nodes::subject;
 use super::{Inspector, blocker, problem};
-use crate::limits::STATUS_HISTORY;
+use crate::limits::{STATUS_HISTORY, STATUS_STALLED};
 use crate::placement::Workload;
 
 impl Inspector<'_> {
@@ -28,9 +30,52 @@ impl Inspector<'_> {
                 "all jobs are paused".to_owned(),
                 "shoal job resume".to_owned(),
             );
-            problems.push(problem(Severity::Warning, "job", message, next));
+            problems.push(problem(
+                Severity::Warning,
+                conditions::JOBS_PAUSED,
+                message,
+                next,
+            ));
         }
+        problems.extend(self.stopped_schedules());
         summaries
+    }
+
+    /// The schedules that wait for the clock, and those that the leader does not advance.
+    fn stopped_schedules(&self) -> impl Iterator<Item = Problem> {
+        let (jobs, now) = (&self.view.state.jobs, shoal_host::clock::calendar());
+        let subject_of = |is_stopped: &dyn Fn(&JobRow) -> bool| {
+            let enabled = jobs.jobs().filter(|(_, row)| row.spec.switch == Switch::On);
+            let stopped =
+                enabled.filter(|(name, row)| is_stopped(row) && sees(self.sight, name, row));
+            let names: Vec<&str> = stopped.map(|(name, _)| name.as_str()).collect();
+            Some((shell_word(names.first()?), subject("job", names)))
+        };
+        let ahead = subject_of(&|row| row.is_ahead_of(now)).map(|(first, subject)| {
+            let message = format!(
+                "{subject} scheduled ahead of the clock, which says {now}; if the clock is right, remove and apply \
+                 each job again"
+            );
+            let next = format!("shoal job next {first}");
+            problem(Severity::Error, conditions::CLOCK_BEHIND, message, next)
+        });
+        let is_stalled = |row: &JobRow| {
+            // A new job with a start in the past is due from the time at which it was written.
+            let due = row.next.map(|next| next.max(row.written));
+            self.view.leader.is_some() && due.is_some_and(|due| due + STATUS_STALLED < now)
+        };
+        let stalled = subject_of(&is_stalled).map(|(first, subject)| {
+            let message =
+                format!("{subject} overdue: the leader cannot start runs, or its clock is behind");
+            let next = format!("shoal job next {first}");
+            problem(
+                Severity::Error,
+                conditions::SCHEDULES_STALLED,
+                message,
+                next,
+            )
+        });
+        ahead.into_iter().chain(stalled)
     }
 
     /// Describes the job with this name, if it is visible, and adds its problems.
@@ -104,7 +149,7 @@ impl Inspector<'_> {
             problems.push(
                 problem(
                     Severity::Error,
-                    "job",
+                    conditions::JOB_UNPLACEABLE,
                     message,
                     format!("shoal why {argument}"),
                 )
@@ -125,7 +170,13 @@ impl Inspector<'_> {
                 Severity::Warning
             };
             problems.push(
-                problem(severity, "job", message, format!("shoal logs {argument}")).about(name),
+                problem(
+                    severity,
+                    conditions::JOB_FAILED,
+                    message,
+                    format!("shoal logs {argument}"),
+                )
+                .about(name),
             );
         }
         let next = row.next.filter(|_| is_enabled && !jobs.is_paused());

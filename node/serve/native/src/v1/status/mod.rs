@@ -1,5 +1,6 @@
 //! `/shoal/v1/status` and `/shoal/v1/plan`: what is wrong, and what would not fit.
 
+mod cluster;
 mod jobs;
 mod list;
 pub mod metrics;
@@ -20,7 +21,9 @@ use shoal_auth::authorize::Sight;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Site, View};
 use shoal_serve_core::route::StatusRoute;
+use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
+use shoal_telemetry::metrics::catalogue::conditions::Condition;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{Detail, Overview, Problem, Severity};
 
@@ -55,8 +58,8 @@ impl Call<'_> {
 
     async fn overview(&self) -> Outcome {
         let (view, sight) = (self.best_view().await?, self.sight());
-        let masters = nodes::masters(self.api, &view);
-        let write = move |view: &View| Inspector::new(view, &sight).overview(&masters);
+        let api = Arc::clone(self.api);
+        let write = move |view: &View| Inspector::new(view, &sight).overview(&api);
         self.written(view, write).await
     }
 
@@ -75,6 +78,10 @@ impl Call<'_> {
                 "",
                 hint,
             )));
+        }
+        if let Some(service) = &service {
+            let is_own = |it: &Problem| it.object.as_ref() == Some(&service.summary.service);
+            problems.extend(inspector.taken_ports(self.api).filter(is_own));
         }
         problems.sort_by_key(|problem| problem.severity);
         Ok(listing(
@@ -112,12 +119,17 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    fn overview(&self, masters: &[nodes::Voter]) -> Overview {
+    fn overview(&self, api: &Api) -> Overview {
         let mut overview = Overview::default();
         overview.problems.extend(nodes::no_leader(self.view));
         if self.sees_nodes() {
-            overview.nodes = Some(nodes::describe(self.view, masters, &mut overview.problems));
+            let masters = nodes::masters(api, self.view);
+            overview.nodes = Some(nodes::describe(self.view, &masters, &mut overview.problems));
+            overview.problems.extend(self.expiring_credentials(api));
+            overview.problems.extend(self.unmanaged_tasks());
         }
+        overview.problems.extend(self.full_store(api));
+        overview.problems.extend(self.taken_ports(api));
         overview.problems.extend(self.dark_sites());
         overview.services = self.services(&mut overview.problems);
         overview.jobs = self.jobs(&mut overview.problems);
@@ -155,10 +167,11 @@ impl<'a> Inspector<'a> {
     }
 }
 
-fn problem(severity: Severity, kind: &str, message: String, next: String) -> Problem {
+fn problem(severity: Severity, condition: Condition, message: String, next: String) -> Problem {
     Problem {
         severity,
-        kind: kind.to_owned(),
+        kind: condition.kind.to_owned(),
+        condition: condition.name.to_owned(),
         object: None,
         message,
         next,

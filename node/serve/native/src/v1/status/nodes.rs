@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use shoal_api::member::MemberStatus;
+use shoal_gossip_shell::tags;
 use shoal_master::View;
 use shoal_serve_core::state::Api;
+use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Nodes, Problem, Severity};
 
 use super::problem;
@@ -16,6 +18,8 @@ pub(super) struct Voter {
     name: String,
     is_alive: bool,
     is_leader: bool,
+    is_disk_full: bool,
+    has_failed_backup: bool,
 }
 
 /// The voters, as this master's gossip sees them.
@@ -24,9 +28,13 @@ pub(super) fn masters(api: &Api, view: &View) -> Vec<Voter> {
     let voters = view.membership.voters.iter().map(|raft| {
         let info = masters.iter().find(|info| info.raft == *raft);
         let member = info.and_then(|info| members.iter().find(|member| member.id == info.node));
+        let alive = member.filter(|member| member.status == MemberStatus::Alive);
+        let has_tag = |tag| alive.is_some_and(|member| member.tags.contains_key(tag));
         Voter {
+            is_disk_full: has_tag(tags::DISK_FULL),
+            has_failed_backup: has_tag(tags::BACKUP_FAILED),
             name: info.map_or_else(|| raft.to_string(), |info| info.name.to_string()),
-            is_alive: member.is_some_and(|member| member.status == MemberStatus::Alive),
+            is_alive: alive.is_some(),
             is_leader: view.leader == Some(*raft),
         }
     });
@@ -38,7 +46,7 @@ pub(super) fn no_leader(view: &View) -> Option<Problem> {
     let found = || {
         problem(
             Severity::Error,
-            "leader",
+            conditions::NO_LEADER,
             message.to_owned(),
             "shoal members".to_owned(),
         )
@@ -61,8 +69,14 @@ pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem
             true => (Severity::Error, "shoal members"),
             false => (Severity::Warning, "shoal quorum list"),
         };
-        problems.push(problem(severity, "masters", message, next.to_owned()));
+        problems.push(problem(
+            severity,
+            conditions::MASTER_MISSING,
+            message,
+            next.to_owned(),
+        ));
     }
+    problems.extend(of_disks(voters));
     let (mut agents, mut groups) = (0, BTreeMap::<Unavailable, Vec<&str>>::new());
     // A dark site with work has a problem of its own, which stands for its agents.
     let mut dark = view.state.sites();
@@ -82,7 +96,12 @@ pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem
             "the cluster has no agents".to_owned(),
             "shoal members".to_owned(),
         );
-        problems.push(problem(Severity::Warning, "agents", message, next));
+        problems.push(problem(
+            Severity::Warning,
+            conditions::NO_AGENTS,
+            message,
+            next,
+        ));
     }
     problems.extend(groups.into_iter().map(|(why, names)| of_agents(why, names)));
     Nodes {
@@ -97,6 +116,29 @@ pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem
     }
 }
 
+/// Full disks and failing backups.
+fn of_disks(voters: &[Voter]) -> impl Iterator<Item = Problem> {
+    let subject_of = |has: fn(&Voter) -> bool| {
+        let names: Vec<&str> = voters
+            .iter()
+            .filter(|it| has(it))
+            .map(|it| &*it.name)
+            .collect();
+        (!names.is_empty()).then(|| subject("master", names))
+    };
+    let full = subject_of(|it| it.is_disk_full).map(|subject| {
+        let message = format!("{subject} out of disk space and cannot store changes");
+        let next = "shoal doctor  # on that master".to_owned();
+        problem(Severity::Error, conditions::MASTER_DISK_FULL, message, next)
+    });
+    let failing = subject_of(|it| it.has_failed_backup).map(|subject| {
+        let message = format!("{subject} failing to write scheduled backups");
+        let next = "shoal cluster backups  # with --addr of that master".to_owned();
+        problem(Severity::Warning, conditions::BACKUP_FAILING, message, next)
+    });
+    full.into_iter().chain(failing)
+}
+
 fn of_agents(why: Unavailable, mut names: Vec<&str>) -> Problem {
     names.sort_unstable();
     let (severity, next) = match why {
@@ -107,16 +149,23 @@ fn of_agents(why: Unavailable, mut names: Vec<&str>) -> Problem {
         Unavailable::Drained => (Severity::Warning, format!("shoal undrain {}", names[0])),
         Unavailable::Cordoned => (Severity::Warning, format!("shoal uncordon {}", names[0])),
     };
+    let condition = match why {
+        Unavailable::Disconnected => conditions::AGENT_DISCONNECTED,
+        Unavailable::DiskFull => conditions::AGENT_DISK_FULL,
+        Unavailable::Draining | Unavailable::Drained | Unavailable::Cordoned => {
+            conditions::AGENT_CORDONED
+        }
+    };
     let object = (names.len() == 1).then(|| names[0].to_owned());
     let message = format!("{} {}", subject("agent", names), why.as_str());
     Problem {
         object,
-        ..problem(severity, "agents", message, next)
+        ..problem(severity, condition, message, next)
     }
 }
 
 /// `agent a1 is`, or `agents a1, a2 are`.
-fn subject(noun: &str, mut names: Vec<&str>) -> String {
+pub(super) fn subject(noun: &str, mut names: Vec<&str>) -> String {
     let more = names.len().saturating_sub(NAMED_AGENTS);
     names.truncate(NAMED_AGENTS);
     match (&names[..], more) {

@@ -10,13 +10,17 @@ use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
 };
 use shoal_master::services_framework;
+use shoal_offers::Presence;
+use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{
     InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,
 };
 
 use super::{Inspector, blocker, problem, sites};
-use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_SLOW_ROLLOUT};
+use crate::limits::{
+    STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_RECONNECT, STATUS_SLOW_ROLLOUT,
+};
 use crate::placement::{Siblings, Workload};
 
 pub(super) type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
@@ -180,11 +184,18 @@ impl<'a> Inspector<'a> {
         let (services, now) = (&self.view.state.services, self.view.time);
         let rows = || services.instances_of(row.number);
         let instances = || rows().map(|(_, one)| one.placed());
-        let healthy = instances().flatten().filter(|placed| placed.serves());
+        let healthy = instances().flatten();
+        let healthy = healthy.filter(|placed| placed.serves() && !self.is_lost(row, placed));
         let healthy = healthy.count() as u32;
         let blocked = placement.as_ref().and_then(blocker);
         let age = deployment.map(|(_, deployment)| now.since(deployment.began));
         let rollout = deployment.map(|deployment| self.rollout(id, row, deployment));
+        // A failure is history once the service has a newer definition, or has reached its current one after all.
+        let is_replaced = deployment.is_some_and(|(_, it)| it.version < row.version);
+        let rollout = rollout.filter(|it| {
+            let is_reached = it.old == 0 && it.updated > 0 && it.updated >= row.spec.instances;
+            it.state != "failed" || !(is_replaced || is_reached)
+        });
         let is_deploying = rollout.as_ref().is_some_and(|it| it.state == "running");
         // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
         let wanted = match is_deploying && row.spec.kind != ServiceKind::Everywhere {
@@ -229,6 +240,21 @@ impl<'a> Inspector<'a> {
         (summary, placement)
     }
 
+    /// Whether an instance's agent is gone. The ledger keeps the instance as running until the agent's lease ends.
+    fn is_lost(&self, row: &ServiceRow, placed: &Placed) -> bool {
+        let agent = self.view.state.offers.agent(placed.agent);
+        let is_away = agent.is_some_and(|agent| match agent.presence {
+            Presence::Disconnected { since, restarting } => {
+                self.view.time.since(since) > restarting.unwrap_or(STATUS_RECONNECT)
+            }
+            Presence::Unreachable { .. } => true,
+            Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => false,
+        });
+        // The instances of a dark site most likely still run.
+        let is_dark = || self.site_of(row).is_some_and(|(_, site)| site.is_dark());
+        placed.lost.is_some() || (is_away && !is_dark())
+    }
+
     fn health_problem(
         &self,
         id: &ServiceId,
@@ -242,15 +268,15 @@ impl<'a> Inspector<'a> {
             wanted,
             ..
         } = summary;
-        let severity = match state.as_str() {
+        let (severity, condition) = match state.as_str() {
             "dark" => return None,
-            "down" => Severity::Error,
-            "degraded" => Severity::Warning,
+            "down" => (Severity::Error, conditions::SERVICE_DOWN),
+            "degraded" => (Severity::Warning, conditions::SERVICE_DEGRADED),
             _ => {
                 let message = format!("service {id} cannot place a new instance: {}", blocked?);
                 return Some(problem(
                     Severity::Warning,
-                    "service",
+                    conditions::SERVICE_UNPLACEABLE,
                     message,
                     format!("shoal why {id}"),
                 ));
@@ -260,8 +286,9 @@ impl<'a> Inspector<'a> {
         let crash = services
             .last_crash(id, row)
             .filter(|_| row.goal.failures > 0);
-        let is_lost =
-            |(_, one): (_, &InstanceRow)| one.placed().is_some_and(|placed| placed.lost.is_some());
+        let is_lost = |(_, one): (_, &InstanceRow)| {
+            one.placed().is_some_and(|placed| self.is_lost(row, placed))
+        };
         let (cause, verb) = match (blocked, crash) {
             _ if row.delay.is_for_ever() => ("its restart limit is reached", "logs"),
             (Some(reason), _) => (reason, "why"),
@@ -275,7 +302,7 @@ impl<'a> Inspector<'a> {
         let message = format!("service {id} is {state} ({healthy}/{wanted} healthy): {cause}");
         Some(problem(
             severity,
-            "service",
+            condition,
             message,
             format!("shoal {verb} {id}"),
         ))
@@ -332,7 +359,9 @@ impl<'a> Inspector<'a> {
             .health(id)
             .filter(|health| health.failures > 0 && !placed.serves());
         let word = match () {
-            () if placed.lost.is_some() || placed.state == TaskState::Unreachable => "unreachable",
+            () if self.is_lost(row, placed) || placed.state == TaskState::Unreachable => {
+                "unreachable"
+            }
             () if placed.fate == Fate::Ends => "stopping",
             () if placed.serves() => "healthy",
             () if placed.healthy == Some(false) => "unhealthy",
@@ -403,6 +432,10 @@ fn rollout_problem(id: &ServiceId, rollout: &RolloutStatus, is_recent: bool) -> 
         "failed" if is_recent => ("failed", "history"),
         _ => return None,
     };
+    let condition = match verb {
+        "history" => conditions::ROLLOUT_FAILED,
+        _ => conditions::ROLLOUT_WAITING,
+    };
     let reason = rollout.reason.as_ref().map(|reason| format!(": {reason}"));
     let message = format!(
         "the deployment of {id} {what}{}",
@@ -411,7 +444,7 @@ fn rollout_problem(id: &ServiceId, rollout: &RolloutStatus, is_recent: bool) -> 
     Some(
         problem(
             Severity::Warning,
-            "rollout",
+            condition,
             message,
             format!("shoal {verb} {id}"),
         )

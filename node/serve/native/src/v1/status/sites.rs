@@ -8,6 +8,7 @@ use shoal_builtin::services::ServiceRow;
 use shoal_master::Site;
 use shoal_serve_core::visibility::sees;
 use shoal_site_shell::ledger::Standbys;
+use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Problem, Severity};
 
 use super::{Inspector, problem};
@@ -50,7 +51,7 @@ pub(super) fn dark_problem(name: &str, site: &Site<'_>) -> Problem {
         site.members.len()
     );
     let next = format!("shoal site status {name}");
-    problem(Severity::Warning, "site", message, next).about(name)
+    problem(Severity::Warning, conditions::SITE_DARK, message, next).about(name)
 }
 
 /// The problem of a service whose standbys serve or are missing.
@@ -68,7 +69,15 @@ pub(super) fn standby_problem(id: &ServiceId, site: &str, standbys: Standbys) ->
         ),
     };
     let next = format!("shoal site status {site}");
-    Some(problem(Severity::Warning, "site", message, next).about(site))
+    Some(
+        problem(
+            Severity::Warning,
+            conditions::STANDBYS_MISSING,
+            message,
+            next,
+        )
+        .about(site),
+    )
 }
 
 #[cfg(test)]

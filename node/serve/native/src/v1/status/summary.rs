@@ -9,16 +9,16 @@ use shoal_master::State;
 use shoal_v1::overview::{Allocation, Capacity, ClusterSummary, RecentChange};
 
 use super::super::deployments::is_seen;
-use super::{Call, Inspector, Outcome, nodes};
+use super::{Call, Inspector, Outcome};
 use crate::limits::{SUMMARY_CHANGES, SUMMARY_PROBLEMS};
 
 impl Call<'_> {
     pub(super) async fn summary(&self) -> Outcome {
         let (view, sight) = (self.best_view().await?, self.sight());
-        let masters = nodes::masters(self.api, &view);
+        let api = std::sync::Arc::clone(self.api);
         self.written(view, move |view| {
             let inspector = Inspector::new(view, &sight);
-            let mut all = inspector.overview(&masters);
+            let mut all = inspector.overview(&api);
             let problem_count = all.problems.len();
             all.problems.truncate(SUMMARY_PROBLEMS);
             ClusterSummary {

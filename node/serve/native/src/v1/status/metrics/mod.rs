@@ -8,19 +8,29 @@ mod services;
 
 use shoal_auth::authorize::Sight;
 use shoal_master::View;
+use shoal_serve_core::state::Api;
 use shoal_telemetry::metrics::{Samples, catalogue};
 
 use super::Inspector;
 use crate::limits::{METRICS_OBJECTS, METRICS_STALE};
 
-/// The series of the services and jobs that the caller may see.
-pub fn samples(view: &View, sight: &Sight) -> Samples {
+/// The series of the services, jobs and problems that the caller may see.
+pub fn samples(api: &Api, view: &View, sight: &Sight) -> Samples {
     let mut samples = Samples::default();
     // A master that is cut off must not keep an alert firing.
     if view.age <= METRICS_STALE {
         let inspector = Inspector::new(view, sight);
         services::export(&inspector, &mut samples);
         jobs::export(&inspector, &mut samples);
+        let problems = Inspector::new(view, sight).overview(api).problems;
+        for condition in catalogue::conditions::ALL {
+            let count = problems.iter().filter(|it| it.condition == condition.name);
+            samples.add(
+                &catalogue::PROBLEMS,
+                &[condition.name],
+                count.count() as f64,
+            );
+        }
     }
     samples
 }

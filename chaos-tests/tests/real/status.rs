@@ -1,0 +1,58 @@
+//! `shoal status` and the metrics report a full store, failing backups and a lost host.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::http;
+use crate::nodes::{Nodes, SOON};
+use crate::wait::{check, until};
+
+/// Waits until the conditions of the problems are exactly these, and returns the status.
+pub fn until_conditions(nodes: &Nodes, expected: &[&str]) -> Value {
+    until(&format!("the conditions are {expected:?}"), SOON, || {
+        let status = nodes.json("m1", &["status"])?;
+        let problems = status["problems"].as_array().into_iter().flatten();
+        let mut found: Vec<_> = problems.filter_map(|it| it["condition"].as_str()).collect();
+        found.sort_unstable();
+        check(found == expected, || status.to_string())?;
+        Ok(status)
+    })
+}
+
+#[test]
+fn problems_appear_and_disappear_with_their_causes() {
+    let mut nodes = Nodes::cluster(1, 1, &["--kv-quota=100KB", "--backup-interval=1secs"]);
+    let spec = nodes.path("web.toml");
+    fs::write(
+        &spec,
+        "service.web = { command = 'exec sleep 600', update.watch = '0s' }",
+    )
+    .unwrap();
+    nodes.run("m1", &["apply", "--wait", spec.to_str().unwrap()]);
+    until_conditions(&nodes, &[]);
+
+    nodes.run("m1", &["kv", "put", "/large", &"x".repeat(98_000)]);
+    until_conditions(&nodes, &["store_full"]);
+    let metrics = http::get(&nodes.http("m1"), "/metrics", "*/*")
+        .unwrap()
+        .text();
+    assert!(metrics.contains("shoal_problems{condition=\"store_full\"} 1\n"));
+    nodes.run("m1", &["kv", "delete", "/large"]);
+
+    let backups = nodes.data("m1").join("backups");
+    until("a file replaces the backup directory", SOON, || {
+        let replaced = fs::remove_dir_all(&backups).and_then(|()| fs::write(&backups, ""));
+        replaced.map_err(|error| error.to_string())
+    });
+    until_conditions(&nodes, &["backup_failing"]);
+    fs::remove_file(&backups).unwrap();
+    until_conditions(&nodes, &[]);
+
+    nodes.power_off("a1");
+    let status = until_conditions(&nodes, &["agent_disconnected", "service_down"]);
+    assert_eq!(status["services"][0]["healthy"], 0, "{status}");
+    nodes.again("a1");
+    until_conditions(&nodes, &[]);
+    nodes.end();
+}

@@ -1,0 +1,92 @@
+//! Every condition that makes a cluster less than healthy.
+//!
+//! `shoal status` and the console report a problem only as one of these conditions. Masters export the same problems as
+//! `shoal_problems`, and each condition names the alert that covers it.
+
+/// One kind of problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Condition {
+    /// Its name in the API and in metrics.
+    pub name: &'static str,
+    /// The kind of object that has it.
+    pub kind: &'static str,
+    /// The alert that fires if it lasts. A state that an operator has chosen has none.
+    pub alert: Option<&'static str>,
+    /// What it means.
+    pub help: &'static str,
+}
+
+/// The alert for the conditions that have no metric of their own.
+pub const PROBLEM_ALERT: &str = "ShoalProblem";
+/// A node certificate with fewer days left is about to expire.
+pub const CERTIFICATE_DAYS: i64 = 30;
+/// The same for the CA.
+pub const CA_DAYS: i64 = 90;
+/// The same for an API token that was created for more than twice as long.
+pub const TOKEN_DAYS: i64 = 14;
+
+macro_rules! conditions {
+    ($($constant:ident = $name:literal, $kind:literal, $alert:expr, $help:literal;)*) => {
+        $(
+            #[doc = $help]
+            pub const $constant: Condition = Condition { name: $name, kind: $kind, alert: $alert, help: $help };
+        )*
+        /// All conditions.
+        pub const ALL: &[Condition] = &[$($constant),*];
+    };
+}
+
+conditions! {
+    NO_LEADER = "no_leader", "leader", Some("ShoalNoLeader"),
+        "The masters have no leader.";
+    MASTER_MISSING = "master_missing", "masters", Some("ShoalVoterAbsent"),
+        "A voting master is not alive.";
+    MASTER_DISK_FULL = "master_disk_full", "masters", Some("ShoalDiskFull"),
+        "A master cannot write its log.";
+    BACKUP_FAILING = "backup_failing", "masters", Some("ShoalBackupFailing"),
+        "A master's last scheduled backup failed.";
+    CERTIFICATE_EXPIRING = "certificate_expiring", "certificate", Some("ShoalCertificateExpiring"),
+        "The certificate of the master that answers expires within 30 days.";
+    CA_EXPIRING = "ca_expiring", "certificate", Some("ShoalCaExpiring"),
+        "The CA expires within 90 days.";
+    TOKEN_EXPIRING = "token_expiring", "token", Some(PROBLEM_ALERT),
+        "An API token with a lifetime of more than 28 days expires within 14 days.";
+    STORE_FULL = "store_full", "store", Some(PROBLEM_ALERT),
+        "The key-value store uses at least 90 % of `kv_quota`.";
+    NO_AGENTS = "no_agents", "agents", Some(PROBLEM_ALERT),
+        "The cluster has no agents.";
+    AGENT_DISCONNECTED = "agent_disconnected", "agents", Some("ShoalAgentsUnreachable"),
+        "An agent has no session with a master.";
+    AGENT_DISK_FULL = "agent_disk_full", "agents", Some("ShoalAgentDiskFull"),
+        "An agent accepts no tasks because its disk is full or read-only.";
+    AGENT_CORDONED = "agent_cordoned", "agents", None,
+        "An agent is cordoned, draining or drained.";
+    SITE_DARK = "site_dark", "site", Some("ShoalSiteDark"),
+        "Fewer than half of a site's agents are connected.";
+    STANDBYS_MISSING = "standbys_missing", "site", Some("ShoalSiteStandbysMissing"),
+        "A service's standbys are serving or missing.";
+    SERVICE_DOWN = "service_down", "service", Some("ShoalServiceDown"),
+        "A service has no healthy instance.";
+    SERVICE_DEGRADED = "service_degraded", "service", Some("ShoalServiceDegraded"),
+        "A service lacks healthy instances, or they keep crashing.";
+    SERVICE_UNPLACEABLE = "service_unplaceable", "service", Some("ShoalDeploymentStuck"),
+        "A healthy service cannot place a new instance.";
+    ORPHANS_RUNNING = "orphans_running", "service", Some(PROBLEM_ALERT),
+        "After a restore, tasks of a service run that no service manages.";
+    PORT_TAKEN = "port_taken", "port", Some(PROBLEM_ALERT),
+        "An agent cannot listen on a published port.";
+    ROLLOUT_WAITING = "rollout_waiting", "rollout", Some("ShoalDeploymentStuck"),
+        "A deployment is paused, or waits for its canaries to be promoted.";
+    ROLLOUT_FAILED = "rollout_failed", "rollout", Some(PROBLEM_ALERT),
+        "A service's latest deployment has recently failed or was rolled back.";
+    JOB_FAILED = "job_failed", "job", Some("ShoalJobFailed"),
+        "A job's last run failed.";
+    JOB_UNPLACEABLE = "job_unplaceable", "job", Some("ShoalJobOverdue"),
+        "No agent can start a job's run.";
+    JOBS_PAUSED = "jobs_paused", "job", None,
+        "All jobs are paused.";
+    SCHEDULES_STALLED = "schedules_stalled", "job", Some(PROBLEM_ALERT),
+        "A job has been due for a minute, and the leader has not acted on it.";
+    CLOCK_BEHIND = "clock_behind", "job", Some(PROBLEM_ALERT),
+        "A job waits because it was written or has run at a time that the clock has not reached.";
+}
