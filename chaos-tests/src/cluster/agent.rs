@@ -301,7 +301,7 @@ impl Cluster {
         }
         let stream = self.network.open(self.queue.now(), host, to);
         self.agent(host).connections.insert(connection, stream);
-        if self.sites.is_some() {
+        if self.sites.is_some() || self.whole.is_some() {
             let (conn, protocol) = (shoal_master::Conn(stream.0), shoal_api::Protocol::NEWEST);
             self.step_master(to, shoal_master::Input::SessionConnected { conn, protocol });
         }
@@ -329,7 +329,6 @@ impl Cluster {
         let message: MasterMessage =
             postcard::from_bytes(bytes).expect("a master sends well-formed messages");
         if let Some(connection) = self.connection_of(host, stream) {
-            self.check_durable(host, &message);
             self.step_agent(
                 host,
                 Input::Message {
@@ -340,9 +339,12 @@ impl Cluster {
         }
     }
 
-    /// What an agent is told to be durable must be in the newest ledger.
-    fn check_durable(&mut self, host: Host, message: &MasterMessage) {
-        if let MasterMessage::UpdateDurable { task, sequence } = message {
+    /// An update must be in the newest ledger when a master confirms it. By the time that the confirmation arrives, a
+    /// restore may have replaced that ledger.
+    pub(super) fn check_durable(&mut self, stream: StreamNumber, message: &MasterMessage) {
+        if let MasterMessage::UpdateDurable { task, sequence } = message
+            && let Some(host) = self.network.end(stream, Side::Dialler)
+        {
             let node = self.agent(host).node;
             let recorded = self.newest.1.offers.task(task).map(|row| row.sequence);
             let fact = Fact::Confirmed {
@@ -394,6 +396,7 @@ impl Cluster {
                 task: update.task.clone(),
                 sequence: update.sequence,
             };
+            self.check_durable(stream, &durable);
             let bytes = postcard::to_allocvec(&durable).expect("messages are encodable");
             self.send_stream(stream, Side::Listener, Packet::ToAgent(Bytes::from(bytes)));
         }
