@@ -13,6 +13,7 @@
 
 pub mod aimed;
 pub mod cluster;
+pub mod coverage;
 pub mod disk;
 pub mod faults;
 pub mod gossip;

@@ -6,6 +6,7 @@
 pub use shoal_api::Plant as Defect;
 use shoal_api::Plants;
 
+use crate::invariants::SNAPSHOTS_READ_BACK;
 use crate::invariants::{
     ACKNOWLEDGED_IS_DURABLE, APPLIED_ONCE, CONVERGENCE, DELIVERY_IS_KEPT, DRAINS_KEEP_MINIMUM,
     EQUAL_HASHES, LOSSES_ARE_NOTICED, NO_FAILED_ASSERTION, NO_OVERCOMMIT, NO_STALE_COMMAND,
@@ -192,6 +193,7 @@ pub const PLANTED: &[Planted] = {
         planted(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
         planted(World::Kv, KvSyncLocally, &[WRITES_ARE_LINEARIZABLE]),
         planted(World::Kv, KvAnswerBeforeChange, &[SESSIONS_KEEP_ORDER]),
+        planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use shoal_api::Instant;
 
+use crate::coverage::Coverage;
 use crate::trace::Trace;
 
 /// A promise that was broken.
@@ -47,6 +48,8 @@ pub struct Report {
     pub simulated: Duration,
     /// What was done in it, by name, for people.
     pub counts: Vec<(&'static str, u64)>,
+    /// The tables and commands that it reached.
+    pub coverage: Coverage,
     /// The first broken promise.
     pub violation: Option<Violation>,
 }

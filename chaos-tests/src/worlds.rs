@@ -25,11 +25,13 @@ pub enum World {
     Sites,
     /// Masters that serve ZooKeeper clients.
     Kv,
+    /// A random subset of all features and faults, with snapshots, restores and an upgrade.
+    Whole,
 }
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 7] = [
+    pub const ALL: [World; 8] = [
         World::Replicas,
         World::Lanes,
         World::Cluster,
@@ -37,6 +39,7 @@ impl World {
         World::Services,
         World::Sites,
         World::Kv,
+        World::Whole,
     ];
 
     /// Its name on the command line.
@@ -49,6 +52,7 @@ impl World {
             World::Services => "services",
             World::Sites => "sites",
             World::Kv => "kv",
+            World::Whole => "whole",
         }
     }
 
@@ -66,6 +70,7 @@ impl World {
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
             World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
             World::Kv => Cluster::of_kv(seed, faulty, plant).run(faulty),
+            World::Whole => Cluster::whole(seed, faulty, plant).run(faulty),
             World::Alone => Cluster::alone(seed, faulty, plant).run(faulty),
         }
     }

@@ -20,6 +20,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use chaos_tests::cluster::uplink;
+use chaos_tests::coverage::Coverage;
 use chaos_tests::lanes::model;
 use chaos_tests::plant::{PLANTED, Plant, Planted};
 use chaos_tests::report::{Report, Violation};
@@ -51,7 +52,7 @@ const HELP: &str = "Runs seeds of the simulator, with M minutes of faults each, 
      With --uplinks it measures the traffic of that many idle sites behind slow uplinks.\n";
 
 const USAGE: &str = "usage: sim [--plants] [--seeds N] [--seed S] [--minutes M] \
-     [--world replicas|lanes|cluster|alone|services|sites] [--plant BUG]\n       sim --lane-agents N [--seed S]\n       \
+     [--world replicas|lanes|cluster|alone|services|sites|kv|whole] [--plant BUG]\n       sim --lane-agents N [--seed S]\n       \
      sim --uplinks SITES [--seed S] [--minutes M]";
 
 /// What is asked for; nothing if that is help.
@@ -229,6 +230,7 @@ fn find_plants(arguments: &Arguments) -> ExitCode {
 fn run(arguments: &Arguments) -> ExitCode {
     let (mut all, mut violations) = (Trace::default(), 0_u64);
     let (mut simulated, began) = (Duration::ZERO, Instant::now());
+    let mut coverage = Coverage::default();
     for world in &arguments.worlds {
         let last = arguments.first.saturating_add(arguments.seeds.unwrap_or(1));
         for seed in arguments.first..last {
@@ -238,6 +240,7 @@ fn run(arguments: &Arguments) -> ExitCode {
             say(*world, &report, start.elapsed(), arguments);
             all.content(report.trace.to_string().as_bytes());
             simulated += report.simulated;
+            coverage.merge(&report.coverage);
             violations += u64::from(report.violation.is_some());
         }
     }
@@ -248,6 +251,10 @@ fn run(arguments: &Arguments) -> ExitCode {
         "cluster-hours simulated: {hours:.3} in {took:.1} s, {:.0} times real time",
         simulated.as_secs_f64() / took.max(1e-9)
     );
+    if !coverage.is_empty() {
+        println!("tables not reached: {:?}", coverage.missed_tables());
+        println!("commands not reached: {:?}", coverage.missed_commands());
+    }
     println!("violations: {violations}");
     if violations == 0 {
         ExitCode::SUCCESS

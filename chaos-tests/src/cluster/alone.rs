@@ -21,7 +21,7 @@ use shoal_builtin::jobs::{JobsCommand, Past};
 
 use super::builtin::{any, frail_service, of_services, template};
 use super::operator::{DESK, Order};
-use super::{CALM, Cluster, Event, MASTERS, NODES, Packet};
+use super::{CALM, Cluster, Driver, Event, MASTERS, NODES, Packet};
 use crate::faults::{Fault, Planned, Storage};
 use crate::invariants::{Fact, Firing};
 use crate::network::{Death, Host, between};
@@ -332,7 +332,7 @@ impl Cluster {
         if let Some(command) = of_service {
             self.send_datagram(DESK, to, Packet::Order(Order::Services(command)));
         }
-        self.queue.push(now + SECOND, Event::Operate);
+        self.queue.push(now + SECOND, Event::Operate(Driver::Alone));
     }
 
     fn unsettled_jobs(&self) -> Option<String> {
@@ -406,7 +406,7 @@ impl Cluster {
             && let Some(run) = assignment.spec.local_run()
             && run.attempt == 0
         {
-            let at = self.hosts.calendar(host, self.queue.now());
+            let at = self.hosts.calendar(host, self.queue.now()) + self.clock_lead();
             self.tell(&Fact::Takes { run, at });
         }
     }

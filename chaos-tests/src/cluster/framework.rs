@@ -142,6 +142,8 @@ pub struct Framework {
     calm: bool,
     /// Tasks to be launched although it is calm.
     pub wanted: usize,
+    /// Whether it also reserves resources, with operations that have an id.
+    pub operates: bool,
     dice: Dice,
     deeds: Vec<Deed>,
 }
@@ -205,6 +207,7 @@ impl Framework {
             reconcile_at: Instant::ZERO,
             calm: false,
             wanted: 0,
+            operates: false,
             dice,
             deeds: Vec::new(),
         }
@@ -318,7 +321,6 @@ impl Framework {
         match notice {
             Notice::Subscribed { .. }
             | Notice::Heartbeat
-            | Notice::Operation(_)
             | Notice::RescindInverse(_)
             | Notice::Changed(_)
             | Notice::ExecutorEnded { .. }
@@ -345,6 +347,13 @@ impl Framework {
                     filters: Filters::default(),
                 };
                 self.call(now, call, Vec::new());
+            }
+            Notice::Operation(status) => {
+                if let Some(update) = status.update {
+                    let operation = Arc::clone(&status.operation);
+                    let call = Call::AcknowledgeOperation { operation, update };
+                    self.call(now, call, Vec::new());
+                }
             }
             Notice::Rescind(id) => self.held.retain(|(_, offer)| offer.id != id),
             Notice::Update(status) => self.status(now, &status),
@@ -559,14 +568,14 @@ impl Framework {
                 Filters { refuse }
             };
             if launches.is_empty() {
-                self.call(
-                    now,
-                    Call::Decline {
+                let call = match self.operates && !self.calm && self.dice.chance(100) {
+                    true => super::whole::reserve_and_unreserve(&offer, filters),
+                    false => Call::Decline {
                         offers: ids,
                         filters,
                     },
-                    Vec::new(),
-                );
+                };
+                self.call(now, call, Vec::new());
                 continue;
             }
             let names: Vec<Arc<str>> = launches.iter().map(name_of).collect();

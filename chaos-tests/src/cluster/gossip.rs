@@ -94,7 +94,7 @@ impl Cluster {
         let mut tags = Tags::new();
         let mut tag = |key: &str, value: String| tags.insert(Arc::from(key), Arc::from(value));
         tag("cluster", CLUSTER.to_string());
-        tag("version", env!("CARGO_PKG_VERSION").to_owned());
+        tag("version", self.installed_version().to_owned());
         let generation = if host.0 < MASTERS {
             tag("roles", "master".to_owned());
             tag("raft_id", self.masters[host.0].raft.to_string());

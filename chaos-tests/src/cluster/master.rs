@@ -97,7 +97,7 @@ impl Cluster {
             http: HostPort::new(&format!("10.0.0.{}", host.0 + 1), 5050),
             peer: peer(host),
             pid: 1,
-            domain: None,
+            domain: self.whole.as_ref().map(|_| super::whole::domain()),
             seed,
             tuning: Tuning {
                 offer_timeout: Some(Duration::from_secs(40)),
@@ -354,6 +354,7 @@ impl Cluster {
                     state: &self.newest.1,
                 },
             );
+            self.sample_snapshot();
         }
         self.watch.tell(self.queue.now(), &fact);
     }
@@ -378,6 +379,7 @@ impl Cluster {
         match output {
             Output::Send { to, message } => self.send_peer(host, to, message),
             Output::Persist { ticket, batch } => {
+                self.cover_commands(host, &batch);
                 self.write_log(host, LogWrite::Batch { ticket, batch });
             }
             Output::SaveSnapshot(snapshot) => self.write_log(host, LogWrite::Save(snapshot)),
@@ -448,6 +450,7 @@ impl Cluster {
             forget_index(&mut message);
         }
         self.commanded(host, conn, &message);
+        self.check_durable(StreamNumber(conn.0), &message);
         let bytes = postcard::to_allocvec(&message).expect("messages are encodable");
         let packet = Packet::ToAgent(Bytes::from(bytes));
         self.send_stream(StreamNumber(conn.0), Side::Listener, packet);

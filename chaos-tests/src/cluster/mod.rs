@@ -24,6 +24,7 @@ mod storage;
 pub mod times;
 mod traffic;
 mod users;
+mod whole;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,6 +91,18 @@ enum Deed {
     },
 }
 
+/// A client that acts on the cluster at intervals.
+#[derive(Clone, Copy, Debug)]
+enum Driver {
+    Operator,
+    Times,
+    Alone,
+    Services,
+    Kv,
+    Sites,
+    Admin,
+}
+
 /// What happens.
 #[derive(Debug)]
 enum Event {
@@ -148,7 +161,7 @@ enum Event {
     Look {
         framework: usize,
     },
-    Operate,
+    Operate(Driver),
     Start {
         host: Host,
     },
@@ -212,6 +225,10 @@ pub struct Cluster {
     sites: Option<sites::Sites>,
     /// ZooKeeper clients, if only they use the cluster.
     kv: Option<kv::Coordination>,
+    /// The features of a run of the whole system.
+    whole: Option<whole::Whole>,
+    /// The masters that restores have replaced.
+    lost_masters: Vec<shoal_api::RaftId>,
     /// Faults that are at work, and when the last one began or ended.
     trouble: (usize, Instant),
     settled_at: Instant,
@@ -296,6 +313,8 @@ impl Cluster {
             workload: None,
             sites: None,
             kv: None,
+            whole: None,
+            lost_masters: Vec::new(),
             trouble: (0, Instant::ZERO),
             settled_at: Instant::ZERO,
             aimed: Aimed::new(dice.child("ambushes")),
@@ -310,6 +329,9 @@ impl Cluster {
 
     /// Whether anybody uses the cluster but those who have jobs in it.
     fn has_frameworks(&self) -> bool {
+        if let Some(whole) = &self.whole {
+            return whole.features.has(whole::Feature::Frameworks);
+        }
         self.times.is_none()
             && self.alone.is_none()
             && self.workload.is_none()
@@ -318,7 +340,7 @@ impl Cluster {
     }
 
     fn begin(&mut self) {
-        if !self.has_frameworks() {
+        if !self.has_frameworks() || self.whole.is_some() {
             self.hosts.let_calendars_agree();
         }
         for host in 0..self.nodes() {
@@ -343,7 +365,22 @@ impl Cluster {
             }
         }
         self.hosts.start(Host(self.nodes() + FRAMEWORKS));
-        self.queue.push(Instant::ZERO + ASK, Event::Operate);
+        for (driver, is_present) in [
+            (
+                Driver::Operator,
+                self.has_frameworks() || self.whole.is_some(),
+            ),
+            (Driver::Times, self.times.is_some()),
+            (Driver::Alone, self.alone.is_some()),
+            (Driver::Services, self.workload.is_some()),
+            (Driver::Kv, self.kv.is_some()),
+            (Driver::Sites, self.sites.is_some()),
+            (Driver::Admin, self.whole.is_some()),
+        ] {
+            if is_present {
+                self.queue.push(Instant::ZERO + ASK, Event::Operate(driver));
+            }
+        }
         for (number, planned) in self.plan.iter().enumerate() {
             self.queue.push(planned.at, Event::Begin(number));
             self.queue
@@ -361,6 +398,9 @@ impl Cluster {
     }
 
     fn live(&mut self, calm: Instant) {
+        if self.whole.is_some() {
+            return self.live_whole(calm);
+        }
         if self.alone.is_some() {
             return self.live_alone(calm);
         }
@@ -414,7 +454,14 @@ impl Cluster {
         counts.extend(self.workload.map(|own| ("restores", own.restores)));
         counts.extend(self.kv.iter().flat_map(kv::Coordination::counts));
         let mut violation = self.watch.violation().cloned();
-        if let Some(sites) = &self.sites {
+        let mut coverage = crate::coverage::Coverage::default();
+        if let Some(whole) = self.whole {
+            counts.push(("snapshots", whole.snapshots));
+            coverage = whole.coverage;
+            if let Some(violation) = &mut violation {
+                violation.detail += &format!("\n  features: {:?}", whole.features);
+            }
+        } else if let Some(sites) = &self.sites {
             counts.retain(|(name, _)| ["events", "faults", "index", "processes"].contains(name));
             counts.extend(sites.counts());
             if let Some(violation) = &mut violation {
@@ -426,6 +473,7 @@ impl Cluster {
             trace: self.trace,
             simulated: self.queue.now().since(Instant::ZERO),
             counts,
+            coverage,
             violation,
         }
     }
@@ -479,7 +527,7 @@ impl Cluster {
             Event::Carried(Carried::GiveUp { .. })
             | Event::DialPeer { .. }
             | Event::Keeper { .. }
-            | Event::Operate
+            | Event::Operate(_)
             | Event::Start { .. }
             | Event::Strike { .. }
             | Event::Begin(_)
@@ -504,7 +552,7 @@ impl Cluster {
             | Event::Subscribe { .. }
             | Event::Keeper { .. }
             | Event::Look { .. }
-            | Event::Operate
+            | Event::Operate(_)
             | Event::Start { .. }
             | Event::Begin(_)
             | Event::End(_) => None,
@@ -549,11 +597,23 @@ impl Cluster {
             } => self.subscribe(framework, attempt, to),
             Event::Keeper { host, deed } => self.keeper_does(host, deed),
             Event::Look { framework } => self.look(framework),
-            Event::Operate => self.operate(),
+            Event::Operate(driver) => self.drive(driver),
             Event::Start { host } => self.start(host),
             Event::Strike { host, .. } => self.ambushed(host),
             Event::Begin(number) => self.fault(number, true),
             Event::End(number) => self.fault(number, false),
+        }
+    }
+
+    fn drive(&mut self, driver: Driver) {
+        match driver {
+            Driver::Operator => self.operate(),
+            Driver::Times => self.keep_adding(),
+            Driver::Alone => self.look_after_jobs(),
+            Driver::Services => self.operate_services(),
+            Driver::Kv => self.operate_kv(),
+            Driver::Sites => self.operate_sites(),
+            Driver::Admin => self.administer(),
         }
     }
 

@@ -11,7 +11,7 @@ use shoal_master::{Answer, Ask, Input, Request, State};
 use shoal_offers::{MachineMode, MaintenanceOrder, Offers};
 
 use super::processes::Script;
-use super::{Cluster, Event, FRAMEWORKS, MASTERS, NODES, Packet, builtin, drains};
+use super::{Cluster, Driver, Event, FRAMEWORKS, MASTERS, NODES, Packet, builtin, drains};
 use crate::invariants::Fact;
 use crate::network::Host;
 
@@ -57,7 +57,7 @@ impl Operator {
         self.calm = true;
     }
 
-    fn spec(&mut self) -> RunSpec {
+    pub(super) fn spec(&mut self) -> RunSpec {
         let script = Script {
             runs: Duration::from_millis(20 + self.dice.below(9_000)),
             code: self.dice.below(3) as u8,
@@ -141,21 +141,6 @@ impl Operator {
 impl Cluster {
     /// The operator does the next thing.
     pub(super) fn operate(&mut self) {
-        if self.times.is_some() {
-            return self.keep_adding();
-        }
-        if self.alone.is_some() {
-            return self.look_after_jobs();
-        }
-        if self.workload.is_some() {
-            return self.operate_services();
-        }
-        if self.kv.is_some() {
-            return self.operate_kv();
-        }
-        if self.sites.is_some() {
-            return self.operate_sites();
-        }
         let open: Vec<RunId> = self
             .newest
             .1
@@ -174,6 +159,8 @@ impl Cluster {
         let built = builds
             .then(|| operator.build(&self.newest.1, wall))
             .flatten();
+        let built = built.filter(|order| self.permits(order));
+        let operator = &mut self.operator;
         let order = match open.first() {
             _ if built.is_some() => built,
             _ if maintains.is_some() => maintains.map(Order::Maintain),
@@ -184,14 +171,15 @@ impl Cluster {
         let to = Host(operator.dice.below(MASTERS as u64) as usize);
         let pace = if operator.calm { PACE / 6 } else { PACE };
         let wait = Duration::from_nanos(operator.dice.below(pace.as_nanos() as u64));
-        if let Some(request) = drains::next_request(&mut operator.drain_dice, &self.newest.1, calm)
-        {
-            self.send_datagram(DESK, to, Packet::Order(Order::Drains(Box::new(request))));
+        let drain = drains::next_request(&mut operator.drain_dice, &self.newest.1, calm);
+        let drain = drain.map(|request| Order::Drains(Box::new(request)));
+        for order in [drain, order].into_iter().flatten() {
+            if self.permits(&order) {
+                self.send_datagram(DESK, to, Packet::Order(order));
+            }
         }
-        if let Some(order) = order {
-            self.send_datagram(DESK, to, Packet::Order(order));
-        }
-        self.queue.push(self.queue.now() + wait, Event::Operate);
+        self.queue
+            .push(self.queue.now() + wait, Event::Operate(Driver::Operator));
     }
 
     pub(super) fn ordered(&mut self, host: Host, order: Order) {

@@ -33,6 +33,10 @@ impl Cluster {
             .collect();
         let (term, next) = (Term(2), Index(index.0 + 1));
         let wall = self.hosts.calendar(Host(0), now);
+        let mut membership = Membership::of(&ids);
+        self.lost_masters
+            .extend(self.masters.iter().map(|master| master.raft));
+        membership.removed.clone_from(&self.lost_masters);
         let disk = Recovered {
             hard_state: HardState {
                 term,
@@ -42,7 +46,7 @@ impl Cluster {
             snapshot: Some(Snapshot {
                 index,
                 term: Term(1),
-                membership: Membership::of(&ids),
+                membership,
                 chunks: state.write(),
             }),
             entries: vec![LogEntry {
@@ -60,6 +64,10 @@ impl Cluster {
             self.queue.push(back, Event::Start { host: Host(at) });
         }
         self.wiped = None;
+        if self.kv.is_some() {
+            // A restore ends all sessions and undoes writes, so the clients start again.
+            self.add_kv_clients();
+        }
         self.watch.forget_ledger();
         self.tell(&Fact::Restored(&state));
         self.newest = (index, state);

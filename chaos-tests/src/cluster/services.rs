@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind, Unreachable, Upgrade};
+use shoal_api::task::Demand;
 use shoal_api::{
-    Amount, Attribute, AttributeValue, Dice, Incarnation, Instant, Resources, ServiceId,
-    ServiceSpec,
+    Amount, Attribute, AttributeValue, Dice, FormatLevel, Incarnation, Instant, Resources,
+    ServiceId, ServiceSpec,
 };
 use shoal_builtin::Services;
 use shoal_builtin::services::{
@@ -19,7 +20,8 @@ use shoal_builtin::services::{
 use super::builtin::{any, as_pod, of_services, steady_service, with_volume};
 use super::operator::{DESK, Order};
 use super::restore::Backup;
-use super::{AGENTS, Cluster, Event, HOSTS, MASTERS, NODES, Packet};
+use super::whole::{self, Feature, Features};
+use super::{AGENTS, Cluster, Driver, Event, HOSTS, MASTERS, NODES, Packet};
 use crate::disk::Loss;
 use crate::faults::{self, Targets};
 use crate::invariants::{Fact, Watch};
@@ -33,7 +35,7 @@ const CONVERGES_WITHIN: Duration = Duration::from_secs(180);
 const ATTRIBUTE: &str = "tier";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+pub(super) enum Phase {
     Operating,
     Converging,
     Removing,
@@ -47,28 +49,41 @@ pub(super) struct Workload {
     /// The first definition of each service.
     services: Vec<(ServiceId, ServiceSpec)>,
     backup: Option<Backup>,
+    takes_backups: bool,
     pub(super) restores: u64,
 }
 
 impl Workload {
-    fn new(mut dice: Dice) -> Workload {
-        let web = definition(&mut dice);
-        let database = with_volume(definition(&mut dice));
-        let mut system = definition(&mut dice);
+    pub(super) fn new(mut dice: Dice, features: &Features) -> Workload {
+        let web = definition(&mut dice, features);
+        let database = with_volume(definition(&mut dice, features));
+        let mut system = definition(&mut dice, features);
         system.kind = ServiceKind::Everywhere;
         system.task.constraints.push(Constraint {
             field: Field::Attribute(Arc::from(ATTRIBUTE)),
             rule: Rule::Unlike(Arc::from("edge")),
         });
-        let services = [("/web", web), ("/db", database), ("/logs", system)];
-        let services = services.map(|(path, spec)| (ServiceId::new(path).expect("a path"), spec));
+        let services = [
+            ("/web", web, Feature::Services),
+            ("/db", database, Feature::Volumes),
+            ("/logs", system, Feature::Services),
+        ];
+        let services = services.into_iter().filter(|(.., it)| features.has(*it));
+        let services =
+            services.map(|(path, spec, _)| (ServiceId::new(path).expect("a path"), spec));
         Workload {
             dice,
             phase: Phase::Operating,
-            services: services.into(),
+            services: services.collect(),
             backup: None,
+            takes_backups: features.has(Feature::Restores),
             restores: 0,
         }
+    }
+
+    /// Whether a service is one of this workload.
+    pub(super) fn owns(&self, id: &ServiceId) -> bool {
+        self.services.iter().any(|(own, _)| own == id)
     }
 
     /// The incarnation that the last restore began.
@@ -86,7 +101,7 @@ impl Workload {
         if let Some((id, spec)) = all.find(|(id, _)| services.service(id).is_none()) {
             return Some(change(id, None, Wanted::Spec(Box::new(spec.clone()))));
         }
-        if self.phase == Phase::Converging {
+        if self.phase == Phase::Converging || self.services.is_empty() {
             return None;
         }
         let (id, _) = &self.services[dice.below(self.services.len() as u64) as usize];
@@ -103,7 +118,7 @@ impl Workload {
 }
 
 /// A service whose instances are small enough to fit on every agent.
-fn definition(dice: &mut Dice) -> ServiceSpec {
+fn definition(dice: &mut Dice, features: &Features) -> ServiceSpec {
     let mut spec = steady_service(dice, 2);
     spec.task.constraints.clear();
     spec.task.resources = Resources::scalar_of("cpus", Amount(10));
@@ -114,7 +129,10 @@ fn definition(dice: &mut Dice) -> ServiceSpec {
     if dice.chance(300) {
         spec.unreachable = Unreachable::Wait;
     }
-    if !dice.chance(250) {
+    if features.has(Feature::Secrets) {
+        spec.demands.push(Demand::Secrets(vec![whole::secret()]));
+    }
+    if !dice.chance(250) || !features.has(Feature::Sidecars) {
         return spec;
     }
     let tasks = [spec.task.clone(), spec.task.clone()];
@@ -160,7 +178,13 @@ impl Cluster {
         };
         let (begin, end) = (Instant::ZERO + 10 * SECOND, Instant::ZERO + faulty);
         let plan = faults::draw(&mut dice.child("faults"), targets, begin, end);
-        let workload = Workload::new(dice.child("workload"));
+        let features = [
+            Feature::Services,
+            Feature::Sidecars,
+            Feature::Volumes,
+            Feature::Restores,
+        ];
+        let workload = Workload::new(dice.child("workload"), &Features::of(features));
         let mut world = Cluster::build(seed, plan, plant, (None, None, Some(workload)));
         world.watch = Watch::of_services();
         world
@@ -176,13 +200,7 @@ impl Cluster {
         let open = self
             .settle_by(end, Cluster::unconverged)
             .or_else(|| self.settle_by(end, Cluster::unconverged));
-        let agents: Vec<_> = self.agents.iter().map(|agent| &agent.info).collect();
-        let fact = Fact::Converged {
-            state: &self.newest.1,
-            agents: &agents,
-        };
-        self.watch.tell(self.queue.now(), &fact);
-        self.settled_at = self.queue.now();
+        self.converged();
         self.enter(Phase::Removing);
         let end = self.queue.now() + CONVERGES_WITHIN;
         if let Some(what) = open.or_else(|| self.settle_by(end, Cluster::unremoved)) {
@@ -190,7 +208,19 @@ impl Cluster {
         }
     }
 
-    fn enter(&mut self, phase: Phase) {
+    /// Reports to the invariants that services have had the time to converge.
+    pub(super) fn converged(&mut self) {
+        let agents = self.agents.iter().map(|agent| &agent.info);
+        let agents: Vec<_> = agents.filter(|info| !info.is_confined()).collect();
+        let fact = Fact::Converged {
+            state: &self.newest.1,
+            agents: &agents,
+        };
+        self.watch.tell(self.queue.now(), &fact);
+        self.settled_at = self.queue.now();
+    }
+
+    pub(super) fn enter(&mut self, phase: Phase) {
         if let Some(workload) = &mut self.workload {
             workload.phase = phase;
         }
@@ -202,14 +232,18 @@ impl Cluster {
             return;
         };
         let wait = between(&mut workload.dice, SECOND / 10, 2 * SECOND);
-        self.queue.push(self.queue.now() + wait, Event::Operate);
+        self.queue
+            .push(self.queue.now() + wait, Event::Operate(Driver::Services));
         let is_operating = workload.phase == Phase::Operating;
-        let is_founded = self.newest.1.charter.identity().is_some();
+        // Level 1 neither waits for agents after a restore nor adopts their tasks.
+        let may_back_up = workload.takes_backups && self.newest.1.level() > FormatLevel::FIRST;
+        // Sites and drains need a longer time between restores to reach their later states.
+        let may_restore = self.whole.is_none() || workload.dice.chance(200);
         match workload.dice.below(20) {
-            0..=3 if is_operating && is_founded && workload.backup.is_none() => {
+            0..=3 if is_operating && may_back_up && workload.backup.is_none() => {
                 workload.backup = Some(self.newest.clone());
             }
-            4 | 5 if is_operating && workload.backup.is_some() => {
+            4 | 5 if is_operating && workload.backup.is_some() && may_restore => {
                 workload.restores += 1;
                 let backup = workload.backup.take().expect("the guard checked it");
                 let incarnation = workload.incarnation();
@@ -231,7 +265,7 @@ impl Cluster {
     /// Restarts an agent with or without the attribute that excludes the system service.
     fn toggle_attribute(&mut self, agent: usize) {
         let attributes = &mut self.agents[agent].info.attributes;
-        if attributes.pop().is_none() {
+        if attributes.pop_if(|it| &*it.name == ATTRIBUTE).is_none() {
             attributes.push(Attribute {
                 name: Arc::from(ATTRIBUTE),
                 value: AttributeValue::Text(Arc::from("edge")),
@@ -246,7 +280,7 @@ impl Cluster {
     }
 
     /// The first difference between the services and their definitions.
-    fn unconverged(&self) -> Option<String> {
+    pub(super) fn unconverged(&self) -> Option<String> {
         let state = &self.newest.1;
         let workload = self.workload.as_ref()?;
         if state.incarnation() != workload.incarnation() {
@@ -277,7 +311,7 @@ impl Cluster {
     }
 
     /// The first thing that is left of the removed services.
-    fn unremoved(&self) -> Option<String> {
+    pub(super) fn unremoved(&self) -> Option<String> {
         let services = &self.newest.1.services;
         if let Some((id, _)) = services.services().next() {
             return Some(format!("{id} is not removed"));

@@ -15,6 +15,8 @@ impl Cluster {
         self.unsettled_masters()
             .or_else(|| self.unsettled_agents())
             .or_else(|| self.unsettled_frameworks())
+            .or_else(|| self.unsettled_runs())
+            .or_else(|| self.unsettled_tasks())
             .or_else(|| self.unsettled_services())
             .or_else(|| self.unsettled_world())
             .or_else(|| self.unsettled_gossip())
@@ -29,7 +31,7 @@ impl Cluster {
             .or_else(|| self.unsettled_gossip())
     }
 
-    fn unsettled_masters(&self) -> Option<String> {
+    pub(super) fn unsettled_masters(&self) -> Option<String> {
         let mut voters = BTreeSet::new();
         let mut leaders = 0;
         let mut applied: Vec<Index> = Vec::new();
@@ -95,7 +97,7 @@ impl Cluster {
         None
     }
 
-    fn unsettled_frameworks(&self) -> Option<String> {
+    pub(super) fn unsettled_frameworks(&self) -> Option<String> {
         for framework in &self.frameworks {
             if !framework.is_subscribed() {
                 return Some(format!("framework {} is not subscribed", framework.number));
@@ -114,14 +116,16 @@ impl Cluster {
                 ));
             }
         }
+        None
+    }
+
+    pub(super) fn unsettled_runs(&self) -> Option<String> {
         let runs = &self.newest.1.runs;
-        if let Some((id, row)) = runs.runs().find(|(_, row)| row.unfinished > 0) {
-            return Some(format!(
-                "{} slots of run {id} have not ended: {row:?}",
-                row.unfinished
-            ));
-        }
-        self.unsettled_tasks()
+        let (id, row) = runs.runs().find(|(_, row)| row.unfinished > 0)?;
+        Some(format!(
+            "{} slots of run {id} have not ended: {row:?}",
+            row.unfinished
+        ))
     }
 
     /// What removed the services has come to its end, unless somebody has it stand still.

@@ -15,7 +15,7 @@ use shoal_master::Answer;
 
 use super::operator::{DESK, Order};
 use super::processes::Script;
-use super::{AGENTS, Cluster, Event, MASTERS, Packet};
+use super::{AGENTS, Cluster, Driver, Event, MASTERS, Packet};
 use crate::faults::{Fault, Planned};
 use crate::invariants::Fact;
 use crate::jepsen::{Asked, CLIENTS, Judgement, Nemesis, Ran, Terms, judge};
@@ -246,7 +246,7 @@ impl Cluster {
         if let (Some(due), Nemesis::Due, Instant::NEVER) = (due, terms.nemesis, times.strike) {
             let wait = due.as_nanos() - wall.as_nanos();
             times.strike = now + Duration::from_nanos(u64::try_from(wait).unwrap_or(0));
-            self.queue.push(times.strike, Event::Operate);
+            self.queue.push(times.strike, Event::Operate(Driver::Times));
         }
         let strikes = times.strike <= now && now < Instant::ZERO + terms.strikes.1;
         let beats = times.beat <= now;
@@ -260,7 +260,7 @@ impl Cluster {
             self.break_something(terms);
         }
         if beats && !is_over {
-            self.queue.push(now + BEAT, Event::Operate);
+            self.queue.push(now + BEAT, Event::Operate(Driver::Times));
         }
     }
 

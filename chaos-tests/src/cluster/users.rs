@@ -90,14 +90,15 @@ impl Cluster {
     }
 
     pub(super) fn subscription(&mut self, host: Host, stream: StreamNumber, info: FrameworkInfo) {
+        let constraints = match self.whole {
+            Some(_) => super::whole::any_host(&info),
+            None => Vec::new(),
+        };
         self.step_master(
             host,
             Input::Subscribe {
                 conn: Conn(stream.0),
-                framework: Box::new(FrameworkUpdate {
-                    info,
-                    constraints: Vec::new(),
-                }),
+                framework: Box::new(FrameworkUpdate { info, constraints }),
             },
         );
     }

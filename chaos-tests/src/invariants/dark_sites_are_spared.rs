@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shoal_api::{AgentId, InstanceId, Instant, Timestamp};
+use shoal_api::{AgentId, InstanceId, Instant, Machine, Timestamp};
 use shoal_builtin::services::{Fate, ServiceRow};
 use shoal_master::State;
+use shoal_offers::{MachineMode, MachineRow};
 
 use super::{Fact, Invariant};
 
@@ -26,6 +27,8 @@ struct Dark {
     kept: BTreeSet<InstanceId>,
     /// Those of them that are unreachable.
     lost: BTreeMap<InstanceId, AgentId>,
+    /// The machines of their agents.
+    machines: BTreeMap<AgentId, Machine>,
 }
 
 impl Dark {
@@ -40,7 +43,9 @@ impl Dark {
             }
         }
         let version = row.version;
+        let machine = |agent: &AgentId| Some((*agent, state.offers.agent(*agent)?.info.machine()));
         Dark {
+            machines: lost.values().filter_map(machine).collect(),
             since,
             version,
             wanted: row.goal.instances as usize,
@@ -54,12 +59,26 @@ impl Dark {
         if self.version != next.version {
             return None;
         }
-        // An instance whose agent has reconnected may have ended by itself.
-        let is_away = |agent| (state.offers.agent(agent)).is_none_or(|row| !row.is_connected());
+        // An instance whose agent has reconnected may have ended by itself. An operator who drains an agent or takes its
+        // machine down gives up its tasks.
+        let is_away = |agent: AgentId| {
+            let is_down = |it: &MachineRow| {
+                it.mode == MachineMode::Down && self.machines.get(&agent) == Some(&it.machine)
+            };
+            state.offers.orders(agent).is_none()
+                && !state.offers.machines().any(is_down)
+                && (state.offers.agent(agent)).is_none_or(|row| !row.is_connected())
+        };
         let mut lost = self.lost.iter();
-        if let Some((id, _)) = lost.find(|(id, agent)| !next.kept.contains(id) && is_away(**agent))
+        if let Some((id, agent)) =
+            lost.find(|(id, agent)| !next.kept.contains(id) && is_away(**agent))
         {
-            return Some(format!("{id:?} is expunged"));
+            let row = state.services.instance(*id).and_then(|row| row.placed());
+            let (fate, agent) = (row.map(|it| it.fate), state.offers.agent(*agent));
+            let presence = agent.map(|row| row.presence);
+            return Some(format!(
+                "{id:?} is expunged: fate {fate:?}, agent {presence:?}"
+            ));
         }
         // Filling a vacant place replaces nothing.
         let is_replaced =

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shoal_api::Timestamp;
 use shoal_api::job::JobRunId;
 use shoal_builtin::Jobs;
 
@@ -17,6 +18,8 @@ pub(super) struct HistoriesMerge {
     told: BTreeMap<Firing, JobRunId>,
     /// Such jobs, by the newest ledger: of those that were removed nothing is remembered.
     jobs: BTreeSet<u64>,
+    /// A wrong clock has reached the times after this one early, so they may run again.
+    horizon: Option<Timestamp>,
 }
 
 impl HistoriesMerge {
@@ -31,7 +34,7 @@ impl HistoriesMerge {
                 return Err(format!("{firing} is in the history, and never began"));
             }
             let first = *self.told.entry(firing).or_insert(id);
-            if first != id {
+            if first != id && self.horizon.is_none_or(|horizon| firing.due <= horizon) {
                 return Err(format!(
                     "{firing} is in the history twice, as {first:?} and {id:?}"
                 ));
@@ -49,6 +52,13 @@ impl Invariant for HistoriesMerge {
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Fired(firing) = fact {
             self.fired.insert(*firing);
+        }
+        if let Fact::ClockWasAhead(horizon) = fact {
+            self.horizon = Some(*horizon);
+        }
+        if let Fact::Restored(_) = fact {
+            // Agents report their runs again, and the restored ledger numbers them anew.
+            self.told.clear();
         }
         if let Fact::Ledger { state, .. } = fact {
             return self.compare(&state.jobs);

@@ -37,6 +37,7 @@ mod restores_wait_and_adopt;
 mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
+mod snapshots_read_back;
 mod standbys_start_when_needed;
 mod standbys_stay_while_needed;
 mod started_runs_are_recorded;
@@ -105,6 +106,7 @@ pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
 pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
 pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
 pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
+pub use snapshots_read_back::NAME as SNAPSHOTS_READ_BACK;
 pub use standbys_start_when_needed::NAME as STANDBYS_START_WHEN_NEEDED;
 pub use standbys_stay_while_needed::NAME as STANDBYS_STAY_WHILE_NEEDED;
 pub use started_runs_are_recorded::NAME as STARTED_RUNS_ARE_RECORDED;
@@ -269,8 +271,17 @@ pub enum Fact<'a> {
         /// All of it.
         state: &'a State,
     },
+    /// A snapshot of the newest ledger was written.
+    Snapshot {
+        /// The ledger.
+        state: &'a State,
+        /// The snapshot.
+        chunks: &'a [bytes::Bytes],
+    },
     /// All masters were replaced by new ones that start from this backup.
     Restored(&'a State),
+    /// A clock that was ahead has reached the times after this one early.
+    ClockWasAhead(Timestamp),
     /// After the faults, services have had the time to converge.
     Converged {
         /// The newest ledger.
@@ -356,7 +367,7 @@ pub enum Fact<'a> {
         /// Of the command.
         fence: Fence,
     },
-    /// An agent is told that the ledger has an update.
+    /// A master sends an agent the confirmation that the ledger has an update.
     Confirmed {
         /// Which agent.
         node: NodeId,
@@ -492,10 +503,21 @@ impl Watch {
             Box::new(restores_wait_and_adopt::RestoresWaitAndAdopt::default()),
         ];
         watch.invariants.extend(own);
-        // A confirmation from a lost master can arrive after the restore, when the ledger lacks that update.
         watch
-            .invariants
-            .retain(|one| one.name() != UPDATES_ARE_KEPT);
+    }
+
+    /// The invariants that hold for every combination of features and faults.
+    pub fn of_whole() -> Watch {
+        let mut watch = Watch::of_services();
+        let own: [Box<dyn Invariant>; 6] = [
+            Box::new(snapshots_read_back::SnapshotsReadBack),
+            Box::new(one_lock_holder::OneLockHolder),
+            Box::new(sessions_keep_order::SessionsKeepOrder),
+            Box::new(writes_are_linearizable::WritesAreLinearizable),
+            Box::new(dark_sites_are_spared::DarkSitesAreSpared::default()),
+            Box::new(processes_are_delegated::ProcessesAreDelegated::default()),
+        ];
+        watch.invariants.extend(own);
         watch
     }
 
@@ -532,8 +554,12 @@ impl Watch {
             INSTANCES_STAY,
             VOLUMES_KEEP_THEIR_INDEX,
             ONE_SYSTEM_INSTANCE,
+            histories_merge::NAME,
+            processes_are_delegated::NAME,
+            times_run_once::NAME,
         ];
-        let fresh = Watch::of_services().invariants;
+        // The list of every world with restores is a prefix of this one.
+        let fresh = Watch::of_whole().invariants;
         for (invariant, fresh) in self.invariants.iter_mut().zip(fresh) {
             if !kept.contains(&invariant.name()) {
                 *invariant = fresh;

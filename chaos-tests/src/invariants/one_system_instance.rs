@@ -15,8 +15,8 @@ pub const NAME: &str = "one system instance per matching agent";
 
 #[derive(Debug, Default)]
 pub(super) struct OneSystemInstance {
-    /// The numbers of the system services. In this world a service never changes its kind.
-    services: BTreeSet<u64>,
+    /// For each service's number, whether it has always been a system service.
+    is_system: BTreeMap<u64, bool>,
     /// The running processes of services.
     running: BTreeMap<TaskKey, (NodeId, InstanceId)>,
 }
@@ -69,8 +69,10 @@ impl Invariant for OneSystemInstance {
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Ledger { state, .. } = fact {
-            self.services
-                .extend(system_services(state).map(|(_, row)| row.number));
+            for (_, row) in state.services.services() {
+                let is_system = self.is_system.entry(row.number).or_insert(true);
+                *is_system &= row.spec.kind == ServiceKind::Everywhere;
+            }
         }
         if let Fact::Stopped { task } = fact {
             self.running.remove(*task);
@@ -80,7 +82,7 @@ impl Invariant for OneSystemInstance {
         {
             self.running.insert((*task).clone(), (*node, instance));
             let there = self.on(*node, instance.service);
-            if self.services.contains(&instance.service) && there.len() > 1 {
+            if self.is_system.get(&instance.service) == Some(&true) && there.len() > 1 {
                 return Err(format!("node {node} runs {there:?} at once"));
             }
         }

@@ -19,6 +19,9 @@ impl Invariant for TimesRunOnce {
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+        if let Fact::ClockWasAhead(horizon) = fact {
+            self.fired.retain(|firing| firing.due <= *horizon);
+        }
         if let Fact::Fired(firing) = fact
             && !self.fired.insert(*firing)
         {

@@ -124,6 +124,7 @@ impl Lanes {
         Report {
             seed: self.seed,
             trace: self.trace,
+            coverage: crate::coverage::Coverage::default(),
             simulated: self.checks.now.since(Instant::ZERO),
             counts: self.checks.counts.into_iter().collect(),
             violation: self.checks.violation,

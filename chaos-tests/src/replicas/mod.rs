@@ -187,6 +187,7 @@ impl Replicas {
         Report {
             seed: self.seed,
             trace: self.trace,
+            coverage: crate::coverage::Coverage::default(),
             simulated: self.queue.now().since(Instant::ZERO),
             counts: vec![
                 ("events", self.trace.events()),

@@ -10,3 +10,4 @@ mod replicas;
 mod services;
 mod sites;
 mod times;
+mod whole;

@@ -99,3 +99,8 @@ fn bugs_in_the_coordination_store_are_found() {
         &["KvAnswerBeforeChange", "KvRenewLocally", "KvSyncLocally"],
     );
 }
+
+#[test]
+fn the_shared_section_of_release_0_2_is_found() {
+    find_all(World::Whole, &["ShareSection"]);
+}

@@ -13,7 +13,7 @@ use shoal_kv::{Applied, Outcome};
 use shoal_master::{Ask, Input, KvRequest};
 use shoal_zookeeper::{self as zookeeper, Server};
 
-use super::{CALM, Cluster, Event, MASTERS};
+use super::{CALM, Cluster, Driver, Event, MASTERS};
 use crate::invariants::{Fact, Watch};
 use crate::network::{Host, Weather};
 use crate::plant::Plant;
@@ -54,41 +54,40 @@ impl Cluster {
     /// A cluster that only ZooKeeper clients use.
     pub fn of_kv(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
         let mut world = Cluster::assemble(seed, Cluster::plan(seed, faulty), plant, super::AGENTS);
+        world.add_kv_clients();
+        world.watch = Watch::of_kv();
+        world.begin();
+        world
+    }
+
+    pub(super) fn add_kv_clients(&mut self) {
         let clients = (0..CLIENTS)
-            .map(|number| Client::new(number, world.dice.child(&format!("client {number}"))));
-        world.kv = Some(Coordination {
+            .map(|number| Client::new(number, self.dice.child(&format!("client {number}"))));
+        self.kv = Some(Coordination {
             ports: Default::default(),
             clients: clients.collect(),
             newest: 0,
         });
-        world.watch = Watch::of_kv();
-        world.begin();
-        world
     }
 
     pub(super) fn live_with_kv(&mut self, calm: Instant) {
         self.run_until(calm);
         self.network.set_weather(Weather::FAIR);
         let open = self.settle_by(calm + CALM, Cluster::unsettled_without_frameworks);
-        let progress = |world: &Cluster| {
-            world
-                .kv
-                .as_ref()
-                .map(Coordination::counts)
-                .unwrap_or_default()
-        };
-        let before = progress(self);
-        // Longer than a lock is held.
-        self.run_until(self.queue.now() + Duration::from_secs(30));
-        let stuck = before
-            .into_iter()
-            .zip(progress(self))
-            .find(|(before, after)| before == after);
-        if let Some(what) =
-            open.or(stuck.map(|((name, _), _)| format!("no more {name} after the faults")))
-        {
+        let stuck = self.stuck_kv_clients();
+        if let Some(what) = open.or(stuck) {
             self.tell(&Fact::Unsettled(what));
         }
+    }
+
+    /// Runs for a while, and returns what the clients have made no progress in.
+    pub(super) fn stuck_kv_clients(&mut self) -> Option<String> {
+        let before = self.kv.as_ref()?.counts();
+        // Longer than a lock is held.
+        self.run_until(self.queue.now() + Duration::from_secs(30));
+        let mut counts = before.into_iter().zip(self.kv.as_ref()?.counts());
+        let ((name, _), _) = counts.find(|(before, after)| before == after)?;
+        Some(format!("no more {name} after the faults"))
     }
 
     fn port(&mut self, host: Host) -> Option<&mut Port> {
@@ -127,7 +126,10 @@ impl Cluster {
 
     pub(super) fn operate_kv(&mut self) {
         let now = self.queue.now();
-        self.queue.push(now + TICK, Event::Operate);
+        self.queue.push(now + TICK, Event::Operate(Driver::Kv));
+        if self.newest.1.level() == shoal_api::FormatLevel::FIRST && self.whole.is_some() {
+            return;
+        }
         for host in (0..MASTERS).map(Host) {
             let state = self.hosts.get(host);
             if state.up && state.paused_until <= now {

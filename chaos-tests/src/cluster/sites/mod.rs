@@ -18,6 +18,7 @@ use shoal_api::site::{ATTRIBUTE, CONFINED};
 use shoal_api::{Attribute, AttributeValue, Dice, Instant, ServiceId, ServiceSpec, TaskKey};
 
 use super::builtin::any;
+use super::whole::{Feature, Features};
 use super::{Cluster, MASTERS};
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Fact, MemberPicture, SitePicture, Watch};
@@ -32,7 +33,7 @@ const FIRST: Instant = Instant::from_nanos(20_000_000_000);
 const CONVERGES_WITHIN: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+pub(super) enum Phase {
     /// The operator changes services and lanes.
     Operating,
     /// The operator only creates what is missing.
@@ -53,6 +54,7 @@ pub(super) struct Sites {
     /// The tasks that masters have killed.
     killed: BTreeSet<TaskKey>,
     takeovers: u64,
+    has_lanes: bool,
     log: Vec<(Instant, String)>,
     /// Present in the model of slow uplinks, which injects no faults.
     uplink: Option<uplink::Uplinks>,
@@ -104,9 +106,49 @@ impl Sites {
             started: BTreeMap::new(),
             killed: BTreeSet::new(),
             takeovers: 0,
+            has_lanes: true,
             log: Vec::new(),
             uplink: None,
         }
+    }
+
+    /// A site of three and a site of two. The second also runs work that names no site.
+    pub(super) fn of_whole(mut dice: Dice, features: &Features) -> Sites {
+        let mut sites = Sites::new(dice.child("operator"), &[3, 2]);
+        sites.phase = Phase::Operating;
+        sites.has_lanes = features.has(Feature::Lanes);
+        sites.add_work(&mut dice);
+        sites.all[1].is_remote = false;
+        sites
+    }
+
+    fn add_work(&mut self, dice: &mut Dice) {
+        for site in &mut self.all {
+            site.is_remote = dice.chance(500);
+            site.period = any(dice, [25, 30, 45]) * SECOND;
+            let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
+            let shapes = [("till", any(dice, shapes)), ("sync", Shape::Worker)];
+            for (name, shape) in shapes {
+                let counts = shape.counts(dice, site.hosts.len());
+                site.add_service(dice, name, shape, counts);
+            }
+        }
+    }
+
+    /// Episodes of faults that begin before `end`.
+    pub(super) fn faults(&self, dice: &mut Dice, end: Instant) -> Vec<Planned> {
+        faults::draw(dice, &self.all, end)
+    }
+
+    /// Whether a service is one of a site.
+    pub(super) fn owns(&self, id: &ServiceId) -> bool {
+        let mut services = self.all.iter().flat_map(|site| &site.services);
+        services.any(|service| service.id == *id)
+    }
+
+    /// Whether a job is that of a site.
+    pub(super) fn owns_job(&self, name: &JobName) -> bool {
+        self.all.iter().any(|site| site.job() == *name)
     }
 
     /// What the report counts.
@@ -155,28 +197,26 @@ impl Cluster {
         let sizes = any::<&[usize], 4>(&mut dice, [&[3, 2], &[3, 2], &[3, 2], &[5]]);
         let mut sites = Sites::new(dice.child("operator"), sizes);
         sites.phase = any(&mut dice, [Phase::Operating, Phase::Watching]);
-        for site in &mut sites.all {
-            site.is_remote = dice.chance(500);
-            site.period = any(&mut dice, [25, 30, 45]) * SECOND;
-            let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
-            let shapes = [("till", any(&mut dice, shapes)), ("sync", Shape::Worker)];
-            for (name, shape) in shapes {
-                let counts = shape.counts(&mut dice, site.hosts.len());
-                site.add_service(&mut dice, name, shape, counts);
-            }
-        }
-        let plan = faults::draw(&mut dice.child("faults"), &sites.all, FIRST + faulty);
+        sites.add_work(&mut dice);
+        let plan = sites.faults(&mut dice.child("faults"), FIRST + faulty);
         let mut world = Cluster::with_sites(seed, plan, plant, sites);
         world.watch = Watch::of_sites();
         world
     }
 
-    fn with_sites(seed: u64, plan: Vec<Planned>, plant: Option<Plant>, mut sites: Sites) -> Self {
+    fn with_sites(seed: u64, plan: Vec<Planned>, plant: Option<Plant>, sites: Sites) -> Self {
         let mut world = Cluster::assemble(seed, plan, plant, sites.site_of.len());
+        world.add_sites(sites);
+        world.begin();
+        world
+    }
+
+    /// Makes the agents members of these sites.
+    pub(super) fn add_sites(&mut self, mut sites: Sites) {
         for site in &mut sites.all {
             let size = site.hosts.len();
             for host in &site.hosts {
-                let agent = &mut world.agents[host.0 - MASTERS];
+                let agent = &mut self.agents[host.0 - MASTERS];
                 let names = std::iter::once(ATTRIBUTE).chain(site.is_remote.then_some(CONFINED));
                 agent.info.attributes.extend(names.map(|name| Attribute {
                     name: Arc::from(name),
@@ -192,16 +232,14 @@ impl Cluster {
                     sees_alive: vec![false; size],
                 });
             }
-            site.picture.has_wrong_clocks = world.plan.iter().any(|planned| {
+            site.picture.has_wrong_clocks = self.plan.iter().any(|planned| {
                 matches!(planned.fault, Fault::Clock { host, .. } if site.hosts.contains(&host))
             });
             let (name, hosts, is_remote) = (&site.name, &site.hosts, site.is_remote);
             let line = format!("{name}: {hosts:?}, remote: {is_remote}");
             sites.log.push((Instant::ZERO, line));
         }
-        world.sites = Some(sites);
-        world.begin();
-        world
+        self.sites = Some(sites);
     }
 
     fn site_at(&self, host: Host) -> Option<&Site> {
@@ -237,13 +275,14 @@ impl Cluster {
         self.tell(&Fact::AllTold);
     }
 
-    fn expect_within(&mut self, limit: Duration, open: fn(&Cluster) -> Option<String>) {
+    /// Reports a violation unless `open` finds nothing within the limit.
+    pub(super) fn expect_within(&mut self, limit: Duration, open: fn(&Cluster) -> Option<String>) {
         if let Some(what) = self.settle_by(self.queue.now() + limit, open) {
             self.tell(&Fact::Unsettled(what));
         }
     }
 
-    fn enter_phase(&mut self, phase: Phase) {
+    pub(super) fn enter_phase(&mut self, phase: Phase) {
         if let Some(sites) = &mut self.sites {
             sites.phase = phase;
         }

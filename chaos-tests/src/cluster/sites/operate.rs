@@ -12,7 +12,7 @@ use shoal_master::{Ask, Input, Request, State};
 
 use super::{FIRST, Phase, SECOND, Service, Site, work};
 use crate::cluster::services::change;
-use crate::cluster::{Cluster, Deed, Event, MASTERS};
+use crate::cluster::{Cluster, Deed, Driver, Event, MASTERS};
 use crate::invariants::SiteEvent;
 use crate::network::Host;
 
@@ -53,7 +53,7 @@ impl Site {
 
     /// Redefines the lane, or deploys or scales a service. Returns the request and its line in the log.
     fn operation(&mut self, dice: &mut Dice, state: &State) -> Option<(Request, String)> {
-        if dice.chance(150) {
+        if dice.chance(150) && state.records.get::<LaneRecord>(&self.name).is_some() {
             let line = format!("the lane {} is redefined", self.name);
             return Some((self.define_lane(dice, state), line));
         }
@@ -89,7 +89,7 @@ impl Cluster {
     /// Runs every second.
     pub(in crate::cluster) fn operate_sites(&mut self) {
         let now = self.queue.now();
-        self.queue.push(now + SECOND, Event::Operate);
+        self.queue.push(now + SECOND, Event::Operate(Driver::Sites));
         let count = self.sites.as_ref().map_or(0, |sites| sites.all.len());
         for site in 0..count {
             self.check_site(site, SiteEvent::Tick);
@@ -110,7 +110,7 @@ impl Cluster {
             return Vec::new();
         };
         let (now, state, mut requests) = (self.queue.now(), &self.newest.1, Vec::new());
-        let (site, dice) = (&mut sites.all[number], &mut sites.dice);
+        let (site, dice, has_lanes) = (&mut sites.all[number], &mut sites.dice, sites.has_lanes);
         for at in 0..site.services.len() {
             let service = &site.services[at];
             if service.is_changing && self.unconverged_service(site, service).is_none() {
@@ -131,7 +131,7 @@ impl Cluster {
                 let job = work::job(dice, (&site.name, site.job()), (first, site.period), now);
                 requests.push(Request::ChangeJobs(job));
             }
-            if state.records.get::<LaneRecord>(&site.name).is_none() && number < 2 {
+            if state.records.get::<LaneRecord>(&site.name).is_none() && number < 2 && has_lanes {
                 requests.push(site.define_lane(dice, state));
             }
         }
@@ -166,7 +166,7 @@ impl Cluster {
     }
 
     /// The first difference between the sites and their definitions.
-    pub(super) fn unconverged_sites(&self) -> Option<String> {
+    pub(in crate::cluster) fn unconverged_sites(&self) -> Option<String> {
         let state = &self.newest.1;
         if let Some((id, _)) = state.offers.agents().find(|(_, row)| !row.is_connected()) {
             return Some(format!("agent {id} is not connected"));
@@ -202,16 +202,18 @@ impl Cluster {
         let instances: Vec<_> = state.services.instances_of(row.number).collect();
         if instances.len() != wanted || !instances.iter().all(is_current) {
             return Some(format!(
-                "{id} wants {wanted} instances and has {instances:?}"
+                "{id} wants {wanted} instances at the pace {:?}, and has {instances:?}",
+                row.goal.pace
             ));
         }
         let keepers = (site.hosts.iter()).map(|host| &self.agents[host.0 - MASTERS].keeper);
         let processes = keepers.flat_map(|keeper| keeper.processes());
         let tasks = processes.filter(|process| process.runs());
-        let tasks = tasks.filter_map(|process| process.assignment.spec.site_task());
-        let running = tasks.filter(|task| task.service == *id).count();
-        if running != wanted {
-            return Some(format!("{id} wants {wanted} processes and has {running}"));
+        let tasks = tasks.map(|process| &process.assignment.spec);
+        let tasks = tasks.filter(|spec| spec.site_task().is_some_and(|task| task.service == *id));
+        let running: Vec<_> = tasks.map(|spec| spec.id.as_str()).collect();
+        if running.len() != wanted {
+            return Some(format!("{id} wants {wanted} processes and has {running:?}"));
         }
         let framework = shoal_master::pins_framework();
         let pins = state.offers.tasks_of_framework(&framework);

@@ -1,0 +1,233 @@
+//! The administrator of the whole system: upgrades, secrets, lanes, roles and partial updates.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::job::Switch;
+use shoal_api::lane::LaneSpec;
+use shoal_api::secret::{Secret, SecretPlace};
+use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
+use shoal_builtin::jobs::{OutputRow, RunOrder};
+use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
+use shoal_builtin::{JobsCommand, ServicesCommand};
+use shoal_lanes::LaneRecord;
+use shoal_ledger::records::{Record, Transaction};
+use shoal_master::{Ask, Input, Request, State, services_framework};
+use shoal_offers::{AgentOrder, QuotaChange};
+
+use super::{Feature, Phase, VERSION, is_of_stranger};
+use crate::cluster::builtin::steady_service;
+use crate::cluster::services::change;
+use crate::cluster::{Cluster, Driver, Event, MASTERS};
+use crate::disk::Loss;
+use crate::network::{Death, Host};
+
+const SECOND: Duration = Duration::from_secs(1);
+const SECRET: &str = "/db";
+/// The lane that names no site.
+const LANE: &str = "anywhere";
+
+/// A stand-in for an encrypted secret. Apply does not interpret records.
+#[derive(Clone, PartialEq, prost::Message)]
+struct SecretVersion {
+    #[prost(uint64, tag = "1")]
+    value: u64,
+}
+
+impl Record for SecretVersion {
+    const KIND: u32 = 1_000;
+}
+
+/// The secret that tasks use.
+pub(in crate::cluster) fn secret() -> Secret {
+    Secret {
+        name: Arc::from(SECRET),
+        place: SecretPlace::Variable(Arc::from("PASSWORD")),
+    }
+}
+
+impl Cluster {
+    /// Runs every second.
+    pub(in crate::cluster) fn administer(&mut self) {
+        let now = self.queue.now();
+        self.queue.push(now + SECOND, Event::Operate(Driver::Admin));
+        let Some(whole) = &mut self.whole else { return };
+        let state = &self.newest.1;
+        if whole.known.0 != state.incarnation() {
+            whole.known = (state.incarnation(), BTreeSet::new());
+        }
+        (whole.known.1).extend(state.services.services().map(|(_, row)| row.number));
+        if whole.upgrades.first().is_some_and(|(at, _)| *at <= now) {
+            let (_, host) = whole.upgrades.remove(0);
+            whole.installed = VERSION;
+            if self.hosts.get(host).up {
+                self.crash(host, Death::Process, Loss::UnderWay);
+                self.queue.push(now + SECOND / 2, Event::Start { host });
+            }
+        }
+        let mut requests = self.removals();
+        requests.extend(self.set_clocks());
+        requests.extend(self.next_change());
+        if self.newest.1.level() < FormatLevel::NEWEST {
+            // The leader refuses this until all masters are upgraded.
+            requests.push(Request::FinalizeUpgrade);
+        }
+        requests.into_iter().for_each(|it| self.ask_leader(it));
+    }
+
+    fn ask_leader(&mut self, request: Request) {
+        if let Some(leader) = self.leader() {
+            self.last_ask += 1;
+            let ask = Ask(self.last_ask);
+            self.step_master(leader, Input::Request { ask, request });
+        }
+    }
+
+    fn next_change(&mut self) -> Option<Request> {
+        let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
+        let (dice, features) = (&mut whole.dice, &whole.features);
+        let role = Role::new("x").expect("it is a role");
+        let mut records = Transaction::new(&state.records);
+        Some(match dice.below(30) {
+            _ if whole.phase != Phase::Operating => return None,
+            0 | 1 if features.has(Feature::Secrets) => {
+                let value = dice.next_u64();
+                records.put(SECRET, &SecretVersion { value });
+                Request::ChangeRecords(records)
+            }
+            2 if features.has(Feature::Secrets) => {
+                Request::CreateRunWithSecrets(Box::new(self.operator.spec()), vec![secret()])
+            }
+            3 if features.has(Feature::Lanes) => {
+                records.put(LANE, &lane(dice, state));
+                Request::ChangeRecords(records)
+            }
+            4 => Request::UpdateWeights(vec![(role, Weight::from_f64(2.0)?)]),
+            5 => {
+                let mut quota = Quota::default();
+                quota.limits.set(&Arc::from("cpus"), Amount(6_000));
+                let quotas = vec![(role, quota)];
+                Request::ChangeQuotas(QuotaChange::Update {
+                    quotas,
+                    force: true,
+                })
+            }
+            6..9 if features.has(Feature::Services) => {
+                Request::ChangeServices(partial_update(dice, state))
+            }
+            9..12 => {
+                // The shell fetches the output of finished runs.
+                let mut output = OutputRow::default();
+                output.stdout.text = Arc::from("done");
+                let run = state.jobs.unread().next()?;
+                Request::ChangeJobs(JobsCommand::Runs(RunOrder::Wrote(vec![(
+                    run,
+                    Some(output),
+                )])))
+            }
+            _ => return None,
+        })
+    }
+
+    /// After the faults, removes the work that need not converge, and at last the lane.
+    fn removals(&self) -> Vec<Request> {
+        let state = &self.newest.1;
+        let phase = self.whole.as_ref().map(|whole| whole.phase);
+        if phase == Some(Phase::Operating) {
+            return Vec::new();
+        }
+        let services = state.services.services();
+        let services = services.filter(|(id, _)| !self.must_converge(id));
+        let services = services.map(|(id, row)| change(id, Some(row), Wanted::Nothing));
+        let jobs = state.jobs.jobs().map(|(name, _)| name);
+        let jobs = jobs.filter(|name| match phase {
+            Some(Phase::Removing) => !self.sites.iter().any(|sites| sites.owns_job(name)),
+            _ => !self.must_resume(name),
+        });
+        let jobs = jobs.map(|name| Request::ChangeJobs(JobsCommand::Remove(name.clone())));
+        let mut requests: Vec<_> = services.map(Request::ChangeServices).chain(jobs).collect();
+        // `shoal status` tells the operator to kill these, unless their service is about to be applied again.
+        let is_settled = |orphans: &Unmanaged| {
+            phase == Some(Phase::Removing) || state.services.service(&orphans.path).is_some()
+        };
+        let unmanaged = state.services.unmanaged();
+        let unmanaged = unmanaged.filter(|it| it.is_replaced.is_none() && is_settled(it));
+        for task in unmanaged.flat_map(|it| it.tasks) {
+            requests.push(Request::KillTask {
+                framework: services_framework(),
+                task: TaskId::new(&task).expect("it names a task"),
+                grace: None,
+            });
+        }
+        let strangers = state
+            .offers
+            .tasks()
+            .filter(|task| is_of_stranger(state, task));
+        requests.extend(
+            strangers
+                .filter(|task| task.row.holds())
+                .map(|task| Request::KillTask {
+                    framework: task.key.framework.clone(),
+                    task: task.key.task.clone(),
+                    grace: None,
+                }),
+        );
+        if state.jobs.is_paused() {
+            requests.push(Request::ChangeJobs(JobsCommand::Pause(Switch::Off)));
+        }
+        if phase == Some(Phase::Removing) && state.records.get::<LaneRecord>(LANE).is_some() {
+            let mut records = Transaction::new(&state.records);
+            records.delete::<LaneRecord>(LANE);
+            requests.push(Request::ChangeRecords(records));
+        }
+        requests
+    }
+
+    /// Switches the first agent off and marks it gone.
+    pub(super) fn retire_an_agent(&mut self) {
+        let Some(agent) = self.newest.1.offers.agent_of(self.agents[0].node) else {
+            return;
+        };
+        self.crash(Host(MASTERS), Death::Machine, Loss::UnderWay);
+        self.ask_leader(Request::OrderAgent(AgentOrder::Gone { agent }));
+        self.run_until(self.queue.now() + 2 * SECOND);
+    }
+}
+
+/// The next version of the lane.
+fn lane(dice: &mut Dice, state: &State) -> LaneRecord {
+    let mut task = steady_service(dice, 1).task;
+    task.resources = Resources::scalar_of("cpus", Amount(10));
+    let spec = LaneSpec {
+        slots: 2,
+        task,
+        is_command_fixed: false,
+        demands: Vec::new(),
+        role: Role::any(),
+        timeout: 60 * SECOND,
+    };
+    let old = state.records.get::<LaneRecord>(LANE);
+    LaneRecord::new(old.map_or(1, |old| old.version + 1), &spec, String::new())
+}
+
+/// Creates a service, or updates one of its two instances.
+fn partial_update(dice: &mut Dice, state: &State) -> ServicesCommand {
+    let service = ServiceId::new("/partial").expect("it is a path");
+    let Some(row) = state.services.service(&service) else {
+        let spec = Box::new(steady_service(dice, 2));
+        return change(&service, None, Wanted::Spec(spec));
+    };
+    let mut spec = shoal_api::ServiceSpec::clone(&row.spec);
+    spec.config += 1;
+    let index = dice.below(2) as u32;
+    ServicesCommand::ChangeIndexes {
+        change: ServiceChange {
+            service,
+            known: Some(row.version),
+            wanted: Wanted::Spec(Box::new(spec)),
+        },
+        others: Others::Cancel,
+        indexes: vec![(index, index)],
+    }
+}

@@ -1,0 +1,65 @@
+//! The features that a run of the whole system can use.
+
+use std::collections::BTreeSet;
+
+use shoal_api::Dice;
+
+/// A part of the workload, or a kind of disruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::cluster) enum Feature {
+    /// Services that must converge, and others with random definitions.
+    Services,
+    Sidecars,
+    Volumes,
+    Jobs,
+    Sites,
+    Lanes,
+    Secrets,
+    /// ZooKeeper clients.
+    Store,
+    /// Mesos frameworks and one-off runs.
+    Frameworks,
+    /// Drains and maintenance.
+    Drains,
+    Restores,
+    /// The cluster starts at an older format level and is upgraded.
+    Upgrade,
+    /// The masters' clocks jump ahead and are corrected.
+    WrongClock,
+}
+
+const ALL: [Feature; 13] = [
+    Feature::Services,
+    Feature::Sidecars,
+    Feature::Volumes,
+    Feature::Jobs,
+    Feature::Sites,
+    Feature::Lanes,
+    Feature::Secrets,
+    Feature::Store,
+    Feature::Frameworks,
+    Feature::Drains,
+    Feature::Restores,
+    Feature::Upgrade,
+    Feature::WrongClock,
+];
+
+/// The features of one run.
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct Features(BTreeSet<Feature>);
+
+impl Features {
+    pub(in crate::cluster) fn of(features: impl IntoIterator<Item = Feature>) -> Features {
+        Features(features.into_iter().collect())
+    }
+
+    /// A random subset. Some runs have nearly all features, and some only a few.
+    pub(super) fn draw(dice: &mut Dice) -> Features {
+        let chance = 350 + dice.below(600) as u16;
+        Features::of(ALL.into_iter().filter(|_| dice.chance(chance)))
+    }
+
+    pub(in crate::cluster) fn has(&self, feature: Feature) -> bool {
+        self.0.contains(&feature)
+    }
+}

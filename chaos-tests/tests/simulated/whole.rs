@@ -1,0 +1,38 @@
+//! All features together, under faults, snapshots, restores and an upgrade.
+
+use std::time::Duration;
+
+use chaos_tests::coverage::Coverage;
+use chaos_tests::worlds::World;
+
+/// The seeds that always run.
+const FEWEST_SEEDS: u64 = 8;
+/// Far more seeds than are needed to reach every table.
+const MOST_SEEDS: u64 = 100;
+
+#[test]
+fn features_combine_and_every_table_survives_a_snapshot() {
+    let mut coverage = Coverage::of_ledger();
+    for seed in 1..=MOST_SEEDS {
+        let report = World::Whole.run(seed, Duration::from_secs(60), None);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage.merge(&report.coverage);
+        if seed >= FEWEST_SEEDS && coverage.missed_tables().is_empty() {
+            return;
+        }
+    }
+    panic!(
+        "no snapshot had rows of the tables {:?}; use their feature in src/cluster/whole",
+        coverage.missed_tables()
+    );
+}
+
+/// These seeds restore a backup that is older than the first job, than a dark site's service or than a job's pin. One
+/// restores it while the clock is ahead.
+#[test]
+fn a_restore_leaves_no_duplicate_and_stops_no_schedule() {
+    for seed in [5, 12, 37, 78] {
+        let report = World::Whole.run(seed, Duration::from_secs(120), None);
+        assert_eq!(report.violation, None, "seed {seed}");
+    }
+}
