@@ -17,20 +17,19 @@ fn the_console_and_the_api_pass_their_suite() {
         let why = "the console's test packages are not installed: run `.ci/tools console`";
         return shoal_testkit::skip_missing_tool(why);
     }
-    let turn = Turn::take();
-    let ports = [6, 4].map(|nodes| machine::free_api_port(nodes).to_string());
-    // Chromium aborts its requests when a network interface changes, and other tests create interfaces.
+    // Chromium aborts its requests when a network interface changes, and other tests create interfaces. So it gets a
+    // network namespace of its own, or else runs while no other cluster does.
+    let script = r#"ip link set lo up && exec "$@""#;
+    let in_namespace = ["unshare", "--net", "sh", "-c", script, "sh"];
+    let probe = Command::new("env").args(in_namespace).arg("true").output();
     let mut command = Command::new("env");
-    if crate::islands::possible().is_ok() {
-        command.args([
-            "unshare",
-            "--net",
-            "sh",
-            "-c",
-            r#"ip link set lo up && exec "$@""#,
-            "sh",
-        ]);
-    }
+    let turn = if probe.is_ok_and(|output| output.status.success()) {
+        command.args(in_namespace);
+        Turn::take()
+    } else {
+        Turn::exclusive()
+    };
+    let ports = [6, 4].map(|nodes| machine::free_api_port(nodes).to_string());
     let output = command
         .args(["node", "--test-reporter=spec"])
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/console/tests/run.js"))
