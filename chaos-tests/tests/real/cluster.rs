@@ -325,6 +325,7 @@ impl Cluster {
     /// Ends it with TERM; nothing may be left of it but its data, which live as long as the result.
     pub fn end(mut self) -> Remains {
         let data = self.data();
+        crate::backup_check::decodes(self.shoal(&[]));
         self.dev().signal(Signal::TERM);
         let status = self.until_ended();
         assert!(

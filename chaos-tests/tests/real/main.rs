@@ -7,6 +7,7 @@
 //! Nothing here sleeps for luck: every wait is for a condition and has a deadline. Ports are asked
 //! for, and at most three clusters run at a time (see `turn`).
 
+mod backup_check;
 mod blocks;
 mod cluster;
 mod framework;
@@ -37,6 +38,7 @@ mod failpoints;
 mod faults;
 mod five_masters;
 mod follower_killed;
+mod full_disk;
 mod images;
 mod inspected;
 mod jepsen;
@@ -59,6 +61,7 @@ mod restored;
 mod secure;
 mod services;
 mod sites;
+mod status;
 mod tls_switch;
 mod trash;
 mod upgrade;

@@ -318,6 +318,10 @@ impl Nodes {
     /// Ends all nodes and everything that they started.
     pub fn end(mut self) {
         let names: Vec<String> = self.running();
+        let has_leader = |name: &&String| http::json(&self.http(name), "/shoal/v1/leader").is_ok();
+        if let Some(master) = names.iter().find(has_leader) {
+            crate::backup_check::decodes(self.shoal(master, &[]));
+        }
         for name in names {
             self.stop(&name, Signal::TERM);
         }

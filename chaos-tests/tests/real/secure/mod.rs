@@ -3,6 +3,7 @@
 
 mod audit;
 mod context;
+mod damage;
 mod hosts;
 mod join;
 mod lifecycle;
@@ -10,6 +11,7 @@ mod migrate;
 mod restore;
 mod secrets;
 mod tokens;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -212,6 +214,9 @@ impl SecureCluster {
 
     /// Stops all nodes, keepers and tasks.
     pub fn end(mut self) {
+        if self.path(FIRST).join("admin.toml").exists() {
+            crate::backup_check::decodes(self.admin(&[]));
+        }
         self.kill_nodes();
         process::stop_all_in(self.directory.path());
         self.has_ended = true;
