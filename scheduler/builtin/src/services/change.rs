@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
-use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp};
+use shoal_api::{
+    FormatLevel, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp,
+};
 
 use super::partial::Reach;
 use super::row::{Action, ActionKind, Due, Named, RootRow};
 use super::{
     Consequence, Context, Counter, Delay, DeploymentRow, Done, Goal, GroupChange, Others, Pace,
-    Scale, ServiceChange, ServiceRow, Services, Story, Turn, VersionRow, Wanted, homes,
+    Scale, ServiceChange, ServiceRow, Services, Story, Turn, VersionRow, Wanted, homes, level2,
 };
 use crate::limits::{
     DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICE_VERSIONS,
@@ -230,7 +232,7 @@ impl Services {
             if let (Wanted::Nothing, Some(row)) = (&change.wanted, self.service(&change.service)) {
                 self.label_for_trash(row.number, now.level);
             }
-            self.write_change(version, change, layer, &mut actions, out);
+            self.write_change((version, now.level), change, layer, &mut actions, out);
             self.update_history(&id, *now);
         }
         actions
@@ -238,7 +240,7 @@ impl Services {
 
     fn write_change(
         &mut self,
-        version: Timestamp,
+        (version, level): (Timestamp, FormatLevel),
         change: ServiceChange,
         layer: usize,
         actions: &mut Vec<(Phase, Action)>,
@@ -260,7 +262,13 @@ impl Services {
             };
             actions.push((phase, action));
         };
-        let known = known.map(|row| (row.number, row.spec.config, Left::of(row)));
+        let left = |row: &ServiceRow| match self.holds_orphans(row)
+            && !level2::overlooks_held_orphans(level)
+        {
+            true => Left::Older,
+            false => Left::of(row),
+        };
+        let known = known.map(|row| (row.number, row.spec.config, left(row)));
         match (wanted, known) {
             (Wanted::Spec(spec) | Wanted::Kept(spec), None) => {
                 let number = self.create(&service, version, Arc::new(*spec));

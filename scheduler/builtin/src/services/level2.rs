@@ -1,6 +1,6 @@
-//! The snapshot layout of format level 2, in which two tables share section 4/29.
+//! The snapshot layout and the apply rules of format level 2 that later levels replace.
 //!
-//! Release 0.2 writes both the trash labels and the services of dark sites as that section, and seeds the row
+//! Release 0.2 writes both the trash labels and the services of dark sites as section 4/29, and seeds the row
 //! hashes of both with its number. It reads the first such section as labels and the second as dark services.
 //! So it can read a snapshot with a dark site only if section 4/30 lies between the two, which it does not ensure.
 //! From level 3, the dark services are stored as section 4/31.
@@ -25,4 +25,9 @@ pub fn shares_section(level: FormatLevel) -> bool {
 /// No chunk decodes as both tables: a dark service is one varint, and a label has at least three.
 pub fn separate(snapshot: &mut Snapshot) {
     snapshot.separate::<(u64, Mark)>(SHARED, DARK);
+}
+
+/// Whether applying an unchanged definition leaves the orphans that an ended deployment was about to replace.
+pub(super) fn overlooks_held_orphans(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
 }

@@ -13,7 +13,7 @@ use shoal_api::{
 use super::plan::{INDEX_VARIABLE, in_capitals};
 use super::{
     Consequence, ContainerRow, Context, Fate, HealthRow, HomeRow, InstanceRow, Moment, Pace,
-    Placed, Seen, Services, Stage, homes,
+    Placed, Seen, ServiceRow, Services, Stage, homes,
 };
 
 /// The `configured` time of every orphan. No definition has it, because versions are whole milliseconds.
@@ -154,6 +154,12 @@ impl Services {
             }
         });
         self.sync_agents(id.service, now, out);
+    }
+
+    /// Whether a service has taken over orphans, and its deployment ended before it replaced them.
+    pub(super) fn holds_orphans(&self, row: &ServiceRow) -> bool {
+        let mut instances = self.instances_of(row.number);
+        row.goal.pace == Pace::Held && instances.any(|(_, it)| it.configured == UNKNOWN_DEFINITION)
     }
 
     /// Records the orphan as the user of its volumes, which may be newer than the backup.
