@@ -7,3 +7,13 @@ use shoal_api::FormatLevel;
 pub(crate) fn ignores_orphans_without_framework(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether the tasks of `shoal run` that wait in a backup are launched after a restore, although they may have run.
+pub(crate) fn launches_waiting_runs_again(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
+
+/// Whether an instance is placed on a new volume although its index has gained one since the leader decided.
+pub(crate) fn accepts_second_volume(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::{Incarnation, Timestamp};
+use shoal_api::{Incarnation, InstanceId, Timestamp};
 use shoal_builtin::jobs::local::PinOrder;
+use shoal_builtin::services::Fate;
 use shoal_offers::{OffersCommand, Standing, TaskRef};
 
 use crate::built_in::{JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework};
@@ -27,7 +28,8 @@ impl State {
         pins.collect()
     }
 
-    /// Makes new pins skip the times that orphaned ones have run. The history has those, but the jobs' progress does not.
+    /// Makes new pins skip the times that orphaned ones have run.
+    /// The history has those, but the jobs' progress does not.
     pub(crate) fn skip_times_of_orphans(&self, order: &mut PinOrder, now: Timestamp) {
         if self.incarnation() == Incarnation(1) {
             return;
@@ -41,19 +43,29 @@ impl State {
         }
     }
 
-    /// The orphans of services that were created again and are healthy.
+    /// The orphans of services that were created again and are healthy, and those that the services module stopped
+    /// while it did not know their service, and so could not name their tasks.
     fn replaced_instances(&self) -> Vec<TaskRef<'_>> {
-        let unmanaged = self.services.unmanaged();
-        let replaced = unmanaged.filter(|it| it.is_replaced == Some(true));
-        let ids: BTreeSet<_> = replaced.flat_map(|it| it.tasks).collect();
-        if ids.is_empty() {
+        if !self.services.was_restored() {
             return Vec::new();
         }
+        let unmanaged = self.services.unmanaged();
+        let replaced = unmanaged.filter(|it| it.is_replaced == Some(true));
+        let replaced: BTreeSet<_> = replaced.flat_map(|it| it.tasks).collect();
+        let is_stopping = |task: &str| {
+            let instance = InstanceId::parse(task).and_then(|id| self.services.instance(id));
+            instance
+                .and_then(|it| it.placed())
+                .is_some_and(|it| it.fate == Fate::Ends)
+        };
         let framework = services_framework();
         let tasks = self.offers.tasks_of_framework(&framework);
-        tasks
-            .filter(|task| ids.contains(task.key.task.as_str()))
-            .collect()
+        let orphans = tasks.filter(|task| task.row.standing == Standing::Orphan);
+        let surplus = orphans.filter(|task| {
+            let id = task.key.task.as_str();
+            replaced.contains(id) || is_stopping(id)
+        });
+        surplus.collect()
     }
 }
 

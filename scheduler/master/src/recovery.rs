@@ -11,7 +11,7 @@ use shoal_api::{
     AgentId, FrameworkId, Incarnation, InstanceId, Reason, StreamId, TaskKey, TaskState,
 };
 use shoal_builtin::Services;
-use shoal_builtin::services::{Fate, Orphan, Seen};
+use shoal_builtin::services::{Claim, Fate, Orphan, Seen};
 use shoal_offers::{Effect, Standing, TaskRef, TaskRow};
 
 use crate::built_in::{
@@ -41,6 +41,33 @@ impl Join<'_> {
         if self.state.services.was_restored() {
             // Without the framework, the status updates of orphans would never be acknowledged.
             self.ensure(services_framework(), "marathon", SERVICES_STREAM);
+        }
+    }
+
+    /// Whether the leader's placement still holds. An orphan may have brought an index's volumes back meanwhile.
+    pub(crate) fn can_claim_instances(&self, claims: &[Claim]) -> bool {
+        let services = &self.state.services;
+        let abandons_volumes = |claim: &Claim| {
+            let index = services.index_of(claim.instance);
+            let mut homes = services.homes_of(claim.instance.service);
+            claim.home.is_some_and(|home| services.home(home).is_none())
+                && index.is_some()
+                && homes.any(|(home, row)| !row.doomed && services.index_of_home(home) == index)
+        };
+        services.can_claim(claims)
+            && (level2::accepts_second_volume(self.header.level())
+                || !claims.iter().any(abandons_volumes))
+    }
+
+    /// Fails the tasks of `shoal run` that wait in the backup, because they may have been launched since.
+    pub(crate) fn fail_waiting_runs(&mut self) {
+        if level2::launches_waiting_runs_again(self.header.level()) {
+            return;
+        }
+        let why =
+            Arc::from("the cluster was restored, and this task may have started after the backup");
+        for slot in self.state.runs.waiting().collect::<Vec<_>>() {
+            self.state.runs.reject(slot, &why, self.header.wall);
         }
     }
 

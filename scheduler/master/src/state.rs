@@ -598,7 +598,7 @@ impl Join<'_> {
         let claims = Claims::read(framework, claim);
         let can_claim = match &claims {
             Claims::Slots(slots) => self.state.runs.can_claim(slots),
-            Claims::Instances(instances) => self.state.services.can_claim(instances),
+            Claims::Instances(instances) => self.can_claim_instances(instances),
             Claims::Runs(runs) => self.state.jobs.can_claim(runs),
         };
         if !can_claim {
@@ -699,6 +699,7 @@ impl Join<'_> {
                 let incarnation = self.state.incarnation();
                 let last = life::last_run(incarnation);
                 self.state.runs.begin_life(last);
+                self.fail_waiting_runs();
                 (self.state.kv).begin_incarnation(incarnation, &mut self.applied.kv);
                 self.state.services.begin_life(last);
                 self.begin_recovery(last);
