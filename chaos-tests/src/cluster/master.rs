@@ -137,6 +137,7 @@ impl Cluster {
         if lost {
             let old = &self.masters[host.0];
             self.wiped = Some(old.raft);
+            self.lost_masters.push(old.raft);
             let (node, raft) = (NodeId(old.node.0 + 0x100), RaftId(old.raft.0 + 100));
             let image = LogImage::of(Recovered::default());
             self.masters[host.0] = MasterNode::with(node, raft, image, self.plant);

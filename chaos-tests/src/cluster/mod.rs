@@ -227,7 +227,7 @@ pub struct Cluster {
     kv: Option<kv::Coordination>,
     /// The features of a run of the whole system.
     whole: Option<whole::Whole>,
-    /// The masters that restores have replaced.
+    /// The masters that were wiped or replaced by a restore. A restored quorum lists them as removed.
     lost_masters: Vec<shoal_api::RaftId>,
     /// Faults that are at work, and when the last one began or ended.
     trouble: (usize, Instant),

@@ -23,6 +23,8 @@ struct Dark {
     since: Instant,
     version: Timestamp,
     wanted: usize,
+    /// Whether services are on hold after a restore, which defers a scale-down.
+    is_on_hold: bool,
     /// The instances that are not being killed.
     kept: BTreeSet<InstanceId>,
     /// Those of them that are unreachable.
@@ -49,6 +51,7 @@ impl Dark {
             since,
             version,
             wanted: row.goal.instances as usize,
+            is_on_hold: state.services.hold().is_some(),
             kept,
             lost,
         }
@@ -56,7 +59,7 @@ impl Dark {
 
     /// What masters did to the instances between this ledger and the next, unless an operator asked for it.
     fn change(&self, next: &Dark, state: &State) -> Option<String> {
-        if self.version != next.version {
+        if self.version != next.version || (self.is_on_hold && self.kept.len() > self.wanted) {
             return None;
         }
         // An instance whose agent has reconnected may have ended by itself. An operator who drains an agent or takes its

@@ -21,6 +21,8 @@ pub(super) struct UpdatesAreOrderly {
     last: Option<(Index, Services)>,
     /// Instances that somebody wants to end.
     unwanted: BTreeSet<InstanceId>,
+    /// The services that were changed during the hold after a restore. Such a change takes effect when the hold ends.
+    deferred: BTreeSet<u64>,
 }
 
 type Instances<'a> = BTreeMap<InstanceId, &'a InstanceRow>;
@@ -36,8 +38,12 @@ impl UpdatesAreOrderly {
         for (id, row) in services.services() {
             let is_same = |old: &&ServiceRow| old.number == row.number && is_unchanged(old, row);
             let Some(old) = before.service(id).filter(is_same) else {
+                self.deferred.extend(services.hold().map(|_| row.number));
                 continue;
             };
+            if services.hold().is_none() && self.deferred.remove(&row.number) {
+                continue;
+            }
             let was: Instances<'_> = before.instances_of(row.number).collect();
             let is: Instances<'_> = services.instances_of(row.number).collect();
             self.enough_serve(id, (services, row), (&was, &is), time)?;

@@ -76,7 +76,9 @@ impl Invariant for VolumesKeepTheirIndex {
             let is_new = !user.is_orphan && !self.owners.contains_key(&home);
             if is_new && let Some(own) = self.volume_of(state, instance.service, index) {
                 return Err(format!(
-                    "{instance:?} starts on an empty volume, although index {index} has {own:?}"
+                    "{instance:?} starts on an empty volume, although index {index} has {own:?}; \
+                     the ledger gives that volume the index {:?}",
+                    state.services.index_of_home(own)
                 ));
             }
             let owner = *self.owners.entry(home).or_insert(index);

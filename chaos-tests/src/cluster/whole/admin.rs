@@ -16,7 +16,7 @@ use shoal_ledger::records::{Record, Transaction};
 use shoal_master::{Ask, Input, Request, State, services_framework};
 use shoal_offers::{AgentOrder, QuotaChange};
 
-use super::{Feature, Phase, VERSION, is_of_stranger};
+use super::{Feature, Phase, VERSION, is_of_stranger, may_run};
 use crate::cluster::builtin::steady_service;
 use crate::cluster::services::change;
 use crate::cluster::{Cluster, Driver, Event, MASTERS};
@@ -96,7 +96,7 @@ impl Cluster {
                 records.put(SECRET, &SecretVersion { value });
                 Request::ChangeRecords(records)
             }
-            2 if features.has(Feature::Secrets) => {
+            2 if features.has(Feature::Secrets) && may_run(features, state) => {
                 Request::CreateRunWithSecrets(Box::new(self.operator.spec()), vec![secret()])
             }
             3 if features.has(Feature::Lanes) => {

@@ -77,6 +77,11 @@ fn is_of_stranger(state: &State, task: &TaskRef<'_>) -> bool {
     !is_built_in(framework) && state.offers.framework(framework).is_none()
 }
 
+/// Whether a one-off run may be created. Below level 3, a restore can start it twice.
+fn may_run(features: &Features, state: &State) -> bool {
+    !features.has(Feature::Restores) || state.level() >= FormatLevel(3)
+}
+
 impl Whole {
     fn new(mut dice: Dice, features: Features, faulty: Duration) -> Whole {
         let (mut installed, mut upgrades) = (VERSION, Vec::new());
@@ -250,7 +255,9 @@ impl Cluster {
         };
         let services = &self.newest.1.services;
         match order {
-            Order::Create(_) => features.has(Feature::Frameworks),
+            Order::Create(_) => {
+                features.has(Feature::Frameworks) && may_run(features, &self.newest.1)
+            }
             Order::Kill(_) => true,
             Order::Maintain(_) | Order::Drains(_) => features.has(Feature::Drains),
             Order::Services(_) if !features.has(Feature::Services) => false,
