@@ -7,13 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::service::ServiceKind;
 use shoal_api::{InstanceId, ServiceId, ServiceSpec};
 use shoal_ledger::Proto;
 
-use super::{
-    Consequence, Context, Others, Pace, Placed, ServiceChange, Services, ServicesCommand, Wanted,
-};
+use super::{Consequence, Context, Others, Pace, ServiceChange, Services, ServicesCommand, Wanted};
 
 /// A service number of an earlier incarnation that no current service has.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -35,7 +32,7 @@ pub struct Unmanaged {
     /// The ids of the tasks.
     pub tasks: Vec<Arc<str>>,
     /// Set if the tasks have no volumes and the service was created again before they were reported, as at a dark site.
-    /// True once that newer service is healthy.
+    /// True once that newer service has placed instances, and all of them are healthy.
     pub is_replaced: Option<bool>,
 }
 
@@ -52,12 +49,10 @@ impl Services {
             let newer = newer.filter(|newer| newer.number > *number && !has_volumes);
             let is_replaced = newer.map(|newer| {
                 let instances = self.instances_of(newer.number);
-                let healthy = instances.filter(|(_, it)| it.placed().is_some_and(Placed::serves));
-                let wanted = match newer.spec.kind {
-                    ServiceKind::Everywhere => newer.goal.instances.max(1),
-                    ServiceKind::Counted | ServiceKind::Scaled(_) => newer.spec.instances,
-                };
-                healthy.count() >= wanted as usize
+                let placed = instances.filter_map(|(_, it)| it.placed());
+                let (healthy, starting): (Vec<_>, Vec<_>) = placed.partition(|it| it.serves());
+                // The orphans may hold the ports or the resources that the other instances wait for.
+                newer.spec.instances == 0 || (!healthy.is_empty() && starting.is_empty())
             });
             (!tasks.is_empty()).then_some(Unmanaged {
                 path,

@@ -74,7 +74,7 @@ impl Inspector<'_> {
         let services = &self.view.state.services;
         services.unmanaged().map(|orphans| {
             let remedy = match (orphans.is_replaced, services.service(&orphans.path)) {
-                (Some(_), _) => "they stop when the service is healthy",
+                (Some(_), _) => "they stop when its new instances are healthy; if those cannot start, use `shoal kill`",
                 (None, Some(_)) => "stop them with `shoal kill`",
                 (None, None) => "apply the service again to take them over",
             };
