@@ -149,7 +149,9 @@ impl Cluster {
         let mut requests: Vec<_> = services.map(Request::ChangeServices).chain(jobs).collect();
         // `shoal status` tells the operator to kill these, unless their service is about to be applied again.
         let is_settled = |orphans: &Unmanaged| {
-            phase == Some(Phase::Removing) || state.services.service(&orphans.path).is_some()
+            phase == Some(Phase::Removing)
+                || !self.must_converge(&orphans.path)
+                || state.services.service(&orphans.path).is_some()
         };
         let unmanaged = state.services.unmanaged();
         let unmanaged = unmanaged.filter(|it| it.is_replaced.is_none() && is_settled(it));
