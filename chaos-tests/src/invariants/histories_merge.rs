@@ -57,7 +57,7 @@ impl Invariant for HistoriesMerge {
             self.horizon = Some(*horizon);
         }
         if let Fact::Restored(_) = fact {
-            // Agents report their runs again, and the restored ledger numbers them anew.
+            // Agents report their runs again, and the restored ledger assigns them new numbers.
             self.told.clear();
         }
         if let Fact::Ledger { state, .. } = fact {
