@@ -1,7 +1,7 @@
 //! Nodes that a test starts, kills and starts again by itself, each as a `shoal node` of its own.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
 use rustix::process::Signal;
@@ -135,7 +135,7 @@ impl Nodes {
     /// Ends a node with its keeper and its tasks, as its machine's end would.
     pub fn power_off(&mut self, name: &str) {
         self.stop(name, Signal::KILL);
-        kill_all_in(&self.data(name));
+        process::power_off(&self.data(name));
     }
 
     /// Runs a node until it ends by itself, which it must.
@@ -334,17 +334,6 @@ impl Nodes {
         let running = self.places.iter().filter(|place| place.process.is_some());
         running.map(|place| place.name.clone()).collect()
     }
-}
-
-/// Kills a node's keeper and tasks. Their cgroups remain until the node is started again.
-fn kill_all_in(folder: &Path) {
-    until("no process is left", END, || {
-        let left = process::in_folder(folder);
-        for (process, _) in &left {
-            process.signal_if_alive(Signal::KILL);
-        }
-        check(left.is_empty(), || format!("these live: {left:?}"))
-    });
 }
 
 /// The name of the leader in what `quorum list` says.

@@ -1,5 +1,6 @@
 //! Processes as the kernel shows them: signals, and who still lives in a folder.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -39,6 +40,18 @@ impl ProcessId {
         let _exited = kill_process(pid, signal);
     }
 
+    /// The directories of the cgroups that a keeper has created for this process.
+    fn task_cgroups(self) -> Vec<PathBuf> {
+        let read = |process: &str| fs::read_to_string(format!("/proc/{process}/cgroup"));
+        let [all, inherited] = [&self.0.to_string(), "self"].map(|it| read(it).unwrap_or_default());
+        let directories = all.lines().filter_map(|line| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            (path.contains("/shoal/") && !inherited.contains(line))
+                .then(|| format!("/sys/fs/cgroup/{controllers}{path}").into())
+        });
+        directories.collect()
+    }
+
     /// Whether the kernel has a live process, no zombie, under this id.
     pub fn lives(self) -> bool {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.0)).unwrap_or_default();
@@ -55,6 +68,23 @@ pub fn stop_all_in(folder: &Path) {
     until("no process is left", seconds(60), || {
         let left = signal_all_in(folder);
         check(left.is_empty(), || format!("still running: {left:?}"))
+    });
+}
+
+/// Kills every process in a directory and removes the cgroups of its tasks, as a power cut does.
+pub fn power_off(directory: &Path) {
+    let mut cgroups = BTreeSet::new();
+    until("no process is left", seconds(60), || {
+        let left = in_folder(directory);
+        cgroups.extend(left.iter().flat_map(|(process, _)| process.task_cgroups()));
+        for (process, _) in &left {
+            process.signal_if_alive(Signal::KILL);
+        }
+        check(left.is_empty(), || format!("still running: {left:?}"))
+    });
+    until("no cgroup is left", seconds(60), || {
+        cgroups.retain(|cgroup| fs::remove_dir(cgroup).is_err() && cgroup.exists());
+        check(cgroups.is_empty(), || format!("still in use: {cgroups:?}"))
     });
 }
 

@@ -6,7 +6,6 @@ use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use rustix::process::Signal;
 use serde_json::Value;
 use shoal_api::NodeId;
 use shoal_api::ring::Ring;
@@ -101,11 +100,7 @@ impl Shop {
     fn power_off(&mut self, host: usize) {
         let mut node = self.nodes.remove(&host).unwrap();
         let (_, _) = (node.kill(), node.wait());
-        until("no process of the machine is left", SOON, || {
-            let left = process::in_folder(&self.home(host));
-            (left.iter()).for_each(|(process, _)| process.signal_if_alive(Signal::KILL));
-            check(left.is_empty(), || format!("{left:?}"))
-        });
+        process::power_off(&self.home(host));
     }
 
     fn power_on(&mut self, host: usize) {
