@@ -47,7 +47,7 @@ fn nodes_start_on_a_full_disk_and_run_their_tasks() {
     let mut nodes = Nodes::new();
     let disks = ["m1", "a1"].map(|name| Disk::mount(nodes.path(name)));
     let [Some(master), Some(agent)] = disks else {
-        nodes.end();
+        nodes.end_without_quorum();
         return shoal_testkit::skip("needs the right to mount a tmpfs");
     };
     nodes.start("m1", &["--roles=master", "--bootstrap-expect=1"]);

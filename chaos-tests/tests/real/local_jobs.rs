@@ -88,6 +88,7 @@ fn a_wrong_clock_holds_a_job_or_does_not_count() {
     let all: Vec<u64> = marks(&runs).iter().map(millis).collect();
     let is_next = |pair: &[u64]| pair[0] < pair[1] && pair[1] - pair[0] < 600_000;
     assert!(all.windows(2).all(is_next), "{all:?}");
+    nodes.again("m1");
     nodes.end();
 }
 

@@ -315,14 +315,21 @@ impl Nodes {
         });
     }
 
-    /// Ends all nodes and everything that they started.
-    pub fn end(mut self) {
-        let names: Vec<String> = self.running();
-        let has_leader = |name: &&String| http::json(&self.http(name), "/shoal/v1/leader").is_ok();
-        if let Some(master) = names.iter().find(has_leader) {
-            crate::backup_check::decodes(self.shoal(master, &[]));
-        }
-        for name in names {
+    /// Checks a backup, and stops all nodes, keepers and tasks.
+    pub fn end(self) {
+        let master = until("a master knows a leader for the final backup", SOON, || {
+            let has_leader =
+                |name: &String| http::json(&self.http(name), "/shoal/v1/leader").is_ok();
+            let found = self.running().into_iter().find(has_leader);
+            found.ok_or_else(|| format!("none of {:?} does", self.running()))
+        });
+        crate::backup_check::decodes(self.shoal(&master, &[]));
+        self.end_without_quorum();
+    }
+
+    /// Stops all nodes, keepers and tasks of a test that leaves no quorum to take a backup from.
+    pub fn end_without_quorum(mut self) {
+        for name in self.running() {
             self.stop(&name, Signal::TERM);
         }
         process::stop_all_in(self.folder.path());

@@ -110,12 +110,16 @@ impl Shop {
         self.spawn(host, command.stdout(Stdio::null()));
     }
 
-    fn shoal(&self, arguments: &[&str], token: &str) -> Result<String, String> {
+    fn command(&self, arguments: &[&str], token: &str) -> Command {
         let mut command = Command::new(machine::shoal());
         command.args(arguments).stdin(Stdio::null());
         command.env("SHOAL_CONTEXT", self.home(MASTER).join("admin.toml"));
         command.env("SHOAL_TOKEN", token).env_remove("SHOAL_ADDR");
-        let output = command.output().unwrap();
+        command
+    }
+
+    fn shoal(&self, arguments: &[&str], token: &str) -> Result<String, String> {
+        let output = self.command(arguments, token).output().unwrap();
         check(output.status.success(), || said(&output))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -287,6 +291,8 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
         })
     });
 
+    // The site is dark, and its standby serves.
+    crate::backup_check::decodes(shop.command(&[], ""));
     shop.islands.heal();
     shop.power_on(victim);
     until("the standby has stopped", seconds(90), || {
@@ -307,4 +313,5 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
         times.windows(2).all(is_next),
         "each time ran once: {times:?}"
     );
+    crate::backup_check::decodes(shop.command(&[], ""));
 }

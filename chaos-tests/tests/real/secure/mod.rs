@@ -212,11 +212,14 @@ impl SecureCluster {
         serde_json::from_slice(&output.stdout).map_err(|_| said(&output))
     }
 
-    /// Stops all nodes, keepers and tasks.
-    pub fn end(mut self) {
-        if self.path(FIRST).join("admin.toml").exists() {
-            crate::backup_check::decodes(self.admin(&[]));
-        }
+    /// Checks a backup, and stops all nodes, keepers and tasks.
+    pub fn end(self) {
+        crate::backup_check::decodes(self.admin(&[]));
+        self.end_without_quorum();
+    }
+
+    /// Stops all nodes, keepers and tasks of a test that leaves no quorum to take a backup from.
+    pub fn end_without_quorum(mut self) {
         self.kill_nodes();
         process::stop_all_in(self.directory.path());
         self.has_ended = true;

@@ -39,7 +39,7 @@ fn a_master_that_a_dark_site_halted_starts_without_manual_steps() {
     let output = inspect.arg(&data).output().unwrap();
     assert!(output.status.success(), "{}", said(&output));
     assert!(!data.join("halted").exists());
-    cluster.end();
+    cluster.end_without_quorum();
 }
 
 #[test]
