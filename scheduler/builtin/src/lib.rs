@@ -4,6 +4,7 @@
 //! answer offers for them. What deliberately does not: agents, other frameworks and the offers' own ledger
 //! module; a built-in scheduler sees offers and answers with accepts, as any framework does.
 
+mod elapsed;
 pub mod extension;
 mod fleet;
 pub mod jobs;
@@ -14,6 +15,7 @@ pub mod runs;
 pub mod services;
 mod spread;
 
+pub use elapsed::has_elapsed;
 pub use fleet::Fleet;
 pub use jobs::{Jobs, JobsCommand};
 pub use plan::{Placement, Plan, plan};

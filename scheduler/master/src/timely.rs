@@ -153,10 +153,7 @@ impl Master {
     /// Runs that were sent to agents which say nothing, and of which nothing is heard either.
     pub(crate) fn doubt_runs(&mut self) {
         let wall = self.wall;
-        let is_old = |staged: Timestamp| {
-            let nanos = wall.as_nanos().saturating_sub(staged.as_nanos());
-            nanos >= SAYS_WITHIN.as_nanos() as i64
-        };
+        let is_old = |staged: Timestamp| shoal_builtin::has_elapsed(staged, SAYS_WITHIN, wall);
         let sent: Vec<_> = self.state.jobs.sent().collect();
         let agents: BTreeSet<AgentId> = sent.iter().map(|(_, _, agent)| *agent).collect();
         let unheard = agents.into_iter().filter(|agent| !self.hears(*agent));

@@ -113,8 +113,7 @@ impl<'a> Eligibility<'a> {
         };
         let all: Vec<_> = services.identified(row.number).filter(is_counted).collect();
         let since = all.iter().filter_map(|(_, one, _)| one.waits_since()).min();
-        let waited = since.map_or(0, |since| now.wall.as_nanos() - since.as_nanos());
-        let holds_groups = waited < BALANCE_WAIT.as_nanos() as i64;
+        let holds_groups = !since.is_some_and(|it| crate::has_elapsed(it, BALANCE_WAIT, now.wall));
         if !holds_groups {
             self.site_loads.clear();
         }

@@ -333,10 +333,7 @@ impl Services {
 }
 
 fn has_waited(row: &InstanceRow, now: Timestamp) -> bool {
-    let waited = row
-        .waits_since()
-        .map(|since| now.as_nanos() - since.as_nanos());
-    waited.is_some_and(|waited| waited >= PREEMPTION_WAIT.as_nanos() as i64)
+    (row.waits_since()).is_some_and(|since| crate::has_elapsed(since, PREEMPTION_WAIT, now))
 }
 
 /// Agents on which something is kept for services of that level.

@@ -80,7 +80,8 @@ impl<'a> Service<'a> {
         let (services, goal) = (&self.state.services, &self.row.goal);
         let instances = services.instances_of(self.row.number);
         if let Some(since) = instances.filter_map(|(_, one)| one.waits_since()).min() {
-            let in_the_way = self.in_the_way().filter(|_| since + STANDBY_YIELD <= wall);
+            let has_waited = shoal_builtin::has_elapsed(since, STANDBY_YIELD, wall);
+            let in_the_way = self.in_the_way().filter(|_| has_waited);
             changes.kill.extend(in_the_way.map(|task| task.key.clone()));
             return;
         }
