@@ -16,6 +16,11 @@ pub trait Fleet {
     /// The resources that are free on an agent once its stopping tasks, and `replaced`, have exited.
     fn available(&self, id: AgentId, replaced: Option<InstanceId>) -> Resources;
 
+    /// Whether a task of a service is still stopping on an agent. Its instance may have been expunged already.
+    fn is_stopping(&self, _id: AgentId, _service: u64) -> bool {
+        false
+    }
+
     /// The region of the masters, if they have one.
     fn home_region(&self) -> Option<&str>;
 }

@@ -68,6 +68,15 @@ impl Fleet for Agents<'_> {
         free
     }
 
+    fn is_stopping(&self, id: AgentId, service: u64) -> bool {
+        self.offers.tasks_of_agent(id).any(|task| {
+            task.row.kill.is_some()
+                && task.row.holds()
+                && task.key.framework == services_framework()
+                && InstanceId::parse(task.key.task.as_str()).is_some_and(|it| it.service == service)
+        })
+    }
+
     fn home_region(&self) -> Option<&str> {
         self.home_region
     }

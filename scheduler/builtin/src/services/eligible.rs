@@ -63,6 +63,11 @@ impl<'a> Eligibility<'a> {
             let placed = services.instances_of(row.number);
             let placed = placed.filter_map(|(_, instance)| instance.placed());
             rules.occupied = placed.map(|placed| placed.agent).collect();
+            for agent in now.fleet.agents() {
+                if !rules.occupied.contains(&agent) && now.fleet.is_stopping(agent, row.number) {
+                    rules.occupied.insert(agent);
+                }
+            }
         }
         if let Some(policy) = spec.site().filter(|_| !is_system && !spec.is_resident()) {
             let members = now.fleet.agents().into_iter().filter_map(|agent| {

@@ -111,3 +111,38 @@ fn the_resources_of_a_replaced_instance_count_as_available() {
     assert_eq!(memory(None), Amount(36_000));
     assert_eq!(memory(Some(instance)), Amount(100_000));
 }
+
+#[test]
+fn a_system_instance_waits_until_its_expunged_predecessor_has_stopped() {
+    let mut cluster = Cluster::in_two_regions();
+    let (mut spec, second) = (everywhere(), Duration::from_secs(1));
+    spec.task.resources = Resources::parse("cpus:0.1").unwrap();
+    spec.unreachable = service::Unreachable::Replace {
+        inactive: second,
+        expunge: 2 * second,
+    };
+    cluster.create("/logs", spec);
+    let task = cluster.masters[&MASTER].state().offers.tasks().next();
+    let assignment = Arc::clone(task.unwrap().row.assignment.content());
+    // The agent answers no ping.
+    cluster.run(900 * second);
+    assert!(!cluster.hosts(1).contains(&"10.0.0.1".to_owned()));
+
+    let mut back = hello(1, "home");
+    (back.agent, back.number) = (Some(assignment.agent), back.number + 1);
+    let killed = AgentMessage::Update(cluster.status(&assignment.key, 2, TaskState::Killed));
+    back.tasks = vec![session::TaskReport {
+        assignment,
+        state: TaskState::Running,
+        updates: Vec::new(),
+    }];
+    let conn = cluster.conn();
+    for (message, host) in [
+        (AgentMessage::Hello(Box::new(back)), "pending"),
+        (killed, "10.0.0.1"),
+    ] {
+        cluster.step(MASTER, Input::Session { conn, message });
+        cluster.run(3 * second);
+        assert_eq!(cluster.hosts(1), [host]);
+    }
+}
