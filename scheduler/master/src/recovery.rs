@@ -48,11 +48,10 @@ impl Join<'_> {
     pub(crate) fn can_claim_instances(&self, claims: &[Claim]) -> bool {
         let services = &self.state.services;
         let abandons_volumes = |claim: &Claim| {
-            let index = services.index_of(claim.instance);
-            let mut homes = services.homes_of(claim.instance.service);
+            let kept =
+                || services.indexes_with_volumes(claim.instance.service, &self.state.fleet());
             claim.home.is_some_and(|home| services.home(home).is_none())
-                && index.is_some()
-                && homes.any(|(home, row)| !row.doomed && services.index_of_home(home) == index)
+                && (services.index_of(claim.instance)).is_some_and(|index| kept().contains(&index))
         };
         services.can_claim(claims)
             && (level2::accepts_second_volume(self.header.level())

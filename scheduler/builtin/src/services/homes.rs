@@ -188,10 +188,7 @@ pub(super) fn place(
         let own = by_index.entry(services.index_of_home(home)).or_default();
         own.push((home, agent));
     }
-    let occupied = services.homes_of(row.number);
-    let occupied = occupied.filter(|(_, home)| home.tenant.is_some() && !home.doomed);
-    let occupied = occupied.filter_map(|(home, _)| services.index_of_home(home));
-    let occupied: BTreeSet<u32> = occupied.collect();
+    let occupied = services.indexes_with_volumes(row.number, now.fleet);
     let (mut returning, mut homeless) = (Vec::new(), Vec::new());
     for (instance, definition) in services.pending(row, definition) {
         let service = (id, definition, instance);
@@ -347,6 +344,23 @@ impl Services {
         let all = self.homes_of(service);
         let vacant = all.filter(|(_, row)| row.tenant.is_none() && !row.doomed);
         vacant.map(|(id, row)| (id, row.agent))
+    }
+
+    /// The indexes that must not get new volumes. Theirs are in use, or exist in a restored cluster, where a service
+    /// may have taken over volumes that are too small for its definition.
+    pub fn indexes_with_volumes(&self, service: u64, fleet: &dyn Fleet) -> BTreeSet<u32> {
+        let exists = |home: InstanceId, agent: AgentId| {
+            fleet.agent(agent).is_none_or(|info| {
+                let kept = kept(&info.resources, home);
+                let mut terms = kept.iter().filter_map(|it| it.terms.as_ref());
+                terms.any(|terms| terms.volume().is_some())
+            })
+        };
+        let homes = self.homes_of(service).filter(|(home, row)| {
+            !row.doomed
+                && (row.tenant.is_some() || (self.was_restored() && exists(*home, row.agent)))
+        });
+        (homes.filter_map(|(home, _)| self.index_of_home(home))).collect()
     }
 
     /// Whether the home that a claim names is there for it, or is to be made.
