@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::said;
 use crate::nodes::{Nodes, SOON};
+use crate::status::until_conditions;
 use crate::wait::{check, until};
 
 /// Starts a task that writes down that it started, and runs until it is killed.
@@ -61,6 +62,22 @@ fn orphans_are_replaced(nodes: &Nodes) {
     nodes.run("m1", &["stop", "--wait", "--timeout=90", "/db"]);
 }
 
+/// Deploys a service that is not in the backup.
+fn deploy_web(nodes: &Nodes) {
+    let file = nodes.path("web.toml");
+    let spec = "service.web = { command = 'exec sleep 1000', update.watch = '0s' }";
+    fs::write(&file, spec).expect("a file can be written");
+    nodes.run("m1", &["apply", "--wait", "--timeout=90", &text(&file)]);
+}
+
+/// The status reports that service until it is applied again.
+fn unmanaged_orphans_are_reported(nodes: &Nodes) {
+    until_conditions(nodes, &["orphans_running"]);
+    deploy_web(nodes);
+    until_conditions(nodes, &[]);
+    nodes.run("m1", &["stop", "--wait", "--timeout=90", "/web"]);
+}
+
 fn text(path: &Path) -> String {
     path.display().to_string()
 }
@@ -111,6 +128,7 @@ fn a_backup_begins_a_new_life() {
     assert!(said(&again).contains("already exists"), "{}", said(&again));
     start_task(&nodes, "newer");
     deploy(&nodes, 2);
+    deploy_web(&nodes);
 
     refused(
         &nodes,
@@ -135,6 +153,7 @@ fn a_backup_begins_a_new_life() {
     nodes.start("m1", &["--roles=master"]);
     nodes.until_usable("m1", 2);
     orphans_are_replaced(&nodes);
+    unmanaged_orphans_are_reported(&nodes);
     until_runs(&nodes, "m1", "older", false);
     let orphan = until_runs(&nodes, "m1", "newer", true);
     let table = nodes.run("m1", &["ps"]);

@@ -26,13 +26,3 @@ fn features_combine_and_every_table_survives_a_snapshot() {
         coverage.missed_tables()
     );
 }
-
-/// These seeds restore a backup that is older than the first job, a service or a job's pin. One
-/// restores it while the clock is ahead.
-#[test]
-fn a_restore_leaves_no_duplicate_and_stops_no_schedule() {
-    for seed in [5, 12, 37, 78, 156, 168, 173] {
-        let report = World::Whole.run(seed, Duration::from_secs(120), None);
-        assert_eq!(report.violation, None, "seed {seed}");
-    }
-}

@@ -13,6 +13,8 @@ use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapsh
 
 use super::*;
 
+mod duplicates;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// An agent whose tasks start at once, pass their checks and stop when told to.
