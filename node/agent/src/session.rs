@@ -42,6 +42,8 @@ pub(crate) struct Session {
     holder: Option<HostPort>,
     /// The master was told in this session that nothing can be written, be that over or not.
     told_room: bool,
+    /// Whether a master has refused a session since the last one, because the machine was down for maintenance.
+    was_taken_down: bool,
     attempt: Option<Attempt>,
 }
 
@@ -216,7 +218,12 @@ impl Agent {
                 updates.push(update.clone());
             }
             // A launch that is not on disk so far will run once it is, so it may not be left out.
-            let latest = updates.last().or(standing.durable.as_ref());
+            let latest = match self.session.was_taken_down {
+                // Masters refuse the session until every task has ended, and that update may not fit into a hello.
+                true => (standing.pending.iter()).rfind(|update| update.sequence <= written),
+                false => updates.last(),
+            };
+            let latest = latest.or(standing.durable.as_ref());
             let state = latest.map_or(TaskState::Staging, |latest| latest.state);
             if let Some(last) = updates.last() {
                 reported.push((key, last.sequence));
@@ -500,6 +507,7 @@ impl Agent {
         }
         self.record(Record::Fenced(fence));
         self.session.open = Some(connection);
+        self.session.was_taken_down = false;
         self.session.holder = Some(attempt.to.clone());
         self.heard();
         self.session.failures = 0;
@@ -534,7 +542,10 @@ impl Agent {
                 self.gone = Some(refusal.clone());
                 self.end_all(refusal);
             }
-            SessionRefusal::MachineDown => self.end_all(refusal),
+            SessionRefusal::MachineDown => {
+                self.session.was_taken_down = true;
+                self.end_all(refusal);
+            }
         }
         self.attempt_failed();
     }

@@ -15,7 +15,7 @@ use shoal_api::job::{
 };
 use shoal_api::local::{Coming, LocalJob, LocalReport, LocalResult, LocalRun, Progress, Times};
 use shoal_api::service::{Backoff, TaskTemplate};
-use shoal_api::session::{AgentMessage, MasterMessage};
+use shoal_api::session::{AgentMessage, MasterMessage, SessionRefusal};
 use shoal_api::task::{Assignment, Demand};
 use shoal_api::{
     AgentId, AgentInfo, ClusterId, Command, Epoch, Exit, Fence, FrameworkId, Generation, HostPort,
