@@ -114,6 +114,7 @@ fn update_in(record: &Record) -> Option<UpdateId> {
         | Record::PortTaken { .. }
         | Record::SitePlan { .. }
         | Record::SiteMark { .. }
+        | Record::DoubtedMark { .. }
         | Record::Time(_) => None,
     }
 }

@@ -34,8 +34,10 @@ pub(crate) struct Book {
     pub tasks: BTreeMap<TaskKey, Standing>,
     /// The encoded plan of the agent's site.
     pub site_plan: Option<Bytes>,
-    /// The newest time of each site job that another member took.
+    /// The newest time of each site job that another member, or an earlier pin, took.
     pub site_marks: BTreeMap<String, Timestamp>,
+    /// See [`Record::DoubtedMark`].
+    pub doubted_marks: BTreeMap<String, Option<Timestamp>>,
 }
 
 /// One task that is not forgotten.
@@ -178,6 +180,7 @@ impl Book {
             Record::Fenced(fence) => self.raise(*fence),
             Record::Time(time) => self.time = Some(*time),
             Record::SitePlan { fence, plan } => self.set_site_plan(*fence, plan),
+            Record::DoubtedMark { job, mark } => _ = self.doubted_marks.insert(job.clone(), *mark),
             Record::SiteMark { job, taken } => _ = self.site_marks.insert(job.clone(), *taken),
             Record::Launched {
                 fence,
@@ -274,6 +277,7 @@ impl Book {
     fn set_site_plan(&mut self, fence: Fence, bytes: &Bytes) {
         self.raise(fence);
         let plan = shoal_site::Plan::parse(bytes).unwrap_or_default();
+        self.doubted_marks.retain(|job, _| plan.has_job(job));
         self.site_marks.retain(|job, _| plan.has_job(job));
         self.site_plan = Some(bytes.clone());
     }
@@ -296,6 +300,8 @@ impl Book {
         image.extend(plan.map(|plan| Record::SitePlan { fence, plan }));
         let marks = self.site_marks.clone().into_iter();
         image.extend(marks.map(|(job, taken)| Record::SiteMark { job, taken }));
+        let doubted = self.doubted_marks.clone().into_iter();
+        image.extend(doubted.map(|(job, mark)| Record::DoubtedMark { job, mark }));
         for standing in self.tasks.values() {
             image.push(Record::Standing {
                 assignment: Arc::clone(&standing.assignment),

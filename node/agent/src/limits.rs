@@ -109,6 +109,9 @@ pub const CLOCK_LEAP: Duration = Duration::from_secs(3_600);
 pub const WITNESS_WAIT: Duration = Duration::from_secs(10);
 /// Interval at which an agent with local jobs records the current time on disk. Ours: less than 1 MB per day.
 pub const TIME_NOTED: Duration = Duration::from_secs(900);
+/// How far the last known run of a site job may be ahead of both the clock and a new assignment of that job. More: the agent
+/// attributes that run to a wrong clock, and follows the assignment. Ours.
+pub const JOB_MARK_AHEAD: Duration = Duration::from_secs(300);
 /// Minimum time that an agent waits for the ledger to record a task's exit before it restarts the task
 /// locally. Ours: the time that it has to find another master.
 pub const HELD: Duration = Duration::from_secs(5);

@@ -143,6 +143,9 @@ impl Agent {
     pub(crate) fn begin_pin(&mut self, pin: &TaskKey) {
         let runtime = self.runtime.get_mut(pin);
         runtime.expect("each task has a runtime").stage = Stage::Running;
+        if self.book.tasks[pin].state() != TaskState::Running {
+            self.inherit_mark(pin);
+        }
         self.say_running(pin, self.timestamp());
         if self.is_lane_pin(pin) {
             return self.sync_lane_pin(pin);
@@ -163,6 +166,7 @@ impl Agent {
         if self.is_lane_pin(pin) {
             return self.sync_lane_pin(pin);
         }
+        self.save_mark(pin);
         self.pins.held.remove(pin);
         self.timers.stop(&Timer::Job(pin.clone()));
         let standing = &self.book.tasks[pin];

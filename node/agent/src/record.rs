@@ -125,12 +125,20 @@ pub enum Record {
         /// An encoded [`shoal_site::Plan`].
         plan: Bytes,
     },
-    /// Another member of the site took a scheduled time of a job.
+    /// A member of the site took a scheduled time of a job.
     SiteMark {
         /// The job's name.
         job: String,
         /// The time.
         taken: Timestamp,
+    },
+    /// A pin of a site job arrived while the site's mark was far ahead of it. Either masters had not heard of those runs
+    /// yet, or a wrong clock had started them.
+    DoubtedMark {
+        /// The job's name.
+        job: String,
+        /// The mark. `None` ends the doubt.
+        mark: Option<Timestamp>,
     },
 }
 
@@ -168,6 +176,7 @@ impl Record {
             | Record::DiskExceeded { .. }
             | Record::SitePlan { .. }
             | Record::SiteMark { .. }
+            | Record::DoubtedMark { .. }
             | Record::PortTaken { .. } => true,
         }
     }

@@ -227,6 +227,13 @@ impl Agent {
             let state = latest.map_or(TaskState::Staging, |latest| latest.state);
             if let Some(last) = updates.last() {
                 reported.push((key, last.sequence));
+            } else {
+                // A restored ledger lacks the job's progress. Any other ledger ignores the repeated update.
+                let last = standing.durable.iter();
+                updates.extend(
+                    last.filter(|it| matches!(it.source, Source::Ran(_)))
+                        .cloned(),
+                );
             }
             raw_bytes += standing.assignment.spec.raw.len();
             let assignment = if raw_bytes <= limits::HELLO_RAW_BYTES {

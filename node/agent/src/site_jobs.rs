@@ -1,11 +1,14 @@
 //! Connects the pins of site jobs to their [`Turn`]s, with what the site machine knows about the other holders.
 
+use std::sync::Arc;
+
 use shoal_api::local::{LocalJob, Progress};
 use shoal_api::{Instant, NodeId, TaskKey, Timestamp};
 use shoal_site::MemberState;
 
-use crate::limits::{JOB_LISTEN, JOB_STALL};
+use crate::limits::{JOB_LISTEN, JOB_MARK_AHEAD, JOB_STALL};
 use crate::machine::Agent;
+use crate::record::Record;
 use crate::turn::{Grant, Holders, Timetable, Turn};
 
 /// The state of one pin of a site job.
@@ -31,6 +34,11 @@ impl Agent {
             listens_until: self.clock.began() + JOB_LISTEN,
             announces_until: now,
         });
+        if self.doubted_mark(job) > Some(self.clock.best(now) + JOB_MARK_AHEAD) {
+            holding.turn = Turn::default();
+            self.store_mark(job, stored.taken.unwrap_or_default());
+            self.doubt_mark(job, None);
+        }
         if holding.wake + JOB_STALL < now {
             holding.listens_until = now + JOB_LISTEN;
         }
@@ -47,6 +55,50 @@ impl Agent {
         (self.pins.holdings).retain(|other, _| tasks.contains_key(other));
         self.pins.holdings.insert(pin.clone(), holding);
         Some(grant)
+    }
+
+    /// The job of a pin, if it is a site job.
+    fn site_job(&self, pin: &TaskKey) -> Option<Arc<LocalJob>> {
+        let spec = &self.book.tasks[pin].assignment.spec;
+        spec.site().and(spec.local_job().cloned())
+    }
+
+    /// Compares a pin that has just arrived with the site's mark.
+    pub(crate) fn inherit_mark(&mut self, pin: &TaskKey) {
+        let Some(job) = self.site_job(pin) else {
+            return;
+        };
+        let horizon = job.progress.taken.unwrap_or(job.written) + JOB_MARK_AHEAD;
+        let mark = self.site.job_taken(job.name.as_str());
+        self.doubt_mark(&job, mark.filter(|mark| *mark > horizon));
+    }
+
+    fn doubted_mark(&self, job: &LocalJob) -> Option<Timestamp> {
+        *self.book.doubted_marks.get(job.name.as_str())?
+    }
+
+    fn doubt_mark(&mut self, job: &LocalJob, mark: Option<Timestamp>) {
+        if self.doubted_mark(job) != mark {
+            let job = job.name.to_string();
+            self.record(Record::DoubtedMark { job, mark });
+        }
+    }
+
+    /// Saves the progress of a pin that is stopping. Masters discard the reports of a machine that is down for
+    /// maintenance, so the next pin may start at an earlier time.
+    pub(crate) fn save_mark(&mut self, pin: &TaskKey) {
+        if let Some(job) = self.site_job(pin)
+            && let Some(taken) = self.stored_progress(pin).taken
+            && self.site.job_taken(job.name.as_str()) < Some(taken)
+        {
+            self.store_mark(&job, taken);
+        }
+    }
+
+    fn store_mark(&mut self, job: &LocalJob, taken: Timestamp) {
+        let job = job.name.to_string();
+        self.site.set_job_taken(&job, taken);
+        self.record(Record::SiteMark { job, taken });
     }
 
     /// `None` until the site's plan lists this agent as a holder.

@@ -215,9 +215,14 @@ impl Site {
         ahead.map(|_| limits::JOB_STAGGER).sum()
     }
 
-    /// The newest scheduled time of a job that another member took.
+    /// The newest scheduled time of a job that another member, or an earlier pin of this one, took.
     pub fn job_taken(&self, name: &str) -> Option<Timestamp> {
         self.marks.get(name).copied()
+    }
+
+    /// Overwrites [`Site::job_taken`]. The caller stores the new value.
+    pub fn set_job_taken(&mut self, name: &str, taken: Timestamp) {
+        self.marks.insert(name.to_owned(), taken);
     }
 
     fn set_plan(&mut self, plan: Arc<Plan>) {

@@ -23,6 +23,8 @@ use shoal_api::{
     Source, StatusUpdate, TaskKey, TaskSpec, TaskState, Timestamp,
 };
 
+mod site;
+
 /// What the calendar says when a test begins, in seconds.
 const BEGIN: i64 = 1_000_000;
 const SECOND: i64 = 1_000_000_000;
@@ -70,7 +72,7 @@ fn machine(now: Instant, life: u64, boot: u128, records: Vec<Record>) -> Agent {
             name: Name::new("n5").unwrap(),
             http: HostPort::new("n5", 5051),
             resources: Resources::parse("cpus:4;mem:1024").unwrap(),
-            attributes: Vec::new(),
+            attributes: vec![site::attribute()],
             version: Arc::from("0.1.0"),
         },
         generation: Generation(life),
@@ -189,6 +191,8 @@ struct World {
     connection: ConnectionId,
     epoch: u64,
     sent: Vec<AgentMessage>,
+    /// The sequence number of the newest update in the ledger.
+    confirmed: u64,
     /// Runs whose processes were started, by the seconds at which they were due and their attempts.
     begun: Vec<(i64, u32)>,
     signals: Vec<Signal>,
@@ -210,6 +214,7 @@ impl World {
             connection: ConnectionId(0),
             epoch: 0,
             sent: Vec::new(),
+            confirmed: 0,
             begun: Vec::new(),
             signals: Vec::new(),
         };
@@ -388,9 +393,12 @@ impl World {
                 };
                 for update in updates {
                     let (task, sequence) = (update.task, update.sequence);
-                    if let Source::Ran(report) = update.source {
+                    if let Source::Ran(report) = update.source
+                        && sequence > self.confirmed
+                    {
                         told.push(report);
                     }
+                    self.confirmed = self.confirmed.max(sequence);
                     self.say(|_| MasterMessage::UpdateDurable { task, sequence });
                 }
             }
@@ -438,6 +446,32 @@ fn each_time_has_one_run_without_masters_and_through_crashes() {
     world.connect();
     assert!(world.hear().is_empty(), "it was taken in");
     assert_eq!(world.state(), TaskState::Running);
+
+    // A restored ledger learns the job's progress from the last report, which is the only one that the agent repeats.
+    world.confirmed = 0;
+    world.crash();
+    world.connect();
+    assert_eq!(world.hear(), [(40, LocalResult::Succeeded)]);
+}
+
+#[test]
+fn after_maintenance_the_hello_reports_the_end_of_a_pin_with_many_runs() {
+    let mut world = World::with(job(0));
+    for _ in 0..=limits::UPDATES_PER_TASK {
+        world.pass(10);
+        world.end(DONE);
+    }
+    let states = ["first", "second"].map(|host| {
+        world.step(Input::Masters(vec![HostPort::new(host, 7947)]));
+        let connection = world.connection;
+        world.step(Input::Connected { connection });
+        let Some(AgentMessage::Hello(hello)) = world.sent.pop() else {
+            panic!("the agent sent no hello");
+        };
+        world.say(|_| MasterMessage::Refused(SessionRefusal::MachineDown));
+        hello.tasks[0].state
+    });
+    assert_eq!(states, [TaskState::Running, TaskState::Killed]);
 }
 
 #[test]

@@ -195,6 +195,7 @@ fn record(record: &Record) -> String {
         Record::Bound { .. } => "bound".to_owned(),
         Record::Time(time) => format!("time {time}"),
         Record::SitePlan { fence: of, .. } => format!("site plan by {}", fence(*of)),
+        Record::DoubtedMark { job, mark } => format!("doubted mark {job} {mark:?}"),
         Record::SiteMark { job, taken } => format!("site mark {job} {taken}"),
         Record::Fenced(to) => format!("fence {}", fence(*to)),
         Record::Launched {

@@ -1,0 +1,100 @@
+//! The only holder of a site job gets a new pin from a master that has not seen its runs.
+
+use prost::Message as _;
+use shoal_api::site::{ATTRIBUTE, SitePolicy};
+use shoal_api::{Attribute, AttributeValue};
+use shoal_site::{Plan, plan};
+
+use super::*;
+
+const SITE: &str = "shop";
+const DAY: i64 = 86_400;
+
+pub(super) fn attribute() -> Attribute {
+    Attribute {
+        name: Arc::from(ATTRIBUTE),
+        value: AttributeValue::Text(Arc::from(SITE)),
+    }
+}
+
+impl World {
+    fn of_site() -> World {
+        let node = NodeId(5).into();
+        let plan = Plan {
+            site: SITE.to_owned(),
+            index: 1,
+            members: vec![plan::Member {
+                node,
+                ..plan::Member::default()
+            }],
+            jobs: vec![plan::Job {
+                name: "tidy".to_owned(),
+                holders: vec![node],
+            }],
+            ..Plan::default()
+        };
+        let (mut world, plan) = (World::new(), plan.encode_to_vec().into());
+        world.connect();
+        world.say(|fence| MasterMessage::SitePlan { fence, plan });
+        world.launch_pin(1);
+        world
+    }
+
+    /// Launches a pin that starts at the beginning of the schedule.
+    fn launch_pin(&mut self, launch: u64) {
+        let mut assignment = assignment(job(0));
+        assignment.key.launch = LaunchIndex(launch);
+        let site = Demand::Site(Arc::new(SitePolicy {
+            site: Arc::from(SITE),
+            standby: 0,
+            takeover_after: Duration::ZERO,
+        }));
+        let spec = Arc::make_mut(&mut assignment.spec);
+        spec.demands = vec![spec.demands[0].clone(), site].into();
+        let assignment = Arc::new(assignment);
+        self.say(|fence| MasterMessage::Launch { fence, assignment });
+    }
+
+    /// Stops the first pin, restarts the agent, and launches a second pin.
+    fn replace_pin(&mut self) {
+        self.end(DONE);
+        let (task, grace) = (pin(), None);
+        self.say(|fence| MasterMessage::Kill { fence, task, grace });
+        self.crash();
+        self.connect();
+        self.launch_pin(2);
+    }
+
+    fn pass_connected(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.say(|_| MasterMessage::Ping);
+            self.pass(1);
+        }
+    }
+}
+
+#[test]
+fn the_next_pin_repeats_no_run() {
+    let mut world = World::of_site();
+    world.pass_connected(12);
+    world.replace_pin();
+    world.pass_connected(10);
+    assert_eq!(world.begun, [(10, 0), (20, 0)]);
+}
+
+#[test]
+fn the_next_pin_resumes_when_a_clock_that_was_ahead_is_corrected() {
+    let mut world = World::of_site();
+    world.pass_connected(1);
+    world.ahead = DAY;
+    world.pass_connected(11);
+    assert_eq!(world.begun, [(DAY + 10, 0)]);
+    world.replace_pin();
+    world.crash();
+    world.connect();
+    world.ahead = 0;
+    world.pass_connected(12);
+    world.end(DONE);
+    world.pass_connected(8);
+    assert_eq!(world.begun.last(), Some(&(30, 0)));
+}
