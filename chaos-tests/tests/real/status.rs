@@ -10,8 +10,13 @@ use crate::wait::{check, until};
 
 /// Waits until the conditions of the problems are exactly these, and returns the status.
 pub fn until_conditions(nodes: &Nodes, expected: &[&str]) -> Value {
+    until_reported(|| nodes.json("m1", &["status"]), expected)
+}
+
+/// The same for any source of `shoal status -o json`.
+pub fn until_reported(status: impl Fn() -> Result<Value, String>, expected: &[&str]) -> Value {
     until(&format!("the conditions are {expected:?}"), SOON, || {
-        let status = nodes.json("m1", &["status"])?;
+        let status = status()?;
         let problems = status["problems"].as_array().into_iter().flatten();
         let mut found: Vec<_> = problems.filter_map(|it| it["condition"].as_str()).collect();
         found.sort_unstable();

@@ -31,7 +31,8 @@ impl Master {
         let there = there.filter_map(|(id, row)| {
             let candidate = Candidate {
                 info: &row.info,
-                registered: row.registered,
+                // The agent may have joined while the clock was ahead.
+                registered: row.registered.min(self.wall),
             };
             (row.has_room() && offers.orders(id).is_none()).then_some((id, candidate))
         });

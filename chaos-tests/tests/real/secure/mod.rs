@@ -2,6 +2,7 @@
 //! them are the modules of this directory.
 
 mod audit;
+mod clock;
 mod context;
 mod damage;
 mod hosts;
@@ -139,7 +140,13 @@ impl SecureCluster {
 
     /// Starts a stopped node with `shoal node`.
     pub fn restart(&mut self, name: &str) {
+        self.restart_with(name, &[]);
+    }
+
+    /// Starts a stopped node with these environment variables.
+    fn restart_with(&mut self, name: &str, variables: &[(&str, &str)]) {
         let mut command = self.command(&["node", "--config"]);
+        command.envs(variables.iter().copied());
         command.arg(self.path(name).join("shoal.toml"));
         self.spawn(name, command);
     }

@@ -19,11 +19,11 @@ use shoal_api::{
 };
 use shoal_ledger::Row;
 
-use super::calendar;
 use super::row::Mark;
 use super::{
     Cause, Consequence, Counter, EndedRow, Fate, JobRow, Jobs, Moment, Place, RunRow, Seen, Stage,
 };
+use super::{calendar, level2};
 use crate::limits::{CLOCK_AGAIN, CLOCK_AHEAD, PIN_AGAIN, PIN_GRACE, PINS_AT_ONCE};
 use crate::spread::Spread;
 
@@ -441,9 +441,14 @@ impl Jobs {
         }
         // How far each agent is by itself its pin says.
         let of_masters = old.filter(|row| !is_local(row));
+        let last_taken = |row: &JobRow| match self.is_rewound(row.number, now.wall) {
+            // The history has the runs of the wrong clock.
+            true => row.taken,
+            false => self.last_taken(row.number),
+        };
         Beginning {
             written: now.wall,
-            taken: of_masters.and_then(|row| self.last_taken(row.number)),
+            taken: of_masters.and_then(last_taken),
         }
     }
 
@@ -519,6 +524,14 @@ impl Jobs {
             if is_over {
                 row.progress.left = Some(0);
             }
+            if seen.state == TaskState::Gone && !level2::repeats_unreported_runs(now.level) {
+                row.progress.taken = row.progress.taken.max(Some(now.wall));
+                row.progress.again = None;
+                if row.progress.left.is_some() {
+                    // The remaining times are counted again.
+                    row.since = Timestamp::default();
+                }
+            }
             if !is_wanted {
                 row.problem = Some(Arc::clone(seen.message));
                 row.not_before = now.time + PIN_AGAIN;
@@ -541,14 +554,17 @@ impl Jobs {
         };
         // The times may be older than the definition.
         let written = report.written.min(row.beginning.written);
+        let Times { first, last, .. } = report.times;
+        let is_ahead = match level2::judges_reports_in_isolation(now.level) {
+            true => last > calendar::later(now.wall, CLOCK_AHEAD),
+            false => report.progress.taken > Some(self.latest_plausible(row, now.wall)),
+        };
         self.pins.update(&(id.job, agent), |pin| {
             // An agent may still have one that the ledger forgot.
             if pin.run == Some(id) {
                 pin.progress = report.progress;
             }
         });
-        let Times { first, last, .. } = report.times;
-        let is_ahead = last > calendar::later(now.wall, CLOCK_AHEAD);
         if is_ahead {
             self.distrust((id.job, agent), now, out);
         }
@@ -584,26 +600,57 @@ impl Jobs {
         }
     }
 
-    /// An agent has taken times that are far ahead, by a clock that was wrong. It would be silent until they have come: so it
-    /// gives the job up, and gets it again from the present on.
+    /// Resets the pin of an agent whose clock was far ahead. Otherwise the agent would wait until that time.
     fn distrust(&mut self, key: (u64, AgentId), now: Moment, out: &mut Vec<Consequence>) {
-        let run = self.pins.update(&key, |pin| {
+        let is_isolated = level2::judges_reports_in_isolation(now.level);
+        if !is_isolated && self.active_pin(key).is_none() {
+            // This is a late report of a pin that is already being replaced.
+            return self.restart_pin(key, PIN_AGAIN, now, out);
+        }
+        self.restart_pin(key, CLOCK_AGAIN, now, out);
+        self.pins.update(&key, |pin| {
+            pin.problem = Some(Arc::from(match is_isolated {
+                true => "its clock was ahead by more than a day",
+                false => "its clock was ahead",
+            }));
+        });
+        let (job, _) = key;
+        if !is_isolated && self.site_of(job).is_some() {
+            // The other holders may have skipped those times, which they do not report.
+            let others = (self.pins_of(job)).filter_map(|(agent, _)| self.active_pin((job, agent)));
+            for id in others.collect::<Vec<_>>() {
+                self.end_pin(id, PIN_GRACE, out);
+            }
+        }
+    }
+
+    /// Stops an agent's pin. After at least `delay`, the agent gets a new one that starts at the present.
+    pub(super) fn restart_pin(
+        &mut self,
+        key: (u64, AgentId),
+        delay: Duration,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        self.pins.update(&key, |pin| {
             pin.progress = Progress {
                 taken: Some(now.wall),
                 left: None,
                 again: None,
             };
-            // How many times are left is counted anew.
+            // The remaining times are counted again.
             pin.since = Timestamp::default();
-            pin.not_before = now.time + CLOCK_AGAIN;
-            pin.problem = Some(Arc::from("its clock was ahead by more than a day"));
-            pin.run
+            pin.not_before = pin.not_before.max(now.time + delay);
         });
-        let own = |id: &JobRunId| self.runs.get(id).and_then(|run| run.pin);
-        let has_it = |id: &JobRunId| own(id).is_some_and(|pin| !pin.ends);
-        if let Some(id) = run.flatten().filter(has_it) {
+        if let Some(id) = self.active_pin(key) {
             self.end_pin(id, PIN_GRACE, out);
         }
+    }
+
+    /// An agent's pin of a job, unless it is being stopped.
+    fn active_pin(&self, key: (u64, AgentId)) -> Option<JobRunId> {
+        let id = self.pins.get(&key)?.run?;
+        (!self.runs.get(&id)?.pin?.ends).then_some(id)
     }
 
     /// Where a task was that an agent began by itself, as far as that is remembered.

@@ -11,6 +11,7 @@ mod history;
 mod interrupt;
 mod letters;
 mod level1;
+mod level2;
 pub mod local;
 mod observe;
 mod orders;
@@ -360,7 +361,7 @@ impl Jobs {
         match command {
             JobsCommand::Write(write) => self.write_job(*write, now),
             JobsCommand::Rewind(Proto(rewind)) => {
-                self.rewind(&rewind, now);
+                self.rewind(&rewind, now, out);
                 Ok(())
             }
             JobsCommand::Set {

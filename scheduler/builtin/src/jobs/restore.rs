@@ -68,9 +68,14 @@ impl Jobs {
         last.is_some_and(|last| number <= last.0)
     }
 
+    /// The end of the lost period, or 1970 if there is none.
+    pub(super) fn restored_until(&self) -> Timestamp {
+        Timestamp::from_nanos(self.counter(Counter::RestoredUntil) as i64)
+    }
+
     /// The end of the lost period, if `at` is a time of `job` within that period.
     pub(super) fn lost_until(&self, job: u64, at: Timestamp) -> Option<Timestamp> {
-        let until = Timestamp::from_nanos(self.counter(Counter::RestoredUntil) as i64);
+        let until = self.restored_until();
         (self.is_restored(job) && at <= until).then_some(until)
     }
 }

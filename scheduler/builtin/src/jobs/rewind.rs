@@ -3,23 +3,28 @@
 //! When a job fires long after it was due, either the masters were down or the clock has jumped. The ledger cannot tell
 //! which, so it records the *gap*: the period in which the job had no run. If the clock later shows a time inside a gap,
 //! it had jumped, and the schedule resumes from there. A clock before the gap is behind, and repeats no run.
+//!
+//! The agents of a local job or a site job keep their own position in the schedule. They resume with a new pin.
 
 use std::sync::Arc;
 
 use shoal_api::job::{JobSpec, Switch, Trigger};
-use shoal_api::{FormatLevel, Timestamp};
+use shoal_api::{AgentId, FormatLevel, Timestamp};
 use shoal_calendar::cursor::Cursor;
 use shoal_ledger::Proto;
 
 use super::calendar::later;
-use super::{JobRow, Jobs, Moment};
-use crate::limits::{CLOCK_JUMP, JOB_GAPS};
+use super::{Consequence, JobRow, Jobs, Moment};
+use crate::limits::{CLOCK_AHEAD, CLOCK_JUMP, JOB_GAPS, PIN_AGAIN};
 
 /// A job's latest gaps, oldest first.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Gaps {
     #[prost(message, repeated, tag = "1")]
     all: Vec<Gap>,
+    /// The latest time that a clock had reached before it was corrected.
+    #[prost(int64, optional, tag = "2")]
+    reached: Option<i64>,
 }
 
 /// A gap, and the job's schedule before it. Times are nanoseconds since 1970.
@@ -61,6 +66,35 @@ impl JobRow {
 }
 
 impl Jobs {
+    /// Whether a job, or one of its agents, waits for a time that this clock has not nearly reached.
+    pub fn waits_for_clock(&self, row: &JobRow, now: Timestamp) -> bool {
+        row.is_ahead_of(now) || !self.agents_ahead(row.number, now).is_empty()
+    }
+
+    fn agents_ahead(&self, job: u64, now: Timestamp) -> Vec<AgentId> {
+        let horizon = Some(later(now, CLOCK_JUMP));
+        let ahead = (self.pins_of(job)).filter(|(_, pin)| pin.progress.taken > horizon);
+        ahead.map(|(agent, _)| agent).collect()
+    }
+
+    /// Whether a job was moved back from a time that is still in the future.
+    pub(super) fn is_rewound(&self, job: u64, now: Timestamp) -> bool {
+        (self.gaps.get(&job)).is_some_and(|gaps| gaps.0.reached > Some(now.as_nanos()))
+    }
+
+    /// The latest time of a job that an agent may report before its clock counts as wrong.
+    pub(super) fn latest_plausible(&self, row: &JobRow, now: Timestamp) -> Timestamp {
+        // A restore may have lost the record of a jump.
+        let is_recently_restored =
+            self.is_restoring() || now < later(self.restored_until(), CLOCK_AHEAD);
+        let tolerance = match is_recently_restored || self.is_rewound(row.number, now) {
+            true => CLOCK_JUMP,
+            false => CLOCK_AHEAD,
+        };
+        // If the leader's clock is behind, the agent is right.
+        later(row.taken.map_or(now, |taken| taken.max(now)), tolerance)
+    }
+
     /// Records a gap if a job that is about to fire has been due for long.
     pub(super) fn note_gap(&mut self, job: u64, due: Timestamp, now: Moment) {
         let is_late = later(due, CLOCK_JUMP) < now.wall && now.level >= FormatLevel(3);
@@ -105,8 +139,8 @@ impl Jobs {
     }
 
     /// Resumes a schedule inside a gap, unless that was done before.
-    pub(super) fn rewind(&mut self, rewind: &Rewind, now: Moment) {
-        let Some((Proto(mut gaps), (name, _))) =
+    pub(super) fn rewind(&mut self, rewind: &Rewind, now: Moment, out: &mut Vec<Consequence>) {
+        let Some((Proto(mut gaps), (name, row))) =
             (self.gaps.get(&rewind.job).cloned()).zip(self.numbered(rewind.job))
         else {
             return;
@@ -115,12 +149,11 @@ impl Jobs {
             return;
         };
         let (name, gap) = (name.clone(), gaps.all[position].clone());
+        let reached = row.taken.map(Timestamp::as_nanos).max(Some(gap.end));
+        gaps.reached = gaps.reached.max(reached);
         self.shorten_lost_period(now);
         gaps.all.truncate(position);
-        match gaps.all.is_empty() {
-            true => self.gaps.remove(&rewind.job),
-            false => self.gaps.insert(rewind.job, Proto(gaps)),
-        };
+        self.gaps.insert(rewind.job, Proto(gaps));
         self.set_time(&name, rewind.job, rewind.next.map(Timestamp::from_nanos));
         self.jobs.update(&name, |row| {
             // A schedule that ran out of repetitions in the gap was disabled.
@@ -133,6 +166,12 @@ impl Jobs {
             row.left = rewind.left;
             row.taken = row.taken.min(Some(start));
             row.written = row.written.min(start);
+            row.beginning.written = row.beginning.written.min(now.wall);
+            row.beginning.taken = row.beginning.taken.min(Some(now.wall));
         });
+        for agent in self.agents_ahead(rewind.job, now.wall) {
+            // The delay lets the agent learn the corrected time.
+            self.restart_pin((rewind.job, agent), PIN_AGAIN, now, out);
+        }
     }
 }

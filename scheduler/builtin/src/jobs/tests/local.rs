@@ -41,7 +41,7 @@ pub(super) fn info(host: &str) -> AgentInfo {
 
 impl World {
     /// What a leader does each second, with agents `a` and `b`; says what is to be ended.
-    fn look(&mut self) -> Vec<Consequence> {
+    pub(super) fn look(&mut self) -> Vec<Consequence> {
         let infos = [(World::agent(), info("a")), (other(), info("b"))];
         let there = infos.iter().map(|(agent, info)| {
             let registered = at("2025-12-31T00:00:00Z");
@@ -74,7 +74,7 @@ impl World {
     }
 
     /// The same; says what is to be ended.
-    fn tell(
+    pub(super) fn tell(
         &mut self,
         agent: AgentId,
         pin: JobRunId,
@@ -636,4 +636,20 @@ fn an_agent_of_level_1_gets_a_schedule_that_it_can_decode() {
         }
     );
     assert_eq!(step(FormatLevel::NEWEST), from_gap);
+}
+
+#[test]
+fn an_agent_that_lost_its_checkpoint_repeats_no_unreported_run() {
+    let mut world = World::new();
+    world.set("tidy", local(60, None)).unwrap();
+    world.look();
+    let pin = world.place()[0];
+    world.hear(pin, TaskState::Running);
+    world.pass(200);
+    let returned = world.now.wall;
+    world.hear(pin, TaskState::Gone);
+    world.pass(PIN_AGAIN.as_secs());
+    world.look();
+    let pin = world.place()[0];
+    assert_eq!(world.progress(pin).taken, Some(returned));
 }

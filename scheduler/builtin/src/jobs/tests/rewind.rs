@@ -1,8 +1,11 @@
 //! Schedules after the leader's clock has jumped.
 
 use shoal_api::FormatLevel;
+use shoal_api::local::{LocalResult, Times};
 
+use super::local::local;
 use super::*;
+use crate::limits::PIN_AGAIN;
 
 const DAY: u64 = 86_400;
 
@@ -17,6 +20,24 @@ impl World {
             world.run(TaskState::Finished);
         }
         world
+    }
+
+    /// A local job whose first agent has followed the leader's clock for this many seconds, and that agent's pin.
+    fn with_local_job(seconds: u64) -> (World, JobRunId) {
+        let mut world = World::new();
+        world.set("tidy", local(60, None)).unwrap();
+        world.pass(0);
+        world.look();
+        let pin = world.place()[0];
+        world.hear(pin, TaskState::Running);
+        world.pass(seconds);
+        (world, pin)
+    }
+
+    /// The agent reports a run. Returns whether its pin is stopped.
+    fn report_run(&mut self, pin: JobRunId, due: &str) -> bool {
+        let (times, result) = (Times::of(at(due)), LocalResult::Succeeded);
+        !self.tell(World::agent(), pin, times, result).is_empty()
     }
 
     /// Sets the clock, and returns how many schedules the leader rewinds.
@@ -73,4 +94,50 @@ fn level_2_records_no_gap() {
             .gaps
             .is_empty()
     );
+}
+
+#[test]
+fn an_agent_that_followed_the_jump_gets_a_pin_from_the_present() {
+    let (mut world, pin) = World::with_local_job(30 * DAY);
+    assert!(!world.report_run(pin, "2026-01-31T00:00:00Z"));
+    assert_eq!(world.set_clock("2026-01-01T00:02:30Z"), 1);
+    assert!(world.jobs.run(pin).unwrap().pin.unwrap().ends);
+    // This run was still active at the correction.
+    world.report_run(pin, "2026-01-31T00:01:00Z");
+    world.hear(pin, TaskState::Killed);
+    world.pass(PIN_AGAIN.as_secs());
+    world.look();
+    let pin = world.place()[0];
+    assert_eq!(world.progress(pin).taken, Some(at("2026-01-01T00:02:30Z")));
+}
+
+#[test]
+fn a_late_report_of_a_short_jump_stops_the_pin() {
+    let (mut world, pin) = World::with_local_job(7_200);
+    assert_eq!(world.set_clock("2026-01-01T00:02:30Z"), 1);
+    assert!(world.report_run(pin, "2026-01-01T02:00:00Z"));
+}
+
+#[test]
+fn an_agent_that_alone_was_hours_ahead_waits_and_is_reported() {
+    let (mut world, pin) = World::with_local_job(60);
+    let waits = |world: &World| (world.jobs).waits_for_clock(world.row("tidy"), world.now.wall);
+    assert!(!waits(&world));
+    assert!(!world.report_run(pin, "2026-01-01T02:00:00Z"));
+    assert!(waits(&world));
+}
+
+#[test]
+fn a_leader_whose_clock_is_behind_resets_no_agent() {
+    let (mut world, pin) = World::with_local_job(60);
+    assert_eq!(world.set_clock("1970-01-01T00:00:00Z"), 0);
+    assert!(!world.report_run(pin, "2026-01-01T00:02:00Z"));
+}
+
+#[test]
+fn a_restored_ledger_stops_a_pin_that_is_hours_ahead() {
+    let (mut world, pin) = World::with_local_job(60);
+    world.jobs.begin_life(1_000, world.now);
+    world.apply(JobsCommand::Tick).unwrap();
+    assert!(world.report_run(pin, "2026-01-01T02:00:00Z"));
 }

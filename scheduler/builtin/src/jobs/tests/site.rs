@@ -144,3 +144,16 @@ fn the_history_is_in_order_and_marks_a_time_that_ran_twice() {
     let expected = [(1, false), (2, true), (2, true), (3, false), (3, false)];
     assert!(found.eq(expected.map(|(due, is_duplicate)| (minute(due), is_duplicate))));
 }
+
+#[test]
+fn a_holder_with_a_wrong_clock_has_all_pins_replaced_from_level_3() {
+    for (level, stopped) in [(2, 1), (3, 3)] {
+        let mut world = World::new();
+        world.now.level = shoal_api::FormatLevel(level);
+        world.set_site_job(0);
+        let pin = world.holders(3, &[])[&agent(1)];
+        let ahead = Times::of(at("2026-01-31T00:00:00Z"));
+        let kills = world.tell(agent(1), pin, ahead, LocalResult::Succeeded);
+        assert_eq!(kills.len(), stopped, "level {level}");
+    }
+}

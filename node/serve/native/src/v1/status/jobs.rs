@@ -51,7 +51,7 @@ impl Inspector<'_> {
             let names: Vec<&str> = stopped.map(|(name, _)| name.as_str()).collect();
             Some((shell_word(names.first()?), subject("job", names)))
         };
-        let ahead = subject_of(&|row| row.is_ahead_of(now)).map(|(first, subject)| {
+        let ahead = subject_of(&|row| jobs.waits_for_clock(row, now)).map(|(first, subject)| {
             let message = format!(
                 "{subject} scheduled ahead of the clock, which says {now}; if the clock is right, remove and apply \
                  each job again"

@@ -1,0 +1,14 @@
+//! Apply rules of format levels 1 and 2 that later levels replace. They must not change: old logs replay through them.
+
+use shoal_api::FormatLevel;
+
+/// Whether an agent's report is compared only with the leader's clock, and a wrong one resets only that agent's pin.
+/// Each such report extends the agent's delay.
+pub(super) fn judges_reports_in_isolation(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
+
+/// Whether an agent that has lost its checkpoint continues from its last report, and so repeats its unreported runs.
+pub(super) fn repeats_unreported_runs(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
