@@ -18,6 +18,7 @@ use crate::plant::Plant;
 #[derive(Debug, Default)]
 pub(super) struct Gossip {
     machine: Option<Membership>,
+    generation: Option<shoal_api::Generation>,
     wake: Option<shoal_api::Instant>,
     /// Somebody declared this life dead, or may have taken it for the one before.
     declared: bool,
@@ -117,6 +118,7 @@ impl Cluster {
         machine.step(now, Input::Join { seeds });
         self.gossips[host.0] = Gossip {
             machine: Some(machine),
+            generation: Some(generation),
             ..Gossip::default()
         };
         self.pump_gossip(host);
@@ -249,7 +251,9 @@ impl Cluster {
             return;
         }
         let (_, node) = self.identity(other);
-        if self.hosts.get(other).up && node == member.id {
+        // A member that has just joined may learn that an earlier generation has died, which is true.
+        let is_current = self.gossips[other.0].generation == Some(member.generation);
+        if is_current && node == member.id {
             let (host, other) = (host.0, other.0);
             let detail = format!("host {host} declares host {other} dead, which runs");
             self.tell(&Fact::DeclaredDead(detail));

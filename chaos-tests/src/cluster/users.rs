@@ -152,8 +152,11 @@ impl Cluster {
                 self.watch
                     .tell(self.queue.now(), &Fact::Reconciles { framework, tasks });
             }
-            Call::Kill { .. }
-            | Call::Acknowledge { .. }
+            Call::Kill { task, .. } => {
+                let framework = &call.framework;
+                self.tell(&Fact::Kills { framework, task });
+            }
+            Call::Acknowledge { .. }
             | Call::Teardown
             | Call::Revive(_)
             | Call::Suppress(_)

@@ -62,17 +62,26 @@ impl Dark {
         if self.version != next.version || (self.is_on_hold && self.kept.len() > self.wanted) {
             return None;
         }
+        // Orphans that are reported after a restore can exceed the restored count, which is a scale-down too.
+        let is_placed = |id: &&InstanceId| {
+            (state.services.instance(**id)).is_some_and(|row| row.placed().is_some())
+        };
+        let adopted = next.kept.difference(&self.kept).filter(is_placed).count();
+        let is_scaled_down = adopted > 0
+            && next.kept.len() >= next.wanted
+            && self.kept.difference(&next.kept).count() <= adopted;
         // An instance whose agent has reconnected may have ended by itself. An operator who drains an agent or takes its
         // machine down gives up its tasks.
         let is_away = |agent: AgentId| {
             let is_down = |it: &MachineRow| {
                 it.mode == MachineMode::Down && self.machines.get(&agent) == Some(&it.machine)
             };
-            state.offers.orders(agent).is_none()
+            state.drains.get(agent).is_none()
+                && (state.offers.orders(agent)).is_none_or(|orders| orders.drain.is_none())
                 && !state.offers.machines().any(is_down)
                 && (state.offers.agent(agent)).is_none_or(|row| !row.is_connected())
         };
-        let mut lost = self.lost.iter();
+        let mut lost = self.lost.iter().filter(|_| !is_scaled_down);
         if let Some((id, agent)) =
             lost.find(|(id, agent)| !next.kept.contains(id) && is_away(**agent))
         {
@@ -83,10 +92,15 @@ impl Dark {
                 "{id:?} is expunged: fate {fate:?}, agent {presence:?}"
             ));
         }
-        // Filling a vacant place replaces nothing.
-        let is_replaced =
-            next.kept.len() > self.kept.len().max(next.wanted) && !next.lost.is_empty();
-        is_replaced.then(|| format!("one of {:?} is replaced", next.lost))
+        // A replacement is created with the index of the lost instance, and waits for an offer. An orphan that an agent
+        // reports after a restore is placed from the start.
+        let services = &state.services;
+        let mut new = next.kept.difference(&self.kept);
+        let replacement = new.find(|id| {
+            let mut lost = next.lost.keys();
+            !is_placed(id) && lost.any(|lost| services.index_of(*lost) == services.index_of(**id))
+        })?;
+        Some(format!("{replacement:?} replaces one of {:?}", next.lost))
     }
 }
 

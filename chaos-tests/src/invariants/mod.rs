@@ -262,6 +262,13 @@ pub enum Fact<'a> {
         /// Which tasks.
         tasks: &'a [ReconcileTask],
     },
+    /// A framework asks to kill a task.
+    Kills {
+        /// The framework.
+        framework: &'a FrameworkId,
+        /// The task's id.
+        task: &'a str,
+    },
     /// A call was answered as done, but the ledger of who answered does not have it.
     NotDone(String),
     /// The newest ledger, as the first replica had it.

@@ -49,6 +49,13 @@ impl Invariant for ReconciliationsAreCurrent {
                 self.asked.entry(name).or_insert(self.newest);
             }
         }
+        // The kill of an unknown task is answered like a reconciliation.
+        if let Fact::Kills { framework, task } = fact {
+            let name = ((*framework).clone(), Arc::from(*task));
+            if !self.since.contains_key(&name) {
+                self.asked.entry(name).or_insert(self.newest);
+            }
+        }
         if let Fact::Told { framework, status } = fact
             && status.reason == Some(Reason::Reconciliation)
             && status.update.is_none()
