@@ -468,6 +468,7 @@ impl Cluster {
                 message,
             } => {
                 self.check_written(host, &message);
+                self.check_freed_slots(host, &message);
                 if let Some(&stream) = self.agent(host).connections.get(&connection) {
                     let bytes = postcard::to_allocvec(&message).expect("messages are encodable");
                     self.send_stream(stream, Side::Dialler, Packet::ToMaster(Bytes::from(bytes)));
@@ -498,8 +499,8 @@ impl Cluster {
             Output::RemoveVolume { .. }
             | Output::Expect(_)
             | Output::GiveUp { .. }
-            | Output::Lane(_)
             | Output::OpenTunnel(_) => {}
+            Output::Lane(output) => self.worker_output(output),
             Output::Prepare(spawn) => {
                 let (task, result) = (spawn.assignment.key.clone(), Ok(()));
                 self.step_agent(host, Input::Prepared { task, result });
@@ -546,6 +547,9 @@ impl Cluster {
             if agent.machine.as_ref().is_some_and(Agent::is_connected) {
                 self.watch.tell(now, &Fact::Obeyed { node, fence });
             }
+        }
+        if let Record::Launched { assignment, .. } = &record {
+            self.lanes.launched(assignment);
         }
         self.takes_time(host, &record);
         self.site_records(host, &record);
@@ -598,6 +602,7 @@ impl Cluster {
                 if self.agent(host).keeper.spawn(run, &assignment, at) {
                     self.last_run = run;
                     self.spawned(host, &key);
+                    self.check_lane_slots(host, &assignment);
                     self.fires(host, &assignment);
                     self.site_process_starts(host, &assignment);
                 }

@@ -406,7 +406,7 @@ impl Cluster {
             && let Some(run) = assignment.spec.local_run()
             && run.attempt == 0
         {
-            let at = self.hosts.calendar(host, self.queue.now()) + self.clock_lead();
+            let at = self.hosts.calendar(host, self.queue.now()) + self.clock_lead(host);
             self.tell(&Fact::Takes { run, at });
         }
     }
@@ -423,5 +423,6 @@ impl Cluster {
             alone.begun += u64::from(!reaches_one);
         }
         self.tell(&Fact::Fired(firing));
+        self.record_firing(firing);
     }
 }

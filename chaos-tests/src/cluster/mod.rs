@@ -101,6 +101,7 @@ enum Driver {
     Kv,
     Sites,
     Admin,
+    Lanes,
 }
 
 /// What happens.
@@ -227,6 +228,7 @@ pub struct Cluster {
     kv: Option<kv::Coordination>,
     /// The features of a run of the whole system.
     whole: Option<whole::Whole>,
+    lanes: whole::LaneClients,
     /// The masters that were wiped or replaced by a restore. A restored quorum lists them as removed.
     lost_masters: Vec<shoal_api::RaftId>,
     /// Faults that are at work, and when the last one began or ended.
@@ -314,6 +316,7 @@ impl Cluster {
             sites: None,
             kv: None,
             whole: None,
+            lanes: whole::LaneClients::default(),
             lost_masters: Vec::new(),
             trouble: (0, Instant::ZERO),
             settled_at: Instant::ZERO,
@@ -376,6 +379,7 @@ impl Cluster {
             (Driver::Kv, self.kv.is_some()),
             (Driver::Sites, self.sites.is_some()),
             (Driver::Admin, self.whole.is_some()),
+            (Driver::Lanes, self.whole.is_some()),
         ] {
             if is_present {
                 self.queue.push(Instant::ZERO + ASK, Event::Operate(driver));
@@ -453,10 +457,13 @@ impl Cluster {
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));
         counts.extend(self.workload.map(|own| ("restores", own.restores)));
         counts.extend(self.kv.iter().flat_map(kv::Coordination::counts));
-        let mut violation = self.watch.violation().cloned();
+        let of_lanes = self.lanes.checks.violation;
+        let mut violation = of_lanes.or_else(|| self.watch.violation().cloned());
         let mut coverage = crate::coverage::Coverage::default();
         if let Some(whole) = self.whole {
             counts.push(("snapshots", whole.snapshots));
+            let succeeded = self.lanes.checks.counts.get("succeeded");
+            counts.extend(succeeded.map(|count| ("lane tasks", *count)));
             coverage = whole.coverage;
             if let Some(violation) = &mut violation {
                 violation.detail += &format!("\n  features: {:?}", whole.features);
@@ -614,6 +621,7 @@ impl Cluster {
             Driver::Kv => self.operate_kv(),
             Driver::Sites => self.operate_sites(),
             Driver::Admin => self.administer(),
+            Driver::Lanes => self.operate_lanes(),
         }
     }
 

@@ -1,7 +1,11 @@
 //! What travels between the hosts, and how it is handed to whom it reaches.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use shoal_api::{NodeId, RaftId};
+use shoal_lanes::message::{Reply, Request};
+use shoal_lanes::{StreamId, worker};
 
 use super::framework::Word;
 use super::{Cluster, Event, MASTERS, NODES, operator};
@@ -44,6 +48,10 @@ pub(super) enum Packet {
     },
     /// What the operator typed.
     Order(operator::Order),
+    /// The name of a lane, first on a placer's stream.
+    OpenLane(Arc<str>),
+    ToWorker(Box<Request>),
+    ToPlacer(Box<Reply>),
 }
 
 impl Cluster {
@@ -155,6 +163,9 @@ impl Cluster {
             | Packet::Ledger { .. }
             | Packet::ToMaster(_)
             | Packet::ToAgent(_)
+            | Packet::OpenLane(_)
+            | Packet::ToWorker(_)
+            | Packet::ToPlacer(_)
             | Packet::Subscribe(_)
             | Packet::ToFramework(_) => unreachable!("these travel on streams"),
         }
@@ -175,6 +186,13 @@ impl Cluster {
             Packet::ToAgent(bytes) => self.master_said(to, stream, &bytes),
             Packet::Subscribe(info) => self.subscription(to, stream, *info),
             Packet::ToFramework(word) => self.framework_told(to.0 - NODES, stream, word),
+            Packet::OpenLane(lane) => self.open_lane(to, stream, &lane),
+            Packet::ToWorker(message) => {
+                let (stream, message) = (StreamId(stream.0), *message);
+                let input = worker::Input::Message { stream, message };
+                self.step_agent(to, shoal_agent::Input::Lane(input));
+            }
+            Packet::ToPlacer(message) => self.placer_receives(stream, *message),
             Packet::Gossip(_) | Packet::Call { .. } | Packet::Answer { .. } | Packet::Order(_) => {
                 unreachable!("these travel as datagrams")
             }
@@ -188,6 +206,7 @@ impl Cluster {
             (..MASTERS, ..MASTERS) => self.peer_lost(stream, side, me, other),
             (..MASTERS, other) if other < nodes => self.session_lost(me, stream),
             (..MASTERS, _) => self.subscription_lost(me, stream),
+            (_, MASTERS..) => self.lane_stream_lost(me, stream),
             (agent, _) if agent < nodes => self.master_lost(me, stream),
             (framework, _) => self.line_lost(framework - nodes, stream),
         }

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::Timestamp;
 use shoal_api::job::JobRunId;
+use shoal_api::{AgentId, NodeId};
 use shoal_builtin::Jobs;
 
 use super::{Fact, Firing, Invariant};
@@ -18,11 +18,20 @@ pub(super) struct HistoriesMerge {
     told: BTreeMap<Firing, JobRunId>,
     /// Such jobs, by the newest ledger: of those that were removed nothing is remembered.
     jobs: BTreeSet<u64>,
-    /// A wrong clock has reached the times after this one early, so they may run again.
-    horizon: Option<Timestamp>,
+    /// The runs that a wrong clock started before their time.
+    early: BTreeSet<Firing>,
+    nodes: BTreeMap<AgentId, NodeId>,
 }
 
 impl HistoriesMerge {
+    /// Whether the agent's node has started this run. A restore gives a node the agent id that it had in the backup.
+    fn has_fired(&self, firing: Firing) -> bool {
+        let node = self.nodes.get(&firing.agent);
+        let mut aliases = self.nodes.iter().filter(|(_, own)| Some(*own) == node);
+        self.fired.contains(&firing)
+            || aliases.any(|(&agent, _)| self.fired.contains(&Firing { agent, ..firing }))
+    }
+
     fn compare(&mut self, jobs: &Jobs) -> Result<(), String> {
         self.jobs = jobs.locals().collect();
         for (id, row) in jobs.locals().flat_map(|job| jobs.ended_of(job)) {
@@ -30,11 +39,11 @@ impl HistoriesMerge {
                 continue;
             };
             let started = row.place.as_ref().and_then(|place| place.started);
-            if started.is_some() && !self.fired.contains(&firing) {
+            if started.is_some() && !self.has_fired(firing) {
                 return Err(format!("{firing} is in the history, and never began"));
             }
             let first = *self.told.entry(firing).or_insert(id);
-            if first != id && self.horizon.is_none_or(|horizon| firing.due <= horizon) {
+            if first != id && !self.early.contains(&firing) {
                 return Err(format!(
                     "{firing} is in the history twice, as {first:?} and {id:?}"
                 ));
@@ -53,14 +62,17 @@ impl Invariant for HistoriesMerge {
         if let Fact::Fired(firing) = fact {
             self.fired.insert(*firing);
         }
-        if let Fact::ClockWasAhead(horizon) = fact {
-            self.horizon = Some(*horizon);
+        if let Fact::FiredEarly(firing) = fact {
+            self.early.insert(*firing);
         }
         if let Fact::Restored(_) = fact {
             // Agents report their runs again, and the restored ledger assigns them new numbers.
             self.told.clear();
         }
         if let Fact::Ledger { state, .. } = fact {
+            let agents = state.offers.agents();
+            self.nodes
+                .extend(agents.map(|(id, row)| (id, row.info.node)));
             return self.compare(&state.jobs);
         }
         if let Fact::AllTold = fact {

@@ -287,8 +287,8 @@ pub enum Fact<'a> {
     },
     /// All masters were replaced by new ones that start from this backup.
     Restored(&'a State),
-    /// A clock that was ahead has reached the times after this one early.
-    ClockWasAhead(Timestamp),
+    /// This run started before its time, because a clock had jumped. It may run again.
+    FiredEarly(Firing),
     /// After the faults, services have had the time to converge.
     Converged {
         /// The newest ledger.

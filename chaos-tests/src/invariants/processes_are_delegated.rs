@@ -1,5 +1,5 @@
 //! Source: docs/internals/sites.md. Agents start only what the ledger has launched on them: an instance, a standby, or
-//! a run of a job whose pin they hold. The pin of a lane or a job has no process.
+//! a run of a job or a lane whose pin they hold. The pin of a lane or a job has no process.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +35,7 @@ impl Invariant for ProcessesAreDelegated {
             return Err(format!("the pin {} has a process", task.key));
         }
         let key = task.spec.local_run().map_or(&task.key, |run| &run.pin);
+        let key = task.spec.lane_task().map_or(key, |task| &task.pin);
         match self.launched.get(key) == Some(&task.agent) {
             true => Ok(()),
             false => Err(format!("the ledger did not put {key} on {}", task.agent)),

@@ -21,7 +21,7 @@ pub const LEDGER_IS_SPARED: &str = "lane tasks cause no ledger entries";
 
 /// What has happened so far, and the first violation.
 #[derive(Debug, Default)]
-pub(super) struct Checks {
+pub(crate) struct Checks {
     pub now: Instant,
     pub violation: Option<Violation>,
     started: BTreeSet<Attempt>,

@@ -8,12 +8,12 @@ use shoal_api::job::Switch;
 use shoal_api::lane::LaneSpec;
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
-use shoal_builtin::jobs::{OutputRow, RunOrder};
+use shoal_builtin::jobs::{LetterDelivery, OutputRow, RunOrder};
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
 use shoal_ledger::records::{Record, Transaction};
-use shoal_master::{Ask, Input, Request, State, services_framework};
+use shoal_master::{Ask, Input, Request, State, is_built_in, services_framework};
 use shoal_offers::{AgentOrder, QuotaChange};
 
 use super::{Feature, Phase, VERSION, is_of_stranger, may_run};
@@ -66,8 +66,10 @@ impl Cluster {
                 self.queue.push(now + SECOND / 2, Event::Start { host });
             }
         }
+        self.set_clocks();
         let mut requests = self.removals();
-        requests.extend(self.set_clocks());
+        requests.extend(self.teardowns());
+        requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());
         if self.newest.1.level() < FormatLevel::NEWEST {
             // The leader refuses this until all masters are upgraded.
@@ -125,6 +127,15 @@ impl Cluster {
                     run,
                     Some(output),
                 )])))
+            }
+            12 => Request::ChangeJobs(JobsCommand::Delivered(vec![LetterDelivery {
+                letter: state.jobs.letters().next()?.0,
+                channels: vec![Arc::from("mail")],
+                is_over: dice.chance(500),
+            }])),
+            13 => {
+                let (service, _) = state.services.services().nth(dice.below(4) as usize)?;
+                Request::ChangeServices(ServicesCommand::EndDelay(service.clone()))
             }
             _ => return None,
         })
@@ -184,6 +195,17 @@ impl Cluster {
             requests.push(Request::ChangeRecords(records));
         }
         requests
+    }
+
+    /// Removes the frameworks whose schedulers have taken a new id. Their tasks would stay for the failover timeout.
+    fn teardowns(&self) -> Vec<Request> {
+        let is_removing = self.whole.iter().any(|it| it.phase == Phase::Removing);
+        let all = self.newest.1.offers.frameworks().map(|(id, _)| id);
+        let abandoned = all.filter(|id| {
+            let mut schedulers = self.frameworks.iter();
+            is_removing && !is_built_in(id) && schedulers.all(|it| it.info.id.as_ref() != Some(*id))
+        });
+        abandoned.cloned().map(Request::RemoveFramework).collect()
     }
 
     /// Switches the first agent off and marks it gone.

@@ -1,71 +1,172 @@
-//! The masters' clocks are a month ahead for a few seconds. A schedule must resume after they are corrected.
+//! Some clocks are ahead for a few seconds. Every schedule must resume after they are corrected.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
-use shoal_api::job::{Delivery, JobName, JobSpec};
-use shoal_api::{FormatLevel, Instant};
+use shoal_api::job::{CatchUp, Delivery, Failure, JobName, JobSpec, Switch, Trigger};
+use shoal_api::{AgentId, Amount, Dice, FormatLevel, Instant, Resources, Timestamp};
 use shoal_builtin::JobsCommand;
-use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
+use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
 use shoal_master::Request;
 
 use super::Phase;
-use crate::cluster::{Cluster, MASTERS, alone};
-use crate::invariants::Fact;
-use crate::network::Host;
+use crate::cluster::builtin::any;
+use crate::cluster::operator::DESK;
+use crate::cluster::{Cluster, MASTERS, NODES, alone};
+use crate::invariants::{Fact, Firing};
+use crate::network::{Host, between};
 
-/// The job that runs across the jump.
-pub(super) const JOB: &str = "tick";
+/// The jobs that run across the jump.
+pub(super) const JOBS: [(&str, Delivery); 2] =
+    [("tick", Delivery::AtMostOnce), ("tock", Delivery::Local)];
 const PERIOD: Duration = Duration::from_secs(10);
-const MONTH: i64 = 30 * 86_400 * 1_000_000_000;
+const HOUR: Duration = Duration::from_hours(1);
+const MONTH: Duration = Duration::from_hours(30 * 24);
+/// The error of an agent that extrapolates another member's time with its own monotonic clock.
+const DRIFT: Duration = Duration::from_secs(1);
 /// How long the clocks are wrong.
 const JUMP: Duration = Duration::from_secs(15);
 
-fn job() -> JobName {
-    JobName::new(JOB).expect("it is a name")
+/// A period in which some clocks are ahead.
+#[derive(Clone, Debug)]
+pub(super) struct Jump {
+    at: Instant,
+    hosts: Range<usize>,
+    ahead: Duration,
+    is_active: bool,
+}
+
+impl Jump {
+    pub(super) fn draw(dice: &mut Dice, faulty: Duration) -> Jump {
+        // An agent that was less than a day ahead of the masters waits for its clock, which takes longer than a run.
+        let (first, end, ahead) = any(
+            dice,
+            [
+                (0, MASTERS, MONTH),
+                (0, NODES, MONTH),
+                (0, NODES, 2 * HOUR),
+                (MASTERS, NODES, MONTH),
+            ],
+        );
+        Jump {
+            at: Instant::ZERO + between(dice, faulty / 4, faulty * 3 / 4),
+            hosts: first..end,
+            ahead,
+            is_active: false,
+        }
+    }
+}
+
+/// The local jobs and site jobs that have started a run when it was due, by number, with the agents that started one.
+pub(super) type Fired = BTreeSet<(u64, AgentId)>;
+
+fn name(job: &str) -> JobName {
+    JobName::new(job).expect("it is a name")
+}
+
+/// Whether a job's schedule was written under a clock that was ahead.
+fn starts_ahead(row: &JobRow, now: Timestamp) -> bool {
+    let Trigger::Schedule(schedule) = &row.spec.trigger else {
+        return false;
+    };
+    row.beginning.written.max(schedule.first) > now + HOUR
 }
 
 impl Cluster {
-    /// Sets the masters' clocks. Returns the request that creates the job, if it is missing.
-    pub(super) fn set_clocks(&mut self) -> Option<Request> {
-        let lead = self.clock_lead();
-        if !lead.is_zero() {
-            let horizon = self.hosts.calendar(Host(MASTERS), self.queue.now()) + lead / 2;
-            self.tell(&Fact::ClockWasAhead(horizon));
-        }
-        let (now, state) = (self.queue.now(), &self.newest.1);
-        let whole = self.whole.as_mut()?;
-        let at: Instant = whole.jump?;
-        // Only level 3 records the gaps in a schedule.
-        let has_job = state.jobs.job(&job()).is_some();
-        let is_ahead = has_job && state.level() >= FormatLevel(3) && (at..at + JUMP).contains(&now);
-        for host in (0..MASTERS).map(Host) {
-            self.hosts.get_mut(host).ahead = if is_ahead { MONTH } else { 0 };
-        }
-        if has_job || whole.phase != Phase::Operating {
-            return None;
-        }
-        let wall = self.hosts.calendar(Host(0), now);
-        let spec = JobSpec {
-            delivery: Delivery::AtMostOnce,
-            ..alone::spec(&mut whole.dice, alone::trigger(wall, PERIOD))
+    /// The operator's clock is always right.
+    fn true_time(&self) -> Timestamp {
+        self.hosts.calendar(DESK, self.queue.now())
+    }
+
+    /// Begins or ends the jump.
+    pub(super) fn set_clocks(&mut self) {
+        let Some(jump) = self.whole.as_mut().and_then(|whole| whole.jump.as_mut()) else {
+            return;
         };
-        let write = JobWrite::new(job(), spec, Past::default(), WriteMode::Apply, wall);
-        Some(Request::ChangeJobs(JobsCommand::Write(Box::new(write))))
-    }
-
-    /// How far the masters' clocks have been ahead. Agents trust them over their own.
-    pub(in crate::cluster) fn clock_lead(&self) -> Duration {
-        let jump = self.whole.as_ref().and_then(|whole| whole.jump);
-        match jump.is_some_and(|at| at <= self.queue.now()) {
-            true => Duration::from_nanos(MONTH.unsigned_abs()),
-            false => Duration::ZERO,
+        // Schedules resume only from level 3.
+        let is_active = self.newest.1.level() >= FormatLevel(3)
+            && (jump.at..jump.at + JUMP).contains(&self.queue.now());
+        if std::mem::replace(&mut jump.is_active, is_active) != is_active {
+            let ahead = jump.ahead.as_nanos() as i64 * i64::from(is_active);
+            for host in jump.hosts.clone() {
+                self.hosts.get_mut(Host(host)).ahead = ahead;
+            }
         }
     }
 
-    /// Reports a schedule that has not resumed.
+    /// Creates the jobs that are missing. Removes those that were created under the wrong clock, as `shoal status` advises.
+    pub(super) fn maintain_jobs(&mut self) -> Vec<Request> {
+        let (now, state) = (self.true_time(), &self.newest.1);
+        let whole = self.whole.as_mut();
+        let Some(whole) = whole.filter(|it| it.jump.is_some() && it.phase != Phase::Removing)
+        else {
+            return Vec::new();
+        };
+        let ahead = state.jobs.jobs().filter(|(_, row)| starts_ahead(row, now));
+        let mut commands: Vec<_> =
+            (ahead.map(|(job, _)| JobsCommand::Remove(job.clone()))).collect();
+        for (job, delivery) in JOBS {
+            if state.jobs.job(&name(job)).is_some() {
+                continue;
+            }
+            let mut spec = JobSpec {
+                delivery,
+                failure: Failure::Soft,
+                ..alone::spec(&mut whole.dice, alone::trigger(now, PERIOD))
+            };
+            if delivery == Delivery::Local {
+                spec.catch_up = any(&mut whole.dice, [CatchUp::None, CatchUp::Last]);
+                spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+            }
+            let write = JobWrite::new(name(job), spec, Past::default(), WriteMode::Apply, now);
+            commands.push(JobsCommand::Write(Box::new(write)));
+        }
+        commands.into_iter().map(Request::ChangeJobs).collect()
+    }
+
+    /// The jump, once it has begun.
+    fn past_jump(&self) -> Option<&Jump> {
+        let jump = self.whole.as_ref()?.jump.as_ref();
+        jump.filter(|jump| jump.at <= self.queue.now())
+    }
+
+    /// How far an agent may be ahead of its own clock. While it distrusts that clock, it may follow one that has jumped.
+    pub(in crate::cluster) fn clock_lead(&self, host: Host) -> Duration {
+        let agent = self.agents[host.0 - MASTERS].machine.as_ref();
+        let follows_others = agent.is_some_and(|agent| !agent.trusts_clock());
+        let jump = self.past_jump().filter(|_| follows_others);
+        jump.map_or(Duration::ZERO, |jump| jump.ahead + DRIFT)
+    }
+
+    /// An agent has started a run by itself.
+    pub(in crate::cluster) fn record_firing(&mut self, firing: Firing) {
+        if self.past_jump().is_some() && firing.due > self.true_time() {
+            self.tell(&Fact::FiredEarly(firing));
+        } else if let Some(whole) = &mut self.whole {
+            whole.fired.insert((firing.job, firing.agent));
+        }
+    }
+
+    /// Reports a schedule that has not resumed. A local job must run on each of its agents, and a site job on one.
     pub(super) fn stopped_schedule(&self) -> Option<String> {
-        let wall = self.hosts.calendar(Host(0), self.queue.now());
-        let row = self.newest.1.jobs.job(&job())?;
-        (row.is_ahead_of(wall)).then(|| format!("the job {JOB} is next due at {:?}", row.next))
+        let (jobs, fired) = (&self.newest.1.jobs, &self.whole.as_ref()?.fired);
+        let has_stopped = |row: &JobRow| {
+            let pins = jobs.pins_of(row.number);
+            let has_run = pins.map(|(agent, _)| fired.contains(&(row.number, agent)));
+            let has_run: Vec<bool> = has_run.collect();
+            let is_silent = !has_run.contains(&true)
+                || (jobs.site_of(row.number).is_none() && has_run.contains(&false));
+            row.is_ahead_of(self.true_time()) || (row.spec.delivery == Delivery::Local && is_silent)
+        };
+        let mut enabled = jobs.jobs().filter(|(_, row)| row.spec.switch == Switch::On);
+        let (job, row) = enabled.find(|(job, row)| self.must_resume(job) && has_stopped(row))?;
+        let pins: Vec<_> = jobs.pins_of(row.number).collect();
+        Some(format!(
+            "the job {job} does not run at {:?} after {:?}: it is next due at {:?}, and has the pins {pins:?}",
+            self.true_time(),
+            self.past_jump(),
+            row.next
+        ))
     }
 }

@@ -24,7 +24,7 @@ pub(in crate::cluster) enum Feature {
     Restores,
     /// The cluster starts at an older format level and is upgraded.
     Upgrade,
-    /// The masters' clocks jump ahead and are corrected.
+    /// The clocks of masters, agents or both jump ahead and are corrected.
     WrongClock,
 }
 

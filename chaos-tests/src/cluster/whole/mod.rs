@@ -6,6 +6,7 @@
 mod admin;
 mod clock;
 mod features;
+mod lanes;
 mod mesos;
 
 use std::collections::BTreeSet;
@@ -31,6 +32,7 @@ use crate::network::{Host, Weather, between};
 use crate::plant::Plant;
 pub(super) use admin::secret;
 pub(super) use features::{Feature, Features};
+pub(super) use lanes::LaneClients;
 pub(super) use mesos::{any_host, reserve_and_unreserve};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -57,8 +59,8 @@ pub(super) struct Whole {
     installed: &'static str,
     /// When each remaining master restarts with this build.
     upgrades: Vec<(Instant, Host)>,
-    /// When the masters' clocks jump ahead.
-    jump: Option<Instant>,
+    jump: Option<clock::Jump>,
+    fired: clock::Fired,
     /// The numbers of the services that the ledger has known since the last restore.
     known: (Incarnation, BTreeSet<u64>),
 }
@@ -97,10 +99,11 @@ impl Whole {
                 at = at + Duration::from_secs(dice.below(8));
             }
         }
-        let jump = Instant::ZERO + between(&mut dice, faulty / 4, faulty * 3 / 4);
+        let jump = clock::Jump::draw(&mut dice, faulty);
         Whole {
             known: (Incarnation(1), BTreeSet::new()),
             jump: features.has(Feature::WrongClock).then_some(jump),
+            fired: clock::Fired::new(),
             features,
             coverage: Coverage::of_ledger(),
             snapshots: 0,
@@ -153,8 +156,11 @@ impl Cluster {
         self.operator.calm_down();
         self.begin_phase(Phase::Converging);
         // The second round gives the leader's periodic decisions time to act on the result of the first.
-        self.expect_within(CALM, Cluster::unconverged_whole);
-        self.expect_within(CALM, Cluster::unconverged_whole);
+        for _ in 0..2 {
+            self.lanes.succeeded.clear();
+            self.whole.iter_mut().for_each(|whole| whole.fired.clear());
+            self.expect_within(CALM, Cluster::unconverged_whole);
+        }
         self.converged();
         if let Some(what) = self.stuck_kv_clients() {
             self.tell(&Fact::Unsettled(what));
@@ -198,6 +204,7 @@ impl Cluster {
         self.unsettled_masters()
             .or_else(|| self.unconverged())
             .or_else(|| self.stopped_schedule())
+            .or_else(|| self.stuck_lane())
             .or_else(|| self.unconverged_sites())
             .or_else(|| self.unsettled_runs())
             .or_else(|| self.has_frameworks().then(|| self.unsettled_frameworks())?)
@@ -245,7 +252,8 @@ impl Cluster {
 
     /// Whether a job is kept until the cluster has converged.
     fn must_resume(&self, job: &JobName) -> bool {
-        job.as_str() == clock::JOB || self.sites.iter().any(|sites| sites.owns_job(job))
+        clock::JOBS.iter().any(|(own, _)| *own == job.as_str())
+            || self.sites.iter().any(|sites| sites.owns_job(job))
     }
 
     /// Whether an order of the general operator is within the features, and leaves the other workloads alone.
