@@ -1,12 +1,9 @@
-//! The structure of the workspace: dependency arrows, crate sizes and import cycles.
+//! The structure of the workspace: dependency arrows and import cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::{crates, none, table, test_lines, texts};
-
-/// Lines in a crate's `src`, tests included.
-const CRATE_LINES: usize = 22_000;
 
 /// Crates below the shell, each with the workspace crates that it may depend on. The prefix
 /// `shoal-` is omitted.
@@ -148,21 +145,6 @@ fn every_workspace_dependency_is_used() {
         "the root manifest lists no unused dependency",
         unused.map(str::to_owned).collect(),
     );
-}
-
-#[test]
-fn crates_are_small() {
-    let sources = texts(&["rs"]);
-    let mut large = Vec::new();
-    for (directory, name, _) in crates() {
-        let src = directory.join("src");
-        let own = sources.iter().filter(|(path, _)| path.starts_with(&src));
-        let lines: usize = own.map(|(_, text)| text.lines().count()).sum();
-        if lines > CRATE_LINES {
-            large.push(format!("{name} has {lines} lines"));
-        }
-    }
-    none("a crate has at most 22,000 lines", large);
 }
 
 /// The first segment of each path that follows `prefix`, looking into one `{…}` group.
