@@ -221,9 +221,7 @@ impl Book {
             }
             Record::PortTaken { task, port, why } => self.exceed(task, Excess::Port(*port), why),
             Record::Durable { task, sequence } => {
-                if let Some(standing) = self.tasks.get_mut(task) {
-                    standing.made_durable(*sequence);
-                }
+                self.change(task, |task| task.made_durable(*sequence));
             }
             Record::Forgotten { fence, task } => {
                 self.raise(*fence);
