@@ -246,7 +246,7 @@ fn a_halt_needs_no_leader_and_names_the_nodes_that_it_did_not_reach() {
     chaos(&nodes, "halt");
     until_stopped(agent, false);
     until_no_fault(&nodes);
-    nodes.end();
+    nodes.end_without_quorum();
 }
 
 /// Nodes in network namespaces, which are killed when it is dropped.

@@ -91,5 +91,5 @@ fn files_are_read_and_left_alone() {
     );
     let output = nodes.output("m1", &["inspect", &text(&nodes.path("nowhere"))]);
     assert!(said(&output).contains("cannot read"), "{}", said(&output));
-    nodes.end();
+    nodes.end_without_quorum();
 }

@@ -36,5 +36,6 @@ fn one_master_merges_the_logs_and_names_a_master_that_is_down() {
     let report = cluster.json(&["audit"]).unwrap();
     assert_eq!(report["unreachable"][0]["node"], "m2", "{report}");
     assert!(!cluster.output(&["audit", "--verify"]).status.success());
+    cluster.restart("m2");
     cluster.end();
 }
