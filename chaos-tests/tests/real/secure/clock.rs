@@ -1,7 +1,6 @@
 //! The only node of a cluster starts with a clock that is ahead, and then with the right one.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
@@ -30,12 +29,8 @@ fn populate(cluster: &SecureCluster) {
     "#
     .to_owned();
     for (job, delivery) in JOBS {
-        let runs = cluster.path(job);
-        fs::write(&runs, "").unwrap();
-        fs::set_permissions(&runs, fs::Permissions::from_mode(0o666)).unwrap();
         spec += &format!(
-            "[job.{job}]\nschedule = 'R//PT2S'\ndelivery = '{delivery}'\ncommand = 'echo $CHRONOS_JOB_RUN_TIME >> {}'\n",
-            runs.display()
+            "[job.{job}]\nschedule = 'R//PT2S'\ndelivery = '{delivery}'\ncommand = 'true'\n"
         );
     }
     let file = cluster.path("all.toml");
@@ -72,11 +67,12 @@ fn until_jobs_run(cluster: &SecureCluster, days: u64) {
     let start = UNIX_EPOCH.elapsed().unwrap().as_secs() + days * DAY;
     for (job, _) in JOBS {
         until(&format!("{job} runs {days} days ahead"), 2 * SOON, || {
-            let runs = fs::read_to_string(cluster.path(job)).unwrap();
-            let mut due = runs.lines().map(|it| it.parse::<u64>().unwrap() / 1_000);
-            check(due.any(|due| (start..start + DAY).contains(&due)), || {
-                format!("{:?}", cluster.json(&["job", "show", job]))
-            })
+            let history = cluster.json(&["job", "history", job])?;
+            let runs = history["runs"].as_array().into_iter().flatten();
+            let succeeded = runs.filter(|run| run["exit_code"] == 0);
+            let mut due = succeeded.filter_map(|run| run["due"].as_f64());
+            let has_run = due.any(|due| (start..start + DAY).contains(&(due as u64)));
+            check(has_run, || history.to_string())
         });
     }
 }

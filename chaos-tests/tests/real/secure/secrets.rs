@@ -121,5 +121,6 @@ fn a_secret_survives_an_offline_restart_and_leaks_nowhere() {
     for path in files(&cluster.path("")) {
         assert_clean(&fs::read(&path).unwrap_or_default(), &path);
     }
+    cluster.restart(FIRST);
     cluster.end();
 }

@@ -42,7 +42,11 @@ impl World {
 
     /// Launches a pin that starts at the beginning of the schedule.
     fn launch_pin(&mut self, launch: u64) {
-        let mut assignment = assignment(job(0));
+        let mut assignment = assignment(JobSpec {
+            // A restarted agent follows its last known time for 10 s. A run in that period would need a third pin.
+            untrusted_clock: UntrustedClock::Hold,
+            ..job(0)
+        });
         assignment.key.launch = LaunchIndex(launch);
         let site = Demand::Site(Arc::new(SitePolicy {
             site: Arc::from(SITE),
