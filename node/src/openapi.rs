@@ -22,7 +22,7 @@ fn each_route_has_one_operation_and_each_operation_a_route() {
     let differing: Vec<_> = routed.symmetric_difference(&documented).collect();
     assert!(
         differing.is_empty(),
-        "only in the route table, or only in node/v1/src/openapi: {differing:#?}"
+        "only in the route table, or only in node/net/v1/src/openapi: {differing:#?}"
     );
 }
 

@@ -1,4 +1,4 @@
-//! The console: its security headers, and the browser and API tests in `node/console/tests`.
+//! The console: its security headers, and the browser and API tests in `node/serve/console/tests`.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -32,7 +32,7 @@ fn the_console_and_the_api_pass_their_suite() {
     let ports = [6, 4].map(|nodes| machine::free_api_port(nodes).to_string());
     let output = command
         .args(["node", "--test-reporter=spec"])
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/console/tests/run.js"))
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/serve/console/tests/run.js"))
         .env("SHOAL_BIN", machine::shoal())
         .env("CARGO_TARGET_DIR", machine::target())
         .env("SHOAL_CONSOLE_PORTS", ports.join(","))

@@ -18,11 +18,11 @@ lists security gaps and unsupported features.
 | Subject | Sections |
 | --- | --- |
 | Agents, frameworks and tasks | [scheduler/offers](#scheduleroffers), [scheduler/api](#schedulerapi) |
-| Services and jobs | [scheduler/builtin](#schedulerbuiltin), [node/marathon](#nodemarathon), [node/chronos](#nodechronos) |
+| Services and jobs | [scheduler/builtin](#schedulerbuiltin), [node/formats/marathon](#nodeformatsmarathon), [node/formats/chronos](#nodeformatschronos) |
 | Masters and ledger writes | [scheduler/master](#schedulermaster), [scheduler/quorum](#schedulerquorum) |
 | Gossip members, tags and events | [membership](#membership) |
-| HTTP connections and request bodies | [node/http](#nodehttp), [node/mesos](#nodemesos), [node/serve/marathon](#nodeservemarathon) |
-| Sandboxes, logs and images | [node/agent-shell](#nodeagent-shell), [node/fetch](#nodefetch), [node/images](#nodeimages) |
+| HTTP connections and request bodies | [node/net/http](#nodenethttp), [node/formats/mesos](#nodeformatsmesos), [node/serve/marathon](#nodeservemarathon) |
+| Sandboxes, logs and images | [node/agent/shell](#nodeagentshell), [node/agent/fetch](#nodeagentfetch), [node/agent/images](#nodeagentimages) |
 ";
 
 /// Constructors of `Duration` with their nanoseconds and their unit, largest first.

@@ -390,7 +390,7 @@ fn every_file_says_what_lives_in_it() {
 fn unsafe_code_has_one_home() {
     let elsewhere = texts(&["rs"])
         .into_iter()
-        .filter(|(path, _)| !path.starts_with("node/keeper/src") && !spells_the_words(path))
+        .filter(|(path, _)| !path.starts_with("node/agent/keeper/src") && !spells_the_words(path))
         .filter(|(_, text)| {
             text.contains("expect(unsafe_code") || text.contains("    unsafe_code,")
         })
@@ -456,7 +456,7 @@ fn table<'a>(manifest: &'a str, name: &str) -> Vec<&'a str> {
 fn is_pure(folder: &Path) -> bool {
     folder.starts_with("scheduler")
         || folder.starts_with("membership")
-        || folder == Path::new("node/agent")
+        || folder == Path::new("node/agent/machine")
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! What is durable: entries, the hard state, snapshots, and what a restart finds of them.
 //!
-//! What deliberately does not live here: how they look on disk (`node/disk`).
+//! What deliberately does not live here: how they look on disk (`node/base/disk`).
 
 use std::sync::Arc;
 

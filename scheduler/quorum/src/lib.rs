@@ -1,7 +1,7 @@
 //! The quorum: Raft as a machine, and the bootstrap that founds it.
 //!
 //! What lives here is the only code that sees the `raft` crate. What deliberately does not: disk
-//! (`node/disk` writes what [`Output::Persist`] asks for), sockets (the shell carries
+//! (`node/base/disk` writes what [`Output::Persist`] asks for), sockets (the shell carries
 //! [`Message`]s), clocks (time is an argument), entropy (chance is a seed), and any knowledge of what
 //! the proposed bytes mean.
 //!

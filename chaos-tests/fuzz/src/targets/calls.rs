@@ -210,7 +210,7 @@ fn to_agent(codec: Codec, body: &[u8]) -> Verdict {
 
 /// The bodies that a real framework sent to a real Mesos, each once for each kind of call.
 fn scheduler_calls(codec: Codec) -> Vec<Vec<u8>> {
-    let lines = include_str!("../../../../node/mesos/tests/golden/calls.jsonl").lines();
+    let lines = include_str!("../../../../node/formats/mesos/tests/golden/calls.jsonl").lines();
     let bodies = lines.filter_map(|line| {
         let exchange: serde_json::Value = serde_json::from_str(line).ok()?;
         Some(exchange["body"].as_str()?.to_owned())

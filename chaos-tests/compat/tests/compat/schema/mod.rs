@@ -36,7 +36,14 @@ const MARKERS: [&str; 8] = [
 const TAG_FILES: [&str; 2] = ["membership/src/codec.rs", "membership/src/message.rs"];
 
 /// The crates whose types are written only as JSON or TOML. Their structs may gain fields, as the API's responses may.
-const TEXT_CRATES: [&str; 7] = [
+const TEXT_CRATES: [&str; 13] = [
+    "node/commands/cli/",
+    "node/commands/experiment/",
+    "node/commands/setup/",
+    "node/formats/spec/",
+    "node/net/client/",
+    "node/net/v1/",
+    // The same crates, at their paths in the schema of 0.2.0.
     "node/cli/",
     "node/client/",
     "node/experiment/",
@@ -224,7 +231,7 @@ fn compatible_edits_pass() {
 
 #[test]
 fn a_json_document_may_gain_a_field_and_may_not_lose_one() {
-    let files = BTreeMap::from([("node/v1/sample.rs".into(), scan(SAMPLE).unwrap())]);
+    let files = BTreeMap::from([("node/net/v1/sample.rs".into(), scan(SAMPLE).unwrap())]);
     for (new, count) in [
         ("id: api::Id, added: u8", 0),
         ("renamed: api::Id", 1),

@@ -105,7 +105,7 @@ fn page() -> String {
 
 #[test]
 fn the_spec_reference_is_current() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/spec.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/spec.md");
     if std::env::var_os("SHOAL_WRITE_REFERENCE").is_some() {
         std::fs::write(&file, page()).unwrap();
     }

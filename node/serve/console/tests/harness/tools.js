@@ -2,7 +2,7 @@
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 
-const target = resolve(import.meta.dirname, "../../../..", process.env.CARGO_TARGET_DIR ?? "target");
+const target = resolve(import.meta.dirname, "../../../../..", process.env.CARGO_TARGET_DIR ?? "target");
 
 export const binary = resolve(process.env.SHOAL_BIN ?? `${target}/ci/shoal`);
 export const web = resolve(import.meta.dirname, "../../web");

@@ -217,12 +217,11 @@ mod tests {
     /// The source file of a module of a shell crate, without its extension.
     fn source(module: &str) -> PathBuf {
         let (package, path) = module.split_once("::").unwrap_or((module, "lib"));
-        let directory = match package.trim_start_matches("shoal_") {
-            "node" => String::new(),
-            name => name.replace("serve_", "serve/").replace('_', "-"),
-        };
-        let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        node.join(directory)
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+        let manifest = std::fs::read_to_string(root.join("Cargo.toml")).unwrap();
+        let entry = format!("{} = {{ path = \"", package.replace('_', "-"));
+        let directory = (manifest.split_once(&entry)).and_then(|(_, rest)| rest.split('"').next());
+        root.join(directory.unwrap_or("node"))
             .join("src")
             .join(path.replace("::", "/"))
     }

@@ -534,7 +534,7 @@ mod tests {
 
     #[test]
     fn the_documentation_names_every_list() {
-        let page = include_str!("../../../docs/how-to/authorization.md");
+        let page = include_str!("../../../../docs/how-to/authorization.md");
         let idle = IDLE.iter().map(|(name, ..)| *name);
         for name in List::ALL.iter().map(|list| list.name()).chain(idle) {
             assert!(page.contains(&format!("`{name}`")), "{name}");

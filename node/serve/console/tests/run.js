@@ -1,6 +1,6 @@
 // The tests of the console and of the OpenAPI document, on real clusters and in Chromium.
 //
-// Usage: node node/console/tests/run.js [NAME]...
+// Usage: node node/serve/console/tests/run.js [NAME]...
 //   Runs NAME.test.js, or all test files in alphabetical order. `.ci/tools console` installs the packages.
 //
 //   SHOAL_BIN            the binary; by default ci/shoal in the target directory

@@ -13,7 +13,7 @@ use crate::{files, limits};
 
 const UNIT: &str = "shoal.service";
 /// The unit of the packages, and the path of the program in it.
-const PACKAGED_UNIT: &str = include_str!("../../packaging/shoal.service");
+const PACKAGED_UNIT: &str = include_str!("../../../packaging/shoal.service");
 const PACKAGED_PROGRAM: &str = "/usr/bin/shoal";
 
 /// Whether systemd manages this machine and this user may control it. Source: sd_booted(3).
