@@ -18,7 +18,7 @@ SECTIONS {
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_11shoal_mesos*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_client*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_config*
-    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_15shoal_telemetry*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_host*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_16shoal_serve_core*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_17shoal_agent_shell*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_18shoal_gossip_shell*
@@ -373,7 +373,7 @@ SECTIONS {
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowTNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowu*
     .text._RINvNtCs*_12tracing_core10dispatcher*
-    .text._RINvNtCs*_15shoal_telemetry7metrics*
+    .text._RINvNtNtCs*_10shoal_host9telemetry7metrics*
     .text._RINvNtCs*_16shoal_serve_core8identity*
     .text._RINvNtCs*_3std2io10read_untilINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
     .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeNtNtB?_2fs*
@@ -1219,7 +1219,7 @@ SECTIONS {
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_master*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_offers*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_quorum*
-    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_15shoal_telemetry*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_host*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_16shoal_membership*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_agent_shell*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_serve_mesos*
@@ -1561,7 +1561,7 @@ SECTIONS {
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_gossip_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_master_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_9shoal_api*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_15shoal_telemetry*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtNtCs*_10shoal_host9telemetry*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_17shoal_agent_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_18shoal_master_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_5tokio*
@@ -1812,9 +1812,9 @@ SECTIONS {
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum8transfer*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum9successor*
     .text._RNvMNtNtCs*_12tracing_core*
-    .text._RNvMNtNtCs*_15shoal_telemetry3log6filter*
-    .text._RNvMNtNtCs*_15shoal_telemetry3log8loudnessNtB?_3Log3new*
-    .text._RNvMNtNtCs*_15shoal_telemetry3log8loudnessNtB?_3Log7install*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log6filter*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log8loudnessNtB?_3Log3new*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log8loudnessNtB?_3Log7install*
     .text._RNvMNtNtCs*_16shoal_membership4talk10broadcasts*
     .text._RNvMNtNtCs*_16shoal_membership4talk5query*
     .text._RNvMNtNtCs*_16shoal_serve_core*
@@ -1923,7 +1923,7 @@ SECTIONS {
     .text._RNvMs0_NtNtCs*_12clap_builder*
     .text._RNvMs0_NtNtCs*_12shoal_offers9allocator6agents*
     .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7ranking*
-    .text._RNvMs0_NtNtCs*_15shoal_telemetry*
+    .text._RNvMs0_NtNtNtCs*_10shoal_host9telemetry*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7prepare*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker3new*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker5sweep*
@@ -2250,7 +2250,7 @@ SECTIONS {
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_quorum*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12tracing_core*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_13shoal_builtin*
-    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_15shoal_telemetry*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_host*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_16shoal_membership*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_agent_shell*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_serve_mesos*
@@ -3015,7 +3015,7 @@ SECTIONS {
     .text._RNvNtCs*_12shoal_quorum4wire7message*
     .text._RNvNtCs*_12shoal_quorum5entry*
     .text._RNvNtCs*_12shoal_quorum9bootstrap*
-    .text._RNvNtCs*_15shoal_telemetry*
+    .text._RNvNtNtCs*_10shoal_host9telemetry*
     .text._RNvNtCs*_16shoal_membership*
     .text._RNvNtCs*_16shoal_serve_core13authorization9framework*
     .text._RNvNtCs*_16shoal_serve_core4page14refuse_foreign*
@@ -3075,7 +3075,7 @@ SECTIONS {
     .text._RNvNtNtCs*_11shoal_mesos8operator5roles4role*
     .text._RNvNtNtCs*_12clap_builder6parser*
     .text._RNvNtNtCs*_12shoal_quorum*
-    .text._RNvNtNtCs*_15shoal_telemetry*
+    .text._RNvNtNtNtCs*_10shoal_host9telemetry*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers4find*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers5quota*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers6parent*
@@ -3419,7 +3419,7 @@ SECTIONS {
     .text._RNvXs1_Cs*_16chacha*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_5gauge*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicF64EENtNtB?_7metrics*
-    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector7collectCs*_15shoal_telemetry*
+    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector7collectCs*_10shoal_host*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecNtNtB?_9histogram*
     .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_18shoal_gossip_shell*
     .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
@@ -3444,7 +3444,7 @@ SECTIONS {
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_master*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_quorum*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtCs*_10shoal_host*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvXs_NtNtCs*_15shoal_telemetry*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvXs_NtNtNtCs*_10shoal_host9telemetry*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_5chain5ChainIB?_INtNtNtB?_7sources*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_10filter_map*
@@ -3511,7 +3511,7 @@ SECTIONS {
     .text._RNvXs3_NtCs*_9once_cell*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10prometheus*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_12shoal_keeper*
-    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_15shoal_telemetry*
+    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10shoal_host*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_18metrics_prometheus*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropB?_*
@@ -3631,7 +3631,7 @@ SECTIONS {
     .text._RNvXsX_NtCs*_12shoal_config*
     .text._RNvXsX_NtNtCs*_4core3fmt*
     .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_12shoal_offers*
-    .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_15shoal_telemetry*
+    .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_10shoal_host*
     .text._RNvXsY_NtCs*_5alloc*
     .text._RNvXsZ_NtCs*_5alloc*
     .text._RNvXs_NtCs*_10prometheus*
@@ -3653,12 +3653,12 @@ SECTIONS {
     .text._RNvXs_NtNtCs*_10shoal_node3dev*
     .text._RNvXs_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs_NtNtCs*_12shoal_config8settings*
-    .text._RNvXs_NtNtCs*_15shoal_telemetry7metrics*
+    .text._RNvXs_NtNtNtCs*_10shoal_host9telemetry7metrics*
     .text._RNvXs_NtNtCs*_17shoal_agent_shell7runtime6window*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber14max_level_hint*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber17register_callsite*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber7enabled*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtCs*_15shoal_telemetry*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry*
     .text._RNvXs_NtNtCs*_4core3str*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMs_NtNtCs*_18shoal_master_shell*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node*
@@ -3972,7 +3972,7 @@ SECTIONS {
     .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsf_0INtNtNtCs*_4core*
     .text._RNvYNCNvNtCs*_9shoal_api*
     .text._RNvYNCNvNtNtCs*_12shoal_config*
-    .text._RNvYNCNvNtNtCs*_15shoal_telemetry*
+    .text._RNvYNCNvNtNtNtCs*_10shoal_host9telemetry*
     .text._RNvYNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RNvYNCNvNtNtNtNtCs*_3std*
     .text._RNvYNCNvXNtCs*_12shoal_config*

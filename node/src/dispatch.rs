@@ -32,7 +32,7 @@ pub fn handle(
 ) -> impl Future<Output = Reply> {
     let line = (request.method().clone(), request.uri().clone());
     let responding = respond(api, door, from, request);
-    shoal_audit::request::track(line, from.ip(), audit::object_of, responding)
+    shoal_auth::audit::request::track(line, from.ip(), audit::object_of, responding)
 }
 
 async fn respond(
@@ -133,7 +133,9 @@ async fn dispatch(
     match endpoint {
         Endpoint::Health => basics::health(api, door),
         Endpoint::Version => basics::version(request.uri().query()),
-        Endpoint::Driver(door) => shoal_serve_libprocess::answer(api, door, caller, request).await,
+        Endpoint::Driver(door) => {
+            shoal_serve_mesos::libprocess::answer(api, door, caller, request).await
+        }
         Endpoint::Page(_) | Endpoint::Metrics | Endpoint::Leader if !read => {
             reply::method_not_allowed("GET")
         }

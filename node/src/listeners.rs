@@ -75,7 +75,7 @@ impl Listeners {
     /// Starts to answer. The result stops the HTTP listeners.
     pub fn serve(self, config: &NodeConfig, api: &Arc<Api>) -> Stopper {
         let (stopper, stopped) = stop::pair();
-        shoal_serve_libprocess::start(api, &config.data, &stopped);
+        shoal_serve_mesos::libprocess::start(api, &config.data, &stopped);
         for (door, listeners) in self.http {
             let api = Arc::clone(api);
             let trusts_executors = door == Door::Agent && !config.require_executor_tokens;

@@ -68,7 +68,7 @@ pub async fn run(
         () = stop.wanted() => return Ok(()),
     }
     let (mut node, handlers) = Node::open(config, isolation, found, trust).await?;
-    shoal_telemetry::log::file::start(&facts::log_dir(&node.config));
+    shoal_host::telemetry::log::file::start(&facts::log_dir(&node.config));
     reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
     let for_guards = lifeline.as_ref().and_then(|it| it.try_clone().ok());
     let for_guards = for_guards.map(Arc::new);
@@ -212,14 +212,14 @@ impl Node {
         found: keyring::Found,
         trust: Option<TrustStore>,
     ) -> Result<(Node, Handlers), Failure> {
-        shoal_telemetry::metrics::registry();
+        shoal_host::telemetry::metrics::registry();
         let started = clock::calendar();
         let mut data = open_data(&config)?;
         if config.roles.master {
             data.renew_voter(mint)?;
         }
         let audit = config.data.join("audit");
-        shoal_audit::start(&audit, config.name.as_str(), config.audit_log_bytes);
+        shoal_auth::audit::start(&audit, config.name.as_str(), config.audit_log_bytes);
         let found = found.keep(&config.data)?;
         introduce_metrics(&config);
         let seed = entropy::draw().map_err(|error| refused(&error))?;
@@ -540,14 +540,14 @@ impl Node {
         let mut agent = agent.map_err(|error| refused(&error))?;
         agent.compare_clocks(self.gossip.times());
         self.masters.follow_plans(&agent.window, &self.gossip);
-        shoal_site_shell::agent::start(&agent.window, &self.gossip, site_routes);
+        shoal_edge_shell::site::agent::start(&agent.window, &self.gossip, site_routes);
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
             tokio::spawn(relayed::serve(api, window, tunnels));
         }
         tokio::spawn(show_agent(agent.status.clone()));
         let lanes = agent.window.lanes.view.clone();
-        tokio::spawn(shoal_lane_shell::worker::announce(
+        tokio::spawn(shoal_edge_shell::lane::worker::announce(
             lanes,
             self.gossip.clone(),
         ));
@@ -578,7 +578,7 @@ impl Node {
             tracing::info!("left the cluster permanently");
         }
         self.listeners.stop();
-        let flushed = tokio::task::spawn_blocking(shoal_audit::flush);
+        let flushed = tokio::task::spawn_blocking(shoal_auth::audit::flush);
         let _late = tokio::time::timeout(limits::NODE_END, flushed).await;
         tracing::info!(name = %self.config.name, "node stopped");
     }
@@ -607,14 +607,14 @@ async fn ended(
 pub const GONE: &str = "to reuse the machine as a new agent, move the directory `agent` out of its data directory and restart the node";
 
 fn introduce_metrics(config: &NodeConfig) {
-    shoal_telemetry::metrics::introduce(shoal_telemetry::metrics::About {
+    shoal_host::telemetry::metrics::introduce(shoal_host::telemetry::metrics::About {
         name: config.name.to_string(),
         roles: config.roles.to_string(),
         data: config.data.clone(),
     });
     security::register_metrics();
     shoal_proxy::metrics::register();
-    shoal_lane_shell::placers::register_metrics();
+    shoal_edge_shell::lane::placers::register_metrics();
 }
 
 fn introduce(

@@ -17,9 +17,9 @@ use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::handlers::{HandlerSpec, Handlers};
 use shoal_gossip_shell::keyring::{Given, Keys};
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::telemetry::log::Log;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_http::server::CertificateCell;
-use shoal_telemetry::log::Log;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::signal::unix::Signal;
 
 /// What a running node was told, and by whom it may be told again.
@@ -198,7 +198,7 @@ fn difference(old: &Settings, new: &Settings) -> Change {
 mod tests {
     use super::*;
     use shoal_config::key::Setting;
-    use shoal_telemetry::log::LogFilter;
+    use shoal_host::telemetry::log::LogFilter;
 
     #[test]
     fn only_what_may_change_changes() {

@@ -9,6 +9,7 @@ use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::keyring::{Found, Keys, find_managed};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{Stop, Stopper};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::{Connection, Identity};
 use shoal_pki::{ClusterKey, TrustStore};
@@ -17,7 +18,6 @@ use shoal_security::master::Master;
 use shoal_security::trust::sync::Syncer;
 use shoal_security::trust::{Local, Standing, keyring};
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::sync::{mpsc, watch};
 
 /// Starts the counters of rare events at zero, so that a rate includes the first event.

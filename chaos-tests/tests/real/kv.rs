@@ -3,8 +3,8 @@
 use std::process::{Output, Stdio};
 
 use rustix::process::Signal;
+use shoal_cli::kv::ensemble::Ensemble;
 use shoal_kv::{Acl, Error, Mode};
-use shoal_kv_cli::ensemble::Ensemble;
 use shoal_zookeeper::request::opcode;
 use shoal_zookeeper::wire::Reader;
 

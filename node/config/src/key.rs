@@ -16,9 +16,9 @@ use shoal_auth::{document, key_text};
 use shoal_gossip_shell::domain;
 use shoal_host::address::parse_host_port;
 use shoal_host::roles::NodeRole;
+use shoal_host::telemetry::log::{LogFilter, LogFormat};
 use shoal_master::RemovalRate;
 use shoal_membership::{Key as Secret, Label, Policy};
-use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::attributes::Attributes;
 use crate::gossip::{Few, GossipProfile, Millis};

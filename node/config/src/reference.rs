@@ -1,6 +1,6 @@
 //! The page of all keys, made of the table. `docs/configuration.md` holds it, and a test compares.
 
-use shoal_telemetry::log::PARTS;
+use shoal_host::telemetry::log::PARTS;
 
 use crate::key::{Reload, Shape, Standard};
 use crate::settings::KEYS;

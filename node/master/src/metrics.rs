@@ -7,11 +7,11 @@ use metrics::{Counter, Gauge};
 use shoal_api::job::Switch;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{Resources, TaskState};
+use shoal_host::telemetry::metrics::catalogue::{self, Metric};
+use shoal_host::telemetry::metrics::{counter, gauge};
 use shoal_master::drains::{Step, progress};
 use shoal_master::{MasterInfo, View};
 use shoal_offers::{DrainState, Presence};
-use shoal_telemetry::metrics::catalogue::{self, Metric};
-use shoal_telemetry::metrics::{counter, gauge};
 
 const AGENTS: [&str; 3] = ["connected", "disconnected", "unreachable"];
 const DRAINS: [&str; 4] = ["migrating", "overdue", "stopping", "drained"];

@@ -31,7 +31,7 @@ use shoal_cli::{
 use shoal_client::client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::program;
-use shoal_telemetry::log::{self, LogFilter, LogFormat};
+use shoal_host::telemetry::log::{self, LogFilter, LogFormat};
 
 use crate::dev::flags::DevFlags;
 use tree::{Command, Flags, KeeperFlags};

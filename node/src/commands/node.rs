@@ -10,8 +10,8 @@ use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers;
 use shoal_config::warnings;
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::telemetry::log::{self, Log, LogFormat};
 use shoal_host::{io_runtime, stop};
-use shoal_telemetry::log::{self, Log, LogFormat};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::node;

@@ -119,10 +119,10 @@ pub enum Command {
     Kv {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_kv_cli::KvCommand,
+        command: shoal_cli::kv::KvCommand,
     },
     /// Run a command while holding a cluster-wide lock.
-    Lock(shoal_kv_cli::LockFlags),
+    Lock(shoal_cli::kv::LockFlags),
     /// Inject faults, and run chaos experiments.
     Chaos {
         /// What to do.
@@ -318,7 +318,7 @@ pub enum ImportSource {
     #[command(flatten)]
     Workloads(ImportCommand),
     /// Copy the nodes of a running ZooKeeper ensemble into the key-value store.
-    Zookeeper(shoal_kv_cli::ImportFlags),
+    Zookeeper(shoal_cli::kv::ImportFlags),
 }
 
 impl ImportSource {

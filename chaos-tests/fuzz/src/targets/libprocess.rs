@@ -1,7 +1,7 @@
 //! What a v0 scheduler or executor driver posts.
 
 use shoal_mesos::limits::MESSAGE_MEMORY;
-use shoal_serve_libprocess::fuzzing;
+use shoal_serve_mesos::libprocess::fuzzing;
 
 use crate::target::{Memory, Target, Verdict};
 

@@ -18,6 +18,7 @@
 mod allowance;
 mod attributes;
 mod copy;
+pub mod fetch;
 mod gate;
 mod layers;
 mod layout;
@@ -49,7 +50,7 @@ use shoal_api::isolation::CapabilitySet;
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{ContainerId, Image};
 use shoal_host::cancel::Cancel;
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 
 use self::allowance::Allowance;
 use self::layers::{Layers, Pinned, digest_in, names_of};

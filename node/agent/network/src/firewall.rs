@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 
 use shoal_api::network::{PortMapping, Transport};
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 
 use super::bridge::Bridge;
 use super::conntrack::{self, Flow};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use prost::Message;
 use shoal_api::NodeId;
+use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_peer::Connection;
-use shoal_telemetry::metrics::{catalogue, gauge};
 use tokio::sync::watch;
 use tokio::time::timeout;
 

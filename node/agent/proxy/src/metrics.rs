@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use metrics::{Counter, Gauge};
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 
 pub(crate) struct Metrics {
     pub listening: Gauge,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 pub(crate) use shoal_client::limits::{EXEC_AHEAD, EXEC_ALIVE, EXEC_PIECE_BYTES, EXEC_PIECES};
-pub(crate) use shoal_fetch::limits::FETCH_TIME;
 pub(crate) use shoal_http::limits::UNREAD;
+pub(crate) use shoal_images::fetch::limits::FETCH_TIME;
 pub(crate) use shoal_network::limits::TOOL_TIME;
 
 /// Events queued for the agent's state machine. Full: senders wait.

@@ -16,9 +16,9 @@ use std::thread;
 use std::time::Duration;
 
 use shoal_client::trash::Entry;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 
 use crate::ages::Ages;
 use crate::{archive, limits};

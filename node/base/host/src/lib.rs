@@ -24,4 +24,5 @@ pub mod reserve;
 pub mod roles;
 pub mod scripts;
 pub mod stop;
+pub mod telemetry;
 pub mod text;

@@ -85,8 +85,11 @@ pub(super) fn run(flags: &ListingsFlags) -> Result<Measured, Failure> {
     })?);
     figures.push(timed("listings.metrics", flags, |sink| {
         cluster.show(&view, &[], &[]);
-        let registry = shoal_telemetry::metrics::registry();
-        let text = shoal_telemetry::metrics::render(registry, shoal_telemetry::metrics::Form::Text);
+        let registry = shoal_host::telemetry::metrics::registry();
+        let text = shoal_host::telemetry::metrics::render(
+            registry,
+            shoal_host::telemetry::metrics::Form::Text,
+        );
         sink(Bytes::from(text));
     })?);
     Ok(Measured {

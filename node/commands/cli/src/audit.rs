@@ -2,9 +2,9 @@
 
 use clap::Args;
 use shoal_api::Timestamp;
-use shoal_audit::limits::{ENTRIES_DEFAULT, ENTRIES_MOST};
-use shoal_audit::query::{PATH, Query, Report, Verified};
-use shoal_audit::{Entry, Outcome};
+use shoal_auth::audit::limits::{ENTRIES_DEFAULT, ENTRIES_MOST};
+use shoal_auth::audit::query::{PATH, Query, Report, Verified};
+use shoal_auth::audit::{Entry, Outcome};
 use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};

@@ -27,6 +27,7 @@ pub mod job_run;
 pub mod job_show;
 pub mod jobs;
 pub mod keyring;
+pub mod kv;
 pub mod lanes;
 pub mod lifecycle;
 pub mod limits;

@@ -144,7 +144,7 @@ pub struct WaitFlags {
 }
 
 fn filter(text: &str) -> Result<String, String> {
-    shoal_telemetry::log::LogFilter::parse(text).map(|_| text.to_owned())
+    shoal_host::telemetry::log::LogFilter::parse(text).map(|_| text.to_owned())
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {

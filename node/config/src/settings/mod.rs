@@ -21,11 +21,11 @@ use shoal_auth::credentials::Realm;
 use shoal_gossip_shell::handlers::HandlerSpec;
 use shoal_gossip_shell::keyring;
 use shoal_host::roles::NodeRole;
+use shoal_host::telemetry::log::{LogFilter, LogFormat};
 use shoal_images::Place;
 use shoal_kv::Scope;
 use shoal_membership::Label;
 use shoal_serve_native::dns::zone::Zone;
-use shoal_telemetry::log::{LogFilter, LogFormat};
 
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;

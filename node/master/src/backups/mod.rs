@@ -10,10 +10,10 @@ use std::time::Duration;
 use shoal_api::{ClusterId, Name, Timestamp};
 use shoal_host::clock;
 use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_master::{Answer, Request};
 use shoal_pki::Authority;
 use shoal_pki::records::GossipKeys;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 

@@ -9,9 +9,9 @@ use shoal_api::agent::HostPort;
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
 use shoal_auth::purpose::Purpose;
 use shoal_gossip_shell::tags;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{LedgerMessage, MasterInfo, PeerMessage};
 use shoal_peer::{Identity, Link, LinkEvent};
-use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 

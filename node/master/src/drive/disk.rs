@@ -8,8 +8,8 @@ use shoal_api::{Index, Instant};
 use shoal_disk::{Event, LogWriter, System};
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::telemetry::metrics::{catalogue, gauge, histogram};
 use shoal_quorum::{Batch, Recovered, Snapshot, Ticket};
-use shoal_telemetry::metrics::{catalogue, gauge, histogram};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::mailbox::Reply;

@@ -1,8 +1,8 @@
 //! Exports what the master's machine counts. Cores count, shells export.
 
 use metrics::{Counter, Gauge};
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_master::{Master, Stats};
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 
 use super::hold::HoldWatch;
 

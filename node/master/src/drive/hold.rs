@@ -1,8 +1,8 @@
 //! Logs and exports the hold on services after a restore.
 
 use metrics::Gauge;
+use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_master::State;
-use shoal_telemetry::metrics::{catalogue, gauge};
 
 /// Follows the hold in this master's ledger.
 pub struct HoldWatch {

@@ -7,11 +7,11 @@ use shoal_api::limits as words;
 use shoal_api::session::{AgentMessage, MasterMessage, SessionRefusal};
 use shoal_auth::purpose::Purpose;
 use shoal_failpoint::{Point, pass};
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_ledger::hash::append_postcard;
 use shoal_master::{Conn, LedgerMessage, PeerMessage};
 use shoal_peer::{Connection, FrameReader, FrameWriter, LinkEvent};
 use shoal_pki::NodeIdentity;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -180,7 +180,8 @@ async fn session(open: Connection, mailbox: Mailbox) {
     if let Some(why) = refusal {
         tracing::warn!(node = %open.peer.node, why, "an agent's hello contradicts its certificate");
         counter(&catalogue::PEER_REVOKED, &["hello"]).increment(1);
-        let event = shoal_audit::Event::new("peer connect", shoal_audit::Outcome::Refused);
+        let event =
+            shoal_auth::audit::Event::new("peer connect", shoal_auth::audit::Outcome::Refused);
         event
             .object(&open.peer.node.to_string())
             .detail(&why)

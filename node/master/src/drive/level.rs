@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use metrics::Gauge;
 use shoal_api::FormatLevel;
 use shoal_disk::DataDirectory;
+use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_peer::SharedLevel;
-use shoal_telemetry::metrics::{catalogue, gauge};
 
 /// Carries the ledger's level to the data directory, the peer handshakes and the metrics.
 pub struct LevelGuard {

@@ -13,11 +13,11 @@ use shoal_api::session::MasterMessage;
 use shoal_api::{Instant, RaftId};
 use shoal_failpoint::{Point, pass};
 use shoal_host::clock;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge, histogram};
 use shoal_master::{
     Answer, Ask, Conn, EntryEvents, Input, Leadership, Master, Output, PeerMessage, Refused,
 };
 use shoal_quorum::Membership;
-use shoal_telemetry::metrics::{catalogue, counter, gauge, histogram};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 

@@ -4,8 +4,8 @@ use rustls::pki_types::CertificateDer;
 use shoal_api::Timestamp;
 use shoal_auth::purpose::Purpose;
 use shoal_host::roles::NodeRoles;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_pki::{Bundle, CertificateInfo, TrustStore};
-use shoal_telemetry::metrics::{catalogue, counter};
 
 use crate::chain;
 use crate::identity::{HandshakeError, PeerIdentity};

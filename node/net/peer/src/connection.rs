@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use metrics::Counter;
 use prost::Message;
 use shoal_auth::purpose::Purpose;
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

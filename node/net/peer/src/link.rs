@@ -13,7 +13,7 @@ use shoal_api::RaftId;
 use shoal_api::agent::HostPort;
 use shoal_auth::purpose::Purpose;
 use shoal_host::backlog::Backlog;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use tokio::sync::{Notify, mpsc};
 
 use crate::connection::Connection;

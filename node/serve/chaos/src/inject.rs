@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use shoal_audit::{Event, Outcome};
+use shoal_auth::audit::{Event, Outcome};
 use shoal_chaos::limits::START_DELAY;
 use shoal_chaos::{Direction, Effect, Key, Network, Order};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::Transaction;
 use shoal_master::View;
 use shoal_serve_core::chaos::NodeCall;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{catalogue, counter};
 use shoal_v1::chaos::{
     BLAST_RADIUS_EXCEEDED, Fault, FaultAction, FaultDirection, FaultSpec, FaultTarget,
 };

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use shoal_chaos::Key;
 use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Answer, Request, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use shoal_v1::chaos::FaultAction;
 use shoal_v1::experiments::Verdict;
 use tokio::time::{sleep, timeout};

@@ -2,10 +2,10 @@
 
 use http::StatusCode;
 use prost::Message;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::reply;
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_telemetry::metrics::{catalogue, counter};
 use shoal_v1::experiments::{ExperimentReport, ReportList};
 
 use crate::ledger::{commit, current};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use http::{Method, Request, StatusCode};
 use serde_json::value::RawValue;
-use shoal_audit::query::{Query, Report};
-use shoal_audit::request;
+use shoal_auth::audit::query::{Query, Report};
+use shoal_auth::audit::request;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 
@@ -17,7 +17,7 @@ use crate::route::orders::TrashRoute;
 use crate::route::security::{SecretRoute, SecurityRoute};
 use crate::route::{self, Door, Endpoint, KeyringRoute, Ours, Own};
 
-pub use shoal_audit::request::name_object;
+pub use shoal_auth::audit::request::name_object;
 
 /// Notes the caller of a request, and whether the request is recorded if it is not refused.
 pub fn begin<Body>(caller: &Caller, endpoint: &Endpoint, request: &Request<Body>) {
@@ -193,7 +193,7 @@ pub fn parse_query(parameters: Option<&str>) -> Result<Query, Box<Reply>> {
 /// # Errors
 /// The reason why its files cannot be read.
 pub async fn read_own(query: Query) -> Result<Report, String> {
-    let read = tokio::task::spawn_blocking(move || shoal_audit::read(&query)).await;
+    let read = tokio::task::spawn_blocking(move || shoal_auth::audit::read(&query)).await;
     let read = read.unwrap_or_else(|error| Err(error.into()));
     read.map_err(|error| format!("cannot read the audit log: {error}"))
 }

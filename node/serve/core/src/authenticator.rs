@@ -3,7 +3,7 @@
 use http::StatusCode;
 use metrics::Counter;
 use shoal_auth::tokens::{Rejected, Throttle};
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::sync::Semaphore;
 
 use crate::limits;

@@ -13,7 +13,7 @@ use shoal_api::{
     FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceId,
     ServiceSpec, TaskId, TaskSpec, Weight,
 };
-use shoal_audit::request::deny;
+use shoal_auth::audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
 use shoal_auth::workload::Workload;
 use shoal_builtin::{Jobs, Services};

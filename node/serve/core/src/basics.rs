@@ -7,11 +7,11 @@ use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use shoal_agent_shell::metrics::tasks::of_tasks;
 use shoal_agent_shell::runtime::{self, Seen};
+use shoal_host::telemetry::metrics::{Form, Samples, registry, render_with};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, View};
 use shoal_master_shell::metrics::Cluster;
 use shoal_mesos::listing::Build;
-use shoal_telemetry::metrics::{Form, Samples, registry, render_with};
 
 use crate::route::Door;
 use crate::state::Api;
@@ -116,7 +116,7 @@ fn show_cluster(api: &Api, view: &View) {
     let (masters, members) = (api.board.masters(), api.board.members());
     let cluster = api.cluster.get_or_init(Cluster::handles);
     cluster.show(view, &masters, &members);
-    shoal_site_shell::ledger::export(&view.state);
+    shoal_edge_shell::site::ledger::export(&view.state);
 }
 
 /// JSON is for those who ask for it, and for the old clients that say nothing at all.

@@ -6,7 +6,7 @@ use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::{Deserialize, Serialize};
 use shoal_agent_shell::runtime::Window;
-use shoal_audit::{Event, Outcome};
+use shoal_auth::audit::{Event, Outcome};
 use shoal_chaos::{Effect, Key, Order, Task, Trust};
 use shoal_host::cgroups;
 use shoal_http::body;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use metrics::{Counter, Histogram};
-use shoal_telemetry::metrics::{catalogue, counter, histogram};
+use shoal_host::telemetry::metrics::{catalogue, counter, histogram};
 
 use crate::route::Endpoint;
 

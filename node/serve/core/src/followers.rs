@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use metrics::{Counter, Gauge};
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 
 /// Which events a client follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,7 +152,7 @@ impl Drop for Follower {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_telemetry::metrics::{Form, registry, render};
+    use shoal_host::telemetry::metrics::{Form, registry, render};
 
     fn shown(sample: &str) -> f64 {
         let text = render(registry(), Form::Text);

@@ -58,7 +58,7 @@ pub fn check<Body>(
     else {
         return Ok(());
     };
-    shoal_audit::request::deny(&error);
+    shoal_auth::audit::request::deny(&error);
     let detail = "a web page of another origin must not read or change the cluster";
     Err(Box::new(reply::problem(
         StatusCode::FORBIDDEN,

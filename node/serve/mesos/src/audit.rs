@@ -2,7 +2,7 @@
 
 use shoal_api::maintenance::Machine;
 use shoal_api::{FrameworkId, Role, Weight};
-use shoal_audit::request::{name_call, name_object};
+use shoal_auth::audit::request::{name_call, name_object};
 use shoal_mesos::call::Request;
 use shoal_mesos::proto::v1::{agent, master, scheduler};
 use shoal_offers::{MaintenanceOrder, QuotaChange};

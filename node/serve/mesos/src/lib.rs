@@ -7,6 +7,7 @@ mod adoption;
 pub mod agent;
 mod audit;
 mod file_replies;
+pub mod libprocess;
 pub mod limits;
 pub mod logging;
 pub mod maintenance;

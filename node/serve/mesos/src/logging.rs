@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use shoal_auth::authorize::{Action, Caller, List, Object};
+use shoal_host::telemetry::log::Log;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::proto::v1::DurationInfo;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::log::Log;
 
 /// `/logging/toggle`: tells the level, or sets it for a while.
 pub fn toggle(api: &Api, caller: &Caller, asked: Option<&str>) -> Reply {

@@ -7,11 +7,11 @@ use std::io;
 
 use shoal_agent_shell::runtime::files::{FileFault, Piece, read_piece};
 use shoal_auth::authorize::{Action, Caller, List, Object};
+use shoal_host::telemetry::log::file;
 use shoal_http::reply::{self, Reply};
 use shoal_serve_core::listing;
 use shoal_serve_core::route::Files;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::log::file;
 
 use crate::file_replies::{failed, on_disk, read_with, send_file};
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use shoal_api::{Amount, FrameworkId, FrameworkInfo, Resource, Resources, Role, TaskState, Value};
 use shoal_host::clock;
+use shoal_host::telemetry::metrics::{Spread, catalogue, total};
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{State, View};
@@ -19,7 +20,6 @@ use shoal_offers::{FrameworkRow, Presence};
 use shoal_serve_core::listing;
 use shoal_serve_core::moment::Moment;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{Spread, catalogue, total};
 
 /// Names and values, in order of name.
 pub type Snapshot = Vec<(String, f64)>;

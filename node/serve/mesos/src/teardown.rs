@@ -39,7 +39,7 @@ pub async fn answer(
 /// Removes the framework of that id, also for the call TEARDOWN of version 1.
 pub async fn remove(api: &Api, caller: &Caller, master: &Mailbox, framework: &str) -> Reply {
     let bad = |why: &str| reply::text(StatusCode::BAD_REQUEST, why);
-    shoal_audit::request::name_object(framework);
+    shoal_auth::audit::request::name_object(framework);
     let view = match listing::view(master).await {
         Ok(view) => view,
         Err(refusal) => return *refusal,

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod acls;
+pub mod audit;
 pub mod authorize;
 pub mod credentials;
 mod denied;

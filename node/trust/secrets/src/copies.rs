@@ -10,9 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use prost::Message as _;
 use ring::digest::{SHA256, digest};
 use shoal_api::TaskKey;
+use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_pki::ClusterKey;
 use shoal_pki::token::hex;
-use shoal_telemetry::metrics::{catalogue, gauge};
 
 use crate::protocol::Values;
 

@@ -2,12 +2,12 @@
 
 use std::convert::Infallible;
 
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{Answer, Request};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records;
 use shoal_master_shell::status_cache::Board;
 use shoal_secrets::rollout::{self, Pending, Step};
-use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::time::sleep;
 
 use crate::limits;

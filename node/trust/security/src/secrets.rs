@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use shoal_api::NodeId;
-use shoal_audit::Event;
+use shoal_auth::audit::Event;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records;
 use shoal_peer::Connection;
@@ -11,7 +12,6 @@ use shoal_pki::ClusterKey;
 use shoal_secrets::delivery;
 use shoal_secrets::limits::REQUEST;
 use shoal_secrets::protocol::{Outcome, Request, Response};
-use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::time::timeout;
 
 use crate::master::Master;
@@ -63,7 +63,7 @@ async fn decide(
         }
         Outcome::Refused(why) => {
             tracing::warn!(%node, task, why, "refused a request for secrets");
-            let event = Event::new("peer secrets", shoal_audit::Outcome::Refused);
+            let event = Event::new("peer secrets", shoal_auth::audit::Outcome::Refused);
             let event = from.into_iter().fold(event, Event::source);
             let task = request
                 .task()

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use http::header::RETRY_AFTER;
 use jiff::fmt::rfc2822::DateTimeParser;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::client::{self, Response};
-use shoal_telemetry::metrics::{catalogue, counter};
 
 use crate::limits;
 

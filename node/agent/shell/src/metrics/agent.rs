@@ -1,7 +1,7 @@
 //! The metrics of this node's agent, as its status tells them.
 
 use shoal_api::Room;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use tokio::sync::watch;
 
 use crate::runtime;

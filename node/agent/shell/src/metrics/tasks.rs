@@ -10,9 +10,9 @@ use prometheus::{CounterVec, GaugeVec, Opts};
 use shoal_agent::TaskView;
 use shoal_api::TaskKey;
 use shoal_api::task::Assignment;
+use shoal_host::telemetry::metrics::catalogue::{self, Metric};
+use shoal_host::telemetry::metrics::registry;
 use shoal_mesos::agent::Usage;
-use shoal_telemetry::metrics::catalogue::{self, Metric};
-use shoal_telemetry::metrics::registry;
 
 use crate::limits;
 

@@ -11,7 +11,7 @@ use shoal_agent::Input;
 use shoal_api::check::{CheckKind, Probe};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, TaskKey};
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_blocking};
 

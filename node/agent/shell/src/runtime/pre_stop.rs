@@ -9,7 +9,7 @@ use shoal_api::check::Probe;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, TaskKey};
 use shoal_host::cancel::Cancel;
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::task::spawn_blocking;
 
 use super::checks;

@@ -11,8 +11,8 @@ use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, HostPort, LaunchIndex, NodeId, Resources, TaskKey};
 use shoal_client::exec::Wanted;
 use shoal_failpoint::{Point, pass};
-use shoal_fetch::{self as fetch, Cache};
 use shoal_host::cancel::Cancel;
+use shoal_images::fetch::{self as fetch, Cache};
 use shoal_images::{Images, Root};
 use shoal_keeper::protocol::{
     Confinement, Group, Identity, Output, Request, Runtime, Seclusion, Spec,

@@ -14,7 +14,7 @@ use shoal_keeper::protocol::{Fixture, Mount};
 use super::mounts;
 
 /// The folder of a sandbox in which its task's own things are: they count as the task's and go with it.
-pub const FOLDER: &str = shoal_fetch::PRIVATE_DIRECTORY;
+pub const FOLDER: &str = shoal_images::fetch::PRIVATE_DIRECTORY;
 /// What the task sees as others than the machine has, and their names in that folder.
 const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 

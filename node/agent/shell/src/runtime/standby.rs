@@ -8,8 +8,8 @@ use std::io;
 
 use shoal_agent::Spawn;
 use shoal_api::secret::Secret;
-use shoal_fetch as fetch;
 use shoal_host::cancel::Cancel;
+use shoal_images::fetch;
 
 use super::prepare::Workshop;
 use super::{image, sandbox};

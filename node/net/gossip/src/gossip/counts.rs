@@ -2,11 +2,11 @@
 
 use metrics::{Counter, Gauge, Histogram};
 use shoal_api::member::{Member, MemberStatus};
-use shoal_membership::{DropReason, Membership, Stats, TRIP_MICROS, Traffic, Volume};
-use shoal_telemetry::metrics::catalogue::{
+use shoal_host::telemetry::metrics::catalogue::{
     self, GOSSIP_BYTES, GOSSIP_DATAGRAMS, GOSSIP_DROPPED, MEMBERS,
 };
-use shoal_telemetry::metrics::{counter, gauge, histogram};
+use shoal_host::telemetry::metrics::{counter, gauge, histogram};
+use shoal_membership::{DropReason, Membership, Stats, TRIP_MICROS, Traffic, Volume};
 
 use super::streams::Fault;
 

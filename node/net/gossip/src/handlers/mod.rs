@@ -14,7 +14,7 @@ pub mod spec;
 use std::sync::Arc;
 
 use shoal_api::member::Member;
-use shoal_telemetry::metrics::{catalogue, counter};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{mpsc, watch};

@@ -6,8 +6,8 @@
 use std::process::{ExitStatus, Stdio};
 
 use shoal_host::scripts;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_membership::AnswerBody;
-use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 use tokio::sync::Semaphore;

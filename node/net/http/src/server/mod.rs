@@ -30,7 +30,7 @@ use hyper_util::rt::TokioIo;
 use metrics::{Counter, Gauge};
 use shoal_host::descriptors;
 use shoal_host::stop::Stop;
-use shoal_telemetry::metrics::catalogue;
+use shoal_host::telemetry::metrics::catalogue;
 use slots::{Entry, Seat, Seats};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -87,7 +87,7 @@ where
     H: Fn(SocketAddr, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
 {
-    let open = shoal_telemetry::metrics::gauge(&catalogue::HTTP_CONNECTIONS, &[]);
+    let open = shoal_host::telemetry::metrics::gauge(&catalogue::HTTP_CONNECTIONS, &[]);
     let crowded = Crowded::new();
     let seats = Seats::new(limits::HTTP_CONNECTIONS.min(descriptors::limit() / 4));
     loop {
@@ -152,7 +152,8 @@ struct Crowded {
 
 impl Crowded {
     fn new() -> Crowded {
-        let counter = |cause| shoal_telemetry::metrics::counter(&catalogue::HTTP_CROWDED, &[cause]);
+        let counter =
+            |cause| shoal_host::telemetry::metrics::counter(&catalogue::HTTP_CROWDED, &[cause]);
         Crowded {
             evicted: counter("evicted"),
             refused: counter("refused"),

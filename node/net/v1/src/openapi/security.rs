@@ -1,6 +1,6 @@
 //! The operations on tokens, secrets, certificates and the audit log.
 
-use shoal_audit::query::Report;
+use shoal_auth::audit::query::Report;
 use shoal_client::secrets::{Listing, NewValue, Revealed, Summary};
 
 use super::Operation;

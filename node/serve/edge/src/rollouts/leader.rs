@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{RolloutState, SiteRollout, SiteState};
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 

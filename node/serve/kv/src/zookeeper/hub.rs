@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use shoal_host::clock;
+use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_kv::{Applied, Change, Scope};
 use shoal_master::Conn;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{catalogue, gauge};
 use shoal_zookeeper::{Input, Output, Server};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;

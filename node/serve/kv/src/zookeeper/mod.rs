@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use shoal_host::limits::ACCEPT_PAUSE;
 use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_kv::Scope;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::net::TcpListener;
 use tokio::task::{LocalSet, spawn_local};
 use tokio_rustls::TlsAcceptor;

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_host::{clock, entropy};
-use shoal_telemetry::metrics::{catalogue, counter};
 use shoal_zookeeper::limits::{FRAME_BYTES, HANDSHAKE_BYTES, HANDSHAKE_WAIT};
 use shoal_zookeeper::request::{Call, Connect, Request};
 use shoal_zookeeper::{Input, Taken, wire};

@@ -102,8 +102,8 @@ async fn listen(by: &By<'_>, parts: &Parts, incoming: Incoming) -> Outcomes<()> 
     let why = "Received EOF while reading request body";
     let first = first.ok_or_else(|| text(StatusCode::BAD_REQUEST, why))?;
     let path = talk::begins(&first, codec).map_err(refused)?;
-    shoal_audit::request::name_call("agent", "ATTACH_CONTAINER_INPUT");
-    shoal_audit::request::name_object(&path.to_string());
+    shoal_auth::audit::request::name_call("agent", "ATTACH_CONTAINER_INPUT");
+    shoal_auth::audit::request::name_object(&path.to_string());
     let container = by.heard(&path, List::SpeakToContainers).await?;
     let speaker = containers::talk(&container)?.speak();
     let why = "Multiple input connections are not allowed";

@@ -25,6 +25,7 @@ use shoal_api::member::MemberStatus;
 use shoal_api::{StatusUpdate, TaskKey, TaskState};
 use shoal_auth::authorize::{Caller, List, Sight, user_of};
 use shoal_gossip_shell::tags;
+use shoal_host::telemetry::metrics::{catalogue, total};
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::agent::{
     AgentState, Run, Stage, Usage, push_containers, push_statistics, state as write_state,
@@ -36,7 +37,6 @@ use shoal_serve_core::listing::{self, aside, finished};
 use shoal_serve_core::route::Door;
 use shoal_serve_core::route::Own;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{catalogue, total};
 
 use crate::snapshot::{self, Part, Snapshot};
 

@@ -204,7 +204,7 @@ pub async fn operate(api: &Api, caller: &Caller, master: &Mailbox, call: Call) -
         Ok(asked) => asked,
         Err(why) => return bad(why),
     };
-    shoal_audit::request::name_object(&agent);
+    shoal_auth::audit::request::name_object(&agent);
     let Ok(agent) = agent.parse() else {
         return bad(NO_AGENT.to_owned());
     };

@@ -35,7 +35,7 @@ pub async fn answer(api: &Api, caller: &Caller, master: &Mailbox, call: Call) ->
             .and_then(|drain| drain.agent_id.clone()),
     };
     let text = named.and_then(|WireId { value }| value).unwrap_or_default();
-    shoal_audit::request::name_object(&text);
+    shoal_auth::audit::request::name_object(&text);
     let Ok(agent) = text.parse::<AgentId>() else {
         return unknown(kind, &text);
     };

@@ -10,9 +10,10 @@ use std::net::IpAddr;
 
 use shoal_api::member::Member;
 use shoal_api::{NodeId, Timestamp};
-use shoal_audit::Event;
+use shoal_auth::audit::Event;
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::MasterInfo;
 use shoal_master_shell::records;
@@ -21,7 +22,6 @@ use shoal_peer::Connection;
 use shoal_pki::records::NodeRecord;
 use shoal_pki::token::random;
 use shoal_pki::{Authority, Bundle, ClusterKey, PkiError};
-use shoal_telemetry::metrics::{catalogue, counter};
 use tokio::time::timeout;
 
 use crate::limits;
@@ -168,7 +168,9 @@ fn report(
             let roles = NodeRoles::from_bits(record.roles).to_string();
             count("granted");
             tracing::info!(name, roles, from, token, "a node has joined");
-            let event = audit(shoal_audit::Outcome::Ok).object(name).detail(&roles);
+            let event = audit(shoal_auth::audit::Outcome::Ok)
+                .object(name)
+                .detail(&roles);
             event.principal(&format!("join-token:{token}")).record();
             Outcome::Granted(Box::new(grant))
         }
@@ -178,7 +180,7 @@ fn report(
             let (name, cause) = (application.map_or("", |it| &it.name), refusal.label());
             count(cause);
             tracing::warn!(name, from, cause, "refused a join");
-            let event = audit(shoal_audit::Outcome::Refused);
+            let event = audit(shoal_auth::audit::Outcome::Refused);
             event.object(name).detail(cause).record();
             match matches!(refusal, Refusal::NameTaken { .. }) {
                 true => Outcome::NameTaken(refusal.to_string()),
@@ -187,7 +189,7 @@ fn report(
         }
         Err(Failed::Throttled) => {
             count("throttled");
-            let event = audit(shoal_audit::Outcome::Refused);
+            let event = audit(shoal_auth::audit::Outcome::Refused);
             event.detail("throttled").record();
             Outcome::Unavailable("too many joins have failed recently".to_owned())
         }

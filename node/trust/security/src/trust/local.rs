@@ -6,10 +6,10 @@ use std::time::Duration;
 use metrics::{Counter, Gauge};
 use shoal_api::Instant;
 use shoal_host::clock;
+use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_pki::certificate::from_seconds;
 use shoal_pki::limits::CA_LIFETIME;
 use shoal_pki::{Bundle, CertificateInfo, TrustStore};
-use shoal_telemetry::metrics::{catalogue, counter, gauge};
 use tokio::sync::{Mutex, watch};
 
 use super::renewal;

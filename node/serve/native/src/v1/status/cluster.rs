@@ -1,13 +1,13 @@
 //! The problems of the cluster as a whole: credentials that expire, orphans, the key-value store and published ports.
 
 use shoal_host::clock;
+use shoal_host::telemetry::metrics::catalogue::conditions::{
+    self, CA_DAYS, CERTIFICATE_DAYS, TOKEN_DAYS,
+};
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::limits::CA_LIFETIME;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::catalogue::conditions::{
-    self, CA_DAYS, CERTIFICATE_DAYS, TOKEN_DAYS,
-};
 use shoal_v1::status::{Problem, Severity};
 
 use super::super::published;

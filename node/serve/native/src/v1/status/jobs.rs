@@ -5,8 +5,8 @@ use shoal_api::job::{JobName, Switch, Trigger};
 use shoal_builtin::jobs::site::HistoryEntry;
 use shoal_builtin::jobs::{JobRow, RunRow, Stage};
 use shoal_chronos::show;
+use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_serve_core::visibility::sees;
-use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
 

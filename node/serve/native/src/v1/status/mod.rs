@@ -18,12 +18,12 @@ use std::sync::{Arc, OnceLock};
 use http::StatusCode;
 use shoal_api::Resources;
 use shoal_auth::authorize::Sight;
+use shoal_host::telemetry::metrics::catalogue::conditions::Condition;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Site, View};
 use shoal_serve_core::route::StatusRoute;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
-use shoal_telemetry::metrics::catalogue::conditions::Condition;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{Detail, Overview, Problem, Severity};
 

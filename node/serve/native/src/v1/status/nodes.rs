@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use shoal_api::member::MemberStatus;
 use shoal_gossip_shell::tags;
+use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::View;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Nodes, Problem, Severity};
 
 use super::problem;

@@ -9,9 +9,9 @@ use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
 };
+use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
 use shoal_offers::Presence;
-use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{
     InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use shoal_api::ServiceId;
 use shoal_builtin::services::ServiceRow;
+use shoal_edge_shell::site::ledger::Standbys;
+use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::Site;
 use shoal_serve_core::visibility::sees;
-use shoal_site_shell::ledger::Standbys;
-use shoal_telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Problem, Severity};
 
 use super::{Inspector, problem};

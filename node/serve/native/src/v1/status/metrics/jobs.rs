@@ -4,8 +4,8 @@ use shoal_api::Timestamp;
 use shoal_api::job::Switch;
 use shoal_builtin::jobs::{Cause, EndedRow, Fate, JobRow, RunRow, Stage};
 use shoal_builtin::limits::LATE;
+use shoal_host::telemetry::metrics::{Samples, catalogue};
 use shoal_serve_core::visibility::sees;
-use shoal_telemetry::metrics::{Samples, catalogue};
 
 use super::super::Inspector;
 use super::{Priority, bounded};

@@ -7,9 +7,9 @@ mod jobs;
 mod services;
 
 use shoal_auth::authorize::Sight;
+use shoal_host::telemetry::metrics::{Samples, catalogue};
 use shoal_master::View;
 use shoal_serve_core::state::Api;
-use shoal_telemetry::metrics::{Samples, catalogue};
 
 use super::Inspector;
 use crate::limits::{METRICS_OBJECTS, METRICS_STALE};
@@ -55,7 +55,7 @@ fn bounded<T>(kind: &str, mut all: Vec<(Priority, T)>, samples: &mut Samples) ->
 
 #[cfg(test)]
 mod tests {
-    use shoal_telemetry::metrics::{Form, registry, render_with};
+    use shoal_host::telemetry::metrics::{Form, registry, render_with};
 
     use super::*;
 

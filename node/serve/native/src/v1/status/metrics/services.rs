@@ -1,7 +1,7 @@
 //! The series of each service.
 
 use shoal_api::TaskState;
-use shoal_telemetry::metrics::{Samples, catalogue};
+use shoal_host::telemetry::metrics::{Samples, catalogue};
 use shoal_v1::status::ServiceSummary;
 
 use super::super::Inspector;

@@ -1,0 +1,8 @@
+//! Connects an agent's site state machine to gossip, published ports and metrics.
+
+// `eprintln!` panics when standard error is closed.
+
+pub mod agent;
+pub mod ledger;
+mod metrics;
+mod routes;

@@ -1,0 +1,207 @@
+//! What was fetched and is kept for later tasks: each file once for each user, the newest used longest.
+//!
+//! A file comes with what its server said of its version, and with its sum, which is looked at whenever it is used:
+//! nothing that broke on the disk gets to a task. What deliberately does not live here: whether a kept file is still
+//! the right one; its server says that, or the digest in its URI.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
+
+use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
+
+use super::Budget;
+use crate::fetch::limits;
+
+/// The kept files of an agent.
+#[derive(Debug)]
+pub struct Cache {
+    folder: PathBuf,
+    /// Bytes of all of them.
+    most: u64,
+    /// Files that a task looks at, or fetches.
+    busy: Mutex<BTreeSet<String>>,
+}
+
+/// What is known of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// Its SHA-256, in lower-case hexadecimal.
+    pub sum: String,
+    /// As its server said it.
+    pub etag: Option<String>,
+    /// The same.
+    pub modified: Option<String>,
+}
+
+/// The place of one file, which one task at a time has.
+#[derive(Debug)]
+pub struct Place<'a> {
+    cache: &'a Cache,
+    name: String,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut busy = (self.cache.busy.lock()).unwrap_or_else(PoisonError::into_inner);
+        busy.remove(&self.name);
+    }
+}
+
+/// The end of the name of what is known of a file.
+const ABOUT: &str = "json";
+
+impl Cache {
+    /// One in this folder, with what is there, and room for so many bytes.
+    pub fn new(folder: PathBuf, most: u64) -> Cache {
+        Cache {
+            folder,
+            most,
+            busy: Mutex::default(),
+        }
+    }
+
+    /// The place of what this user fetches from there. Waits for whoever has it.
+    ///
+    /// # Errors
+    /// Nobody wants the file any more, or it takes too long.
+    pub(super) fn place(&self, user: u32, uri: &str, budget: &mut Budget) -> io::Result<Place<'_>> {
+        let mut sum = Context::new(&SHA256);
+        sum.update(format!("{user} {uri}").as_bytes());
+        let name = hexadecimal(sum);
+        loop {
+            let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+            if busy.insert(name.clone()) {
+                return Ok(Place { cache: self, name });
+            }
+            drop(busy);
+            budget.take(0)?;
+            std::thread::sleep(limits::FETCH_LOOK);
+        }
+    }
+
+    /// Removes what was used longest ago, until so many bytes more fit.
+    fn make_room(&self, bytes: u64) -> io::Result<()> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            let about = entry.metadata()?;
+            if entry.path().extension().is_none() {
+                files.push((about.modified()?, about.len(), entry.path()));
+            }
+        }
+        files.sort_unstable();
+        let mut all: u64 = files.iter().map(|(_, length, _)| length).sum();
+        for (_, length, path) in files {
+            if all.saturating_add(bytes) <= self.most {
+                break;
+            }
+            fs::remove_file(&path)?;
+            let _none = fs::remove_file(path.with_extension(ABOUT));
+            all -= length;
+        }
+        Ok(())
+    }
+}
+
+impl Place<'_> {
+    fn path(&self) -> PathBuf {
+        self.cache.folder.join(&self.name)
+    }
+
+    /// What is known of the file, if it is kept.
+    pub fn known(&self) -> Option<Version> {
+        let about = fs::read(self.path().with_extension(ABOUT)).ok()?;
+        let there = self.path().is_file();
+        serde_json::from_slice(&about).ok().filter(|_| there)
+    }
+
+    /// Copies the kept file; false if it is not what it was, and then it is gone.
+    ///
+    /// # Errors
+    /// The disk's, or the budget is used up.
+    pub(super) fn copy(
+        &self,
+        known: &Version,
+        to: &mut File,
+        budget: &mut Budget,
+    ) -> io::Result<bool> {
+        let mut from = File::open(self.path())?;
+        if copy(&mut from, Some(&mut *to), budget)? == known.sum {
+            // Only the order in which files are removed depends on it.
+            let _older = from.set_modified(SystemTime::now());
+            return Ok(true);
+        }
+        tracing::warn!(file = %self.path().display(), "a cached file has changed on disk");
+        self.forget();
+        budget.take_back(to)?;
+        Ok(false)
+    }
+
+    /// Removes the file.
+    pub fn forget(&self) {
+        let _none = fs::remove_file(self.path());
+        let _none = fs::remove_file(self.path().with_extension(ABOUT));
+    }
+
+    /// Keeps a file that was fetched. One that does not fit is not kept.
+    pub fn keep(&self, file: &Path, version: &Version) {
+        if let Err(error) = self.try_keep(file, version) {
+            tracing::warn!(%error, "cannot cache a fetched file for later tasks");
+            self.forget();
+        }
+    }
+
+    fn try_keep(&self, file: &Path, version: &Version) -> io::Result<()> {
+        let length = fs::metadata(file)?.len();
+        self.forget();
+        if length > self.cache.most {
+            return Ok(());
+        }
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o700);
+        builder.create(&self.cache.folder)?;
+        self.cache.make_room(length)?;
+        // The file last: without it nothing is known.
+        let about = serde_json::to_vec(version)?;
+        fs::write(self.path().with_extension(ABOUT), about)?;
+        fs::copy(file, self.path()).map(drop)
+    }
+}
+
+/// The SHA-256 of a file.
+///
+/// # Errors
+/// The disk's, or the budget is used up.
+pub fn sum(path: &Path, budget: &mut Budget) -> io::Result<String> {
+    copy(&mut File::open(path)?, None, budget)
+}
+
+/// Reads a file to its end, and says its sum. Only what is written counts as fetched.
+fn copy(from: &mut File, mut to: Option<&mut File>, budget: &mut Budget) -> io::Result<String> {
+    let (mut sum, mut buffer) = (Context::new(&SHA256), vec![0; limits::PIECE_BYTES]);
+    loop {
+        let length = from.read(&mut buffer)?;
+        if length == 0 {
+            return Ok(hexadecimal(sum));
+        }
+        sum.update(&buffer[..length]);
+        budget.take(if to.is_some() { length as u64 } else { 0 })?;
+        if let Some(to) = &mut to {
+            to.write_all(&buffer[..length])?;
+        }
+    }
+}
+
+fn hexadecimal(sum: Context) -> String {
+    let sum = sum.finish();
+    sum.as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}

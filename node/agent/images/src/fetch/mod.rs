@@ -1,0 +1,256 @@
+//! The fetcher: brings what a task's URIs name into its sandbox before the task starts.
+//!
+//! The sandbox belongs to the agent until all is there, so that nobody can move a path under the
+//! fetcher's hands. What deliberately does not live here: which task may start.
+
+// `eprintln!` panics when standard error is closed.
+
+mod archive;
+mod cache;
+mod format;
+mod interruptible;
+pub mod limits;
+mod source;
+mod times;
+mod tree;
+
+use std::fs::{self, File};
+use std::io::{self, Read, Seek as _};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Instant;
+
+use shoal_api::task::Uri;
+use shoal_host::cancel::Cancel;
+use shoal_host::reserve::Reserve;
+use shoal_keeper::protocol::Identity;
+
+use self::limits::RESERVE_FILE_BYTES;
+use self::source::Fetched;
+use self::tree::Tree;
+
+pub use self::cache::Cache;
+
+/// The directory in a sandbox that the agent reserves for its own files. Nothing is fetched into it.
+pub const PRIVATE_DIRECTORY: &str = ".private";
+
+/// How much one task may still fetch, archives and what is in them counted alike.
+#[derive(Debug)]
+struct Budget {
+    bytes: u64,
+    /// What the task may take of the disk, if that is what `bytes` began with.
+    quota: Option<u64>,
+    reserve: Reserve,
+    files: u64,
+    until: Instant,
+    cancel: Cancel,
+}
+
+impl Budget {
+    fn new(sandbox: &Path, quota: Option<u64>, cancel: Cancel) -> Budget {
+        let quota = quota.filter(|quota| *quota < limits::FETCHED_BYTES);
+        Budget {
+            bytes: quota.unwrap_or(limits::FETCHED_BYTES),
+            quota,
+            reserve: Reserve::of(sandbox),
+            files: limits::FETCHED_FILES,
+            until: Instant::now() + limits::FETCH_TIME,
+            cancel,
+        }
+    }
+
+    /// Takes these bytes, or says why not.
+    fn take(&mut self, bytes: u64) -> io::Result<()> {
+        let why = if self.cancel.is_cancelled() {
+            "cancelled because the task was killed".to_owned()
+        } else if Instant::now() >= self.until {
+            format!("timed out after {:?}", limits::FETCH_TIME)
+        } else if bytes > self.bytes {
+            match self.quota.map(shoal_mesos::bytes::write) {
+                Some(quota) => format!("it exceeds the task's quota ({quota}): request more disk"),
+                None => format!("it is larger than {} bytes", limits::FETCHED_BYTES),
+            }
+        } else {
+            self.bytes -= bytes;
+            return self.reserve.take(bytes);
+        };
+        Err(io::Error::other(why))
+    }
+
+    /// Empties a file that is to be written again; what was in it counts no more.
+    fn take_back(&mut self, file: &mut File) -> io::Result<()> {
+        self.bytes += file.stream_position()?;
+        file.set_len(0)?;
+        file.rewind()
+    }
+
+    /// Takes an entry of this tree, and the folders that were made in it since the last one.
+    fn take_file(&mut self, tree: &Tree<'_>) -> io::Result<()> {
+        self.files = self.files.checked_sub(1).ok_or_else(|| {
+            io::Error::other(format!("it has more than {} files", limits::FETCHED_FILES))
+        })?;
+        self.reserve.take_file()?;
+        // A file leaves half of its last block unused, on average.
+        self.take(tree.new_folders() * RESERVE_FILE_BYTES + RESERVE_FILE_BYTES / 2)
+    }
+}
+
+/// Reads within a budget.
+struct Counted<'a, R> {
+    inner: R,
+    budget: &'a mut Budget,
+}
+
+impl<R: Read> Read for Counted<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.inner.read(buffer)?;
+        self.budget.take(length as u64)?;
+        Ok(length)
+    }
+}
+
+/// For whom is fetched, and what may be kept of it.
+#[derive(Clone, Copy, Debug)]
+pub struct Order<'a> {
+    /// Everything will be its.
+    pub owner: Option<&'a Identity>,
+    /// The user that reads local files, if it is not `owner`.
+    pub reader: Option<&'a Identity>,
+    /// For files that may be used again.
+    pub cache: Option<&'a Cache>,
+    /// The URIs whose files may be; those with a digest always may.
+    pub kept: &'a [Arc<str>],
+    /// Bytes that the task may take of the disk, if it is held to that.
+    pub quota: Option<u64>,
+}
+
+/// Fetches one URI after the other into a folder that nobody else may write to, and gives everything
+/// to its owner. Blocks; must be called on a thread of the runtime that may.
+///
+/// # Errors
+/// For people: which URI, and why.
+pub fn fetch(uris: &[Uri], sandbox: &Path, order: Order<'_>, cancel: Cancel) -> Result<(), String> {
+    let mut budget = Budget::new(sandbox, order.quota, cancel);
+    let tree = Tree::new(sandbox, order.owner);
+    for uri in uris {
+        fetch_one(uri, &tree, order, &mut budget)
+            .map_err(|error| format!("failed to fetch '{}': {error}", shown(&uri.value)))?;
+    }
+    Ok(())
+}
+
+/// A URI without its login: logs and status updates have more readers than the task has.
+fn shown(uri: &str) -> String {
+    let Some((scheme, rest)) = uri.split_once("://") else {
+        return uri.to_owned();
+    };
+    let authority = rest.find(['/', '?', '#']).unwrap_or(rest.len());
+    match rest[..authority].rfind('@') {
+        Some(at) => format!("{scheme}://***{}", &rest[at..]),
+        None => uri.to_owned(),
+    }
+}
+
+fn fetch_one(uri: &Uri, tree: &Tree<'_>, order: Order<'_>, budget: &mut Budget) -> io::Result<()> {
+    let name = Path::new(&*uri.file);
+    let mode = if uri.executable { 0o755 } else { 0o644 };
+    budget.take_file(tree)?;
+    let mut file = tree.create(name, mode)?;
+    let path = tree.path(name)?;
+    let (from, digest) = digest(&uri.value)?;
+    bring(from, digest.as_deref(), &mut file, &path, order, budget)?;
+    drop(file);
+    if !uri.extract || uri.executable {
+        return Ok(());
+    }
+    archive::extract(&path, name, tree, budget)
+        .map_err(|error| io::Error::new(error.kind(), format!("cannot extract it: {error}")))
+}
+
+/// Parts a URI from the digest that stands at its end, if one does.
+fn digest(uri: &str) -> io::Result<(&str, Option<String>)> {
+    let Some((from, digest)) = uri.split_once("#sha256=") else {
+        return Ok((uri, None));
+    };
+    let is_digest = digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match is_digest {
+        true => Ok((from, Some(digest.to_lowercase()))),
+        false => Err(io::Error::other(
+            "its sha256 value must have 64 hexadecimal digits",
+        )),
+    }
+}
+
+/// Writes to a file what a URI names: what was kept of it, if that is still it.
+fn bring(
+    from: &str,
+    digest: Option<&str>,
+    file: &mut File,
+    path: &Path,
+    order: Order<'_>,
+    budget: &mut Budget,
+) -> io::Result<()> {
+    let may_be_kept = digest.is_some() || order.kept.iter().any(|kept| &**kept == from);
+    let user = order.owner.map_or(0, |owner| owner.uid);
+    // What is on the machine anyway is not kept twice.
+    let cache = order
+        .cache
+        .filter(|_| may_be_kept && source::is_remote(from));
+    let place = cache
+        .map(|cache| cache.place(user, from, budget))
+        .transpose()?;
+    let mut known = place.as_ref().and_then(cache::Place::known);
+    if let (Some(place), Some(version)) = (&place, &known)
+        && digest == Some(version.sum.as_str())
+    {
+        if place.copy(version, file, budget)? {
+            return Ok(());
+        }
+        known = None;
+    }
+    let reader = order.reader.or(order.owner);
+    let mut fetched = source::copy(from, reader, known.as_ref(), file, budget)?;
+    if let (Fetched::Unchanged, Some(place), Some(version)) = (&fetched, &place, &known) {
+        if place.copy(version, file, budget)? {
+            return check(digest, &version.sum);
+        }
+        fetched = source::copy(from, reader, None, file, budget)?;
+    }
+    let Fetched::Whole(mut version) = fetched else {
+        return Err(io::Error::other(
+            "the server responded with 304 Not Modified to an unconditional request",
+        ));
+    };
+    if digest.is_some() || place.is_some() {
+        version.sum = cache::sum(path, budget)?;
+        check(digest, &version.sum)?;
+    }
+    let can_be_known = digest.is_some() || version.etag.is_some() || version.modified.is_some();
+    if let Some(place) = place.filter(|_| can_be_known)
+        && budget.reserve.take(file.stream_position()?).is_ok()
+    {
+        place.keep(path, &version);
+    }
+    Ok(())
+}
+
+fn check(digest: Option<&str>, sum: &str) -> io::Result<()> {
+    match digest {
+        Some(digest) if digest != sum => Err(io::Error::other(format!("its SHA-256 is {sum}"))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Empties a sandbox in which no process ever ran.
+///
+/// # Errors
+/// The disk's.
+pub fn empty(sandbox: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(sandbox) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

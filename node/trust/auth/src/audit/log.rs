@@ -1,0 +1,193 @@
+//! The audit log of this process: its queue, its two chains and the thread between them.
+//!
+//! Changes and refusals have separate chains, so no number of refusals shortens the history of changes.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Condvar, Mutex, MutexGuard, Once, OnceLock, PoisonError};
+use std::time::Instant;
+
+use shoal_host::telemetry::metrics::{catalogue, counter};
+
+use crate::audit::chain::Chain;
+use crate::audit::entry::Event;
+use crate::audit::limits;
+use crate::audit::query::{Query, Report};
+use crate::audit::queue::Queue;
+
+/// The index of the changes in a batch and among the chains.
+const CHANGES: usize = 0;
+
+static LOG: OnceLock<Log> = OnceLock::new();
+
+#[derive(Debug)]
+struct Log {
+    node: String,
+    /// Locked before `queue`, and held during disk writes.
+    files: Mutex<Files>,
+    queue: Mutex<Queue>,
+    wake: Condvar,
+    /// The thread starts with the first entry, so an idle agent has none.
+    writer: Once,
+}
+
+#[derive(Debug)]
+struct Files {
+    /// Changes, then refusals.
+    chains: [Chain; 2],
+    /// Whether the last write failed. Only the first failure is logged.
+    is_failing: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Starts to record in `directory`. Changes and refusals take at most `bytes` each. Only the first call has an effect.
+pub fn start(directory: &Path, node: &str, bytes: u64) {
+    LOG.get_or_init(|| Log {
+        node: node.to_owned(),
+        files: Mutex::new(Files {
+            chains: ["changes", "refusals"].map(|name| Chain::new(directory, name, bytes)),
+            is_failing: false,
+        }),
+        queue: Mutex::default(),
+        wake: Condvar::new(),
+        writer: Once::new(),
+    });
+}
+
+impl Event {
+    /// Queues it for the audit log. It never waits for the disk, and does nothing before [`start`].
+    pub fn record(self) {
+        let Some(log) = LOG.get() else {
+            return;
+        };
+        counter(&catalogue::AUDIT_EVENTS, &[self.0.result.as_str()]).increment(1);
+        let mut queue = lock(&log.queue);
+        let deadline = queue.deadline();
+        queue.push(Instant::now(), self.0);
+        if !queue.is_empty() || queue.deadline() != deadline {
+            log.wake.notify_one();
+        }
+        drop(queue);
+        log.writer.call_once(|| {
+            let thread = std::thread::Builder::new().name("audit".to_owned());
+            if let Err(error) = thread.spawn(|| log.run()) {
+                tracing::error!(%error, "cannot start the thread that writes the audit log");
+            }
+        });
+    }
+}
+
+/// Writes and syncs everything that was recorded. It blocks.
+pub fn flush() {
+    if let Some(log) = LOG.get() {
+        lock(&log.queue).release_aggregates();
+        log.write().sync();
+    }
+}
+
+/// Reads this node's entries, including those that were only queued. It blocks.
+///
+/// # Errors
+/// The files cannot be read.
+pub fn read(query: &Query) -> io::Result<Report> {
+    /// A search uses a CPU for up to a second, so only one runs at a time.
+    static READER: Mutex<()> = Mutex::new(());
+    let log = LOG.get().ok_or(io::ErrorKind::NotFound)?;
+    let _turn = lock(&READER);
+    lock(&log.queue).release_aggregates();
+    let [changes, refusals] = log.write().chains.each_mut().map(Chain::snapshot);
+    log.wake.notify_one();
+    let mut report = Report::default();
+    for (snapshot, may_match) in [(changes?, !query.refused), (refusals?, true)] {
+        let mut part = Report::default();
+        if may_match {
+            part = snapshot.search(query)?;
+        }
+        if query.verify {
+            part.verified.push(snapshot.verify(&log.node)?);
+        }
+        report.merge(part, query.depth());
+    }
+    report.skip(query.offset);
+    report.nodes.push(log.node.clone());
+    Ok(report)
+}
+
+impl Log {
+    fn run(&self) {
+        let mut sync_at: Option<Instant> = None;
+        loop {
+            let mut queue = lock(&self.queue);
+            if queue.is_empty() {
+                let deadline = sync_at.into_iter().chain(queue.deadline()).min();
+                let left =
+                    deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+                queue = match left {
+                    Some(left) => {
+                        self.wake
+                            .wait_timeout(queue, left)
+                            .unwrap_or_else(PoisonError::into_inner)
+                            .0
+                    }
+                    None => self
+                        .wake
+                        .wait(queue)
+                        .unwrap_or_else(PoisonError::into_inner),
+                };
+            }
+            let now = Instant::now();
+            queue.advance(now);
+            let has_entries = !queue.is_empty();
+            drop(queue);
+            if has_entries {
+                drop(self.write());
+            }
+            if sync_at.take_if(|at| *at <= now).is_some() {
+                lock(&self.files).sync();
+            } else {
+                // A reader may have written the entries that woke this thread.
+                sync_at.get_or_insert(now + limits::SYNC);
+            }
+        }
+    }
+
+    /// Appends the queued entries.
+    fn write(&self) -> MutexGuard<'_, Files> {
+        let mut files = lock(&self.files);
+        let batches = lock(&self.queue).take();
+        for (number, batch) in batches.into_iter().enumerate() {
+            for mut entry in batch {
+                entry.node.clone_from(&self.node);
+                let Err(error) = files.chains[number].append(&mut entry) else {
+                    files.is_failing = false;
+                    continue;
+                };
+                files.report(&error);
+                counter(&catalogue::AUDIT_DROPPED, &[]).increment(1);
+                if number == CHANGES {
+                    lock(&self.queue).note_dropped(entry.count);
+                }
+            }
+        }
+        files
+    }
+}
+
+impl Files {
+    fn sync(&mut self) {
+        for synced in self.chains.each_mut().map(Chain::sync) {
+            if let Err(error) = synced {
+                self.report(&error);
+            }
+        }
+    }
+
+    fn report(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.is_failing, true) {
+            tracing::warn!(%error, "cannot write the audit log: check the disk of the data directory");
+        }
+    }
+}
