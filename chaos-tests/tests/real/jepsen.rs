@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use chaos_tests::jepsen::{Asked, CLIENTS, Nemesis, Ran, Terms, judge};
 use rustix::process::Signal;
 use serde_json::Value;
 use shoal_api::{Dice, Timestamp};
+use shoal_sim::jepsen::{Asked, CLIENTS, Nemesis, Ran, Terms, judge};
 use tempfile::TempDir;
 
 use crate::islands::{self, Islands, address};

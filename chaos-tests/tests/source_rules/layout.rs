@@ -75,7 +75,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
 ];
 
 /// Test crates. They may depend on anything, and no product crate may depend on them.
-const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fuzz", "testkit"];
+const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fuzz", "sim", "testkit"];
 
 fn short(name: &str) -> &str {
     name.strip_prefix("shoal-").unwrap_or(name)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chaos_tests::lanes::model;
-use chaos_tests::worlds::World;
+use shoal_sim::lanes::model;
+use shoal_sim::worlds::World;
 
 const FAULTY: Duration = Duration::from_secs(60);
 

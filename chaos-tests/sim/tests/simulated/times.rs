@@ -1,7 +1,7 @@
 //! Jobs at their times in simulated clusters, judged as Jepsen judged Chronos.
 
-use chaos_tests::cluster::Cluster;
-use chaos_tests::jepsen::Terms;
+use shoal_sim::cluster::Cluster;
+use shoal_sim::jepsen::Terms;
 
 #[test]
 fn each_time_has_its_run_whatever_breaks() {

@@ -19,13 +19,13 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use chaos_tests::cluster::uplink;
-use chaos_tests::coverage::Coverage;
-use chaos_tests::lanes::model;
-use chaos_tests::plant::{PLANTED, Plant, Planted};
-use chaos_tests::report::{Report, Violation};
-use chaos_tests::trace::Trace;
-use chaos_tests::worlds::World;
+use shoal_sim::cluster::uplink;
+use shoal_sim::coverage::Coverage;
+use shoal_sim::lanes::model;
+use shoal_sim::plant::{PLANTED, Plant, Planted};
+use shoal_sim::report::{Report, Violation};
+use shoal_sim::trace::Trace;
+use shoal_sim::worlds::World;
 
 #[derive(Debug)]
 struct Arguments {

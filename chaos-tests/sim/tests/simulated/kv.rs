@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chaos_tests::worlds::World;
+use shoal_sim::worlds::World;
 
 #[test]
 fn locks_and_the_order_of_writes_hold() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chaos_tests::worlds::World;
+use shoal_sim::worlds::World;
 
 #[test]
 fn services_converge_and_keep_their_volumes() {

@@ -10,7 +10,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos_tests::gossip::measures::{self, Quiet};
+use shoal_sim::gossip::measures::{self, Quiet};
 
 const USAGE: &str = "usage: gossip [crash|false|join|event|idle|calm|cold|halves|one-way|large]… \
      [--members N] [--runs N]";

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chaos_tests::cluster::uplink;
-use chaos_tests::report::Report;
-use chaos_tests::worlds::World;
+use shoal_sim::cluster::uplink;
+use shoal_sim::report::Report;
+use shoal_sim::worlds::World;
 
 const FAULTY: Duration = Duration::from_secs(60);
 

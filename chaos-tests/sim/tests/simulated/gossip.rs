@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chaos_tests::gossip::measures;
+use shoal_sim::gossip::measures;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chaos_tests::worlds::World;
+use shoal_sim::worlds::World;
 
 const FAULTY: Duration = Duration::from_secs(60);
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chaos_tests::coverage::Coverage;
-use chaos_tests::worlds::World;
+use shoal_sim::coverage::Coverage;
+use shoal_sim::worlds::World;
 
 /// The seeds that always run.
 const FEWEST_SEEDS: u64 = 8;

@@ -8,10 +8,10 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use chaos_tests::cluster::Cluster;
-use chaos_tests::cluster::times::Trial;
-use chaos_tests::jepsen::Terms;
-use chaos_tests::trace::Trace;
+use shoal_sim::cluster::Cluster;
+use shoal_sim::cluster::times::Trial;
+use shoal_sim::jepsen::Terms;
+use shoal_sim::trace::Trace;
 
 const USAGE: &str = "usage: jepsen [--seeds N] [--seed S] [--terms TERMS|all] [--verbose]";
 
@@ -65,7 +65,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
 /// Tells of a trial; true if the promise was kept.
 #[expect(clippy::print_stdout, reason = "the report is what the program is for")]
 fn say(terms: &Terms, trial: &Trial, verbose: bool) -> bool {
-    let count = |of: fn(&chaos_tests::jepsen::Judgement) -> usize| {
+    let count = |of: fn(&shoal_sim::jepsen::Judgement) -> usize| {
         trial.jobs.iter().map(|(_, job)| of(job)).sum::<usize>()
     };
     let (kept, missed) = (count(|job| job.kept.len()), count(|job| job.missed.len()));

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use chaos_tests::plant::PLANTED;
-use chaos_tests::worlds::World;
+use shoal_sim::plant::PLANTED;
+use shoal_sim::worlds::World;
 
 /// How long faults are injected in each run.
 const FAULTY: Duration = Duration::from_secs(60);
