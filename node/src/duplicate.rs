@@ -14,10 +14,13 @@ use shoal_membership::Secrecy;
 /// # Errors
 /// Another process runs as this node or may do so, or the directory cannot be used.
 pub async fn refuse(config: &NodeConfig, secrecy: Secrecy) -> Result<(), Failure> {
-    if DataDirectory::look(&config.data)?.is_none() {
+    if DataDirectory::look(&config.data)
+        .map_err(Failure::of_storage)?
+        .is_none()
+    {
         return Ok(());
     }
-    let data = DataDirectory::hold(&config.data)?;
+    let data = DataDirectory::hold(&config.data).map_err(Failure::of_storage)?;
     let mut members = Memory::load(&config.data).addresses();
     members.extend(config.join.iter().cloned());
     if let Some(file) = &config.join_file {

@@ -36,7 +36,7 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         ),
         (
             "fetcher_cache_size",
-            shoal_mesos::bytes::write(config.storage.fetched_bytes),
+            shoal_api::size::write(config.storage.fetched_bytes),
         ),
         (
             "gc_delay",

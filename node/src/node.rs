@@ -16,12 +16,13 @@ use shoal_auth::credentials::Realm;
 use shoal_auth::rate_limits::Limiter;
 use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
+use shoal_disk::Minted;
 use shoal_gossip_shell::gossip::memory::{self, Memory};
 use shoal_gossip_shell::gossip::{self, Given, Gossip};
 use shoal_gossip_shell::handlers::{self, Handlers};
 use shoal_gossip_shell::keyring::{self, Keys};
 use shoal_gossip_shell::{master_tags, tags};
-use shoal_host::entropy::{self, mint};
+use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stop, Stopper};
 use shoal_host::{clock, descriptors, program};
@@ -173,7 +174,8 @@ fn open_data(config: &NodeConfig) -> Result<DataDirectory, Failure> {
     if config.roles.agent && rustix::process::getuid().is_root() {
         shoal_agent_shell::runtime::access::prepare(&config.data);
     }
-    Ok(DataDirectory::open(&config.data, mint)?)
+    DataDirectory::open(&config.data, Minted::from_entropy(entropy::draw))
+        .map_err(Failure::of_storage)
 }
 
 /// A node whose listeners are open.
@@ -216,7 +218,7 @@ impl Node {
         let started = clock::calendar();
         let mut data = open_data(&config)?;
         if config.roles.master {
-            data.renew_voter(mint)?;
+            data.renew_voter(Minted::from_entropy(entropy::draw))?;
         }
         let audit = config.data.join("audit");
         shoal_auth::audit::start(&audit, config.name.as_str(), config.audit_log_bytes);

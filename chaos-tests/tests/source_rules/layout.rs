@@ -63,11 +63,11 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("serve-marathon", "serve-core v1"),
     ("serve-native", "serve-core v1"),
     ("serve-edge", "serve-marathon serve-native"),
-    ("config", "serve-native"),
+    ("config", "agent-shell master-shell"),
     ("cli", "trash v1"),
     ("experiment", "chaos cli"),
     ("bench", "cli serve-core"),
-    ("setup", "cli config"),
+    ("setup", "cli config security"),
     (
         "node",
         "bench console experiment serve-chaos serve-edge serve-kv serve-mesos setup",

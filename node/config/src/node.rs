@@ -13,6 +13,7 @@ use shoal_agent_shell::settings::network::Networking;
 use shoal_api::agent::HostPort;
 use shoal_api::isolation::Capabilities;
 use shoal_api::member::Tags;
+use shoal_api::zone::Zone;
 use shoal_api::{Attribute, FaultDomain, Name, Resources};
 use shoal_auth::acls::Acls;
 use shoal_auth::credentials::{Credentials, Realm};
@@ -30,7 +31,6 @@ use shoal_master::RemovalRate;
 use shoal_master_shell::drive::settings::MasterSettings;
 use shoal_master_shell::notify::Channels;
 use shoal_membership::{Label, Profile, Tuning};
-use shoal_serve_native::dns::zone::Zone;
 
 use crate::images::Providers;
 use crate::kv::KvSettings;

@@ -1,7 +1,7 @@
 //! How much of its disk an agent leaves to what tasks write, in the words of Mesos where that has one.
 
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
-use shoal_mesos::bytes;
+use shoal_api::size;
 
 use crate::key::{Setting, Shape};
 
@@ -11,11 +11,11 @@ impl Setting for Size {
     const PLACEHOLDER: &'static str = "SIZE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
-        single(texts, |text| bytes::parse(text).map(Size))
+        single(texts, |text| size::parse(text).map(Size))
     }
 
     fn texts(&self) -> Vec<String> {
-        vec![bytes::write(self.0)]
+        vec![size::write(self.0)]
     }
 }
 

@@ -1,6 +1,6 @@
 //! The domain that a node answers for by DNS.
 
-use shoal_serve_native::dns::zone::Zone;
+use shoal_api::zone::Zone;
 
 use crate::key::{Setting, Shape};
 

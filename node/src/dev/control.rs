@@ -204,10 +204,12 @@ fn find_node(cluster: &Path, name: &str) -> Result<Switch, Failure> {
 fn nodes_of_site(cluster: &Path, site: &str) -> Result<BTreeSet<String>, Failure> {
     let (nodes, mut ids) = (nodes(cluster), BTreeSet::new());
     for name in nodes.iter().filter(|it| layout::site_of(it) == Some(site)) {
-        let identity = DataDirectory::look(&cluster.join(name))?.ok_or_else(|| {
-            let error = format!("{name} is still starting");
-            Failure::new(Exit::Failed, error, "wait until `shoal dev` is ready")
-        })?;
+        let identity = DataDirectory::look(&cluster.join(name))
+            .map_err(Failure::of_storage)?
+            .ok_or_else(|| {
+                let error = format!("{name} is still starting");
+                Failure::new(Exit::Failed, error, "wait until `shoal dev` is ready")
+            })?;
         ids.insert(identity.node.to_string());
     }
     if !ids.is_empty() {

@@ -79,6 +79,7 @@ pub mod secret;
 pub mod service;
 pub mod session;
 pub mod site;
+pub mod size;
 mod source;
 pub mod standing;
 pub mod task;
@@ -87,6 +88,7 @@ pub mod text;
 pub mod time;
 pub mod trash;
 pub mod usage;
+pub mod zone;
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};
 pub use demands::Demands;

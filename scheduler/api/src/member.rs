@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{Generation, Name, NodeId};
 
+/// The tag that a master carries while its disk is full.
+pub const DISK_FULL_TAG: &str = "shoal_disk_full";
+
 /// Where a member stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MemberStatus {

@@ -68,7 +68,6 @@ pub use event::{EntryEvents, Event, KilledBy, OfServices, Ordered, Position, Rep
 pub use fleet::Agents;
 pub use input::{Answer, Ask, Conn, Input, KvRequest, Leadership, Output, Refused, Request, View};
 pub use master::{Master, Stats};
-pub use members::DISK_FULL_TAG;
 pub use peer::{Forwarded, LedgerMessage, PeerMessage};
 pub use preemption::is_within_quota;
 pub use snapshot::MODULES;

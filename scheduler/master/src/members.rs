@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::member::DISK_FULL_TAG;
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
 use shoal_api::{FormatLevel, Incarnation, Instant, Name, NodeId, RaftId};
 use shoal_quorum::{ChangeRefusal, MembershipChange, PeerProgress};
@@ -29,8 +30,6 @@ const TRY_EVERY: Duration = Duration::from_secs(1);
 pub const RAFT_TAG: &str = "raft_id";
 /// The tag that carries a node's cluster, in hexadecimal; empty while it belongs to none.
 pub const CLUSTER_TAG: &str = "cluster";
-/// The tag that a master carries while its disk is full.
-pub const DISK_FULL_TAG: &str = "shoal_disk_full";
 
 /// A node as the gossip saw it last.
 #[derive(Clone, Debug)]

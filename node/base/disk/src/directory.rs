@@ -64,6 +64,19 @@ pub struct Minted {
     pub raft: RaftId,
 }
 
+impl Minted {
+    /// Returns a function that creates fresh ids from a source of random bits.
+    pub fn from_entropy(draw: fn() -> io::Result<u128>) -> impl Fn() -> io::Result<Minted> + Copy {
+        move || {
+            Ok(Minted {
+                node: NodeId(draw()?),
+                // Raft reserves zero.
+                raft: RaftId((draw()? as u64).max(1)),
+            })
+        }
+    }
+}
+
 /// Why a directory cannot be used.
 #[derive(Debug, Error)]
 pub enum DirectoryError {
@@ -75,6 +88,7 @@ pub enum DirectoryError {
         /// The directory.
         folder: PathBuf,
         /// Why not.
+        #[source]
         error: io::Error,
     },
     /// Something is there.

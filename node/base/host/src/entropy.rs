@@ -3,10 +3,6 @@
 use std::io;
 
 use rustix::rand::{GetRandomFlags, getrandom};
-use shoal_api::RaftId;
-use shoal_disk::Minted;
-
-use crate::entropy;
 
 /// 128 bits from the kernel.
 ///
@@ -24,17 +20,6 @@ pub fn draw() -> io::Result<u128> {
 /// 128 bits for an id that no machine mints; the kernel of a running system always has them.
 pub fn bits() -> u128 {
     draw().expect("the kernel has entropy once the system runs")
-}
-
-/// Fresh ids for a data directory.
-///
-/// # Errors
-/// The kernel gives no random bits.
-pub fn mint() -> io::Result<Minted> {
-    let node = shoal_api::NodeId(entropy::draw()?);
-    // Zero is no id, and one in so many starts would draw it.
-    let raft = RaftId((entropy::draw()? as u64).max(1));
-    Ok(Minted { node, raft })
 }
 
 #[cfg(test)]

@@ -1,8 +1,6 @@
 //! How a command fails: an exit code, what went wrong, and what to do about it.
 
-use std::fmt;
-
-use shoal_disk::DirectoryError;
+use std::{fmt, io};
 
 /// The exit codes of every command but `run`, which gives the task's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +53,18 @@ impl Failure {
             hint: hint.into(),
         }
     }
+
+    /// A failure to use a data directory. If the disk is full, the hint says so.
+    pub fn of_storage(error: impl std::error::Error) -> Failure {
+        let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+        let hint = match cause.map(io::Error::kind) {
+            Some(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                "free space on that disk and start again; no data is lost"
+            }
+            _ => "",
+        };
+        Failure::new(Exit::Failed, error.to_string(), hint)
+    }
 }
 
 impl fmt::Display for Failure {
@@ -68,15 +78,3 @@ impl fmt::Display for Failure {
 }
 
 impl std::error::Error for Failure {}
-
-impl From<DirectoryError> for Failure {
-    fn from(error: DirectoryError) -> Failure {
-        if let DirectoryError::Io { error: cause, .. } = &error
-            && shoal_disk::is_full(cause)
-        {
-            let hint = "free space on that disk and start again; no data is lost";
-            return Failure::new(Exit::Failed, error.to_string(), hint);
-        }
-        Failure::new(Exit::Failed, error.to_string(), "")
-    }
-}

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use shoal_mesos::bytes;
+use shoal_api::size;
 
 use crate::limits;
 
@@ -59,7 +59,7 @@ impl Reserve {
         let all = disk.f_blocks.saturating_mul(disk.f_frsize);
         let least = (all / limits::RESERVE_PART).min(limits::RESERVE_BYTES);
         let Some(mut spare) = free.checked_sub(least.saturating_add(wanted)) else {
-            let (free, least) = (bytes::write(free), bytes::write(least));
+            let (free, least) = (size::write(free), size::write(least));
             return Err(io::Error::other(format!(
                 "the disk has {free} free, and {least} is reserved: remove files, or prune images"
             )));

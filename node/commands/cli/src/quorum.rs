@@ -7,8 +7,9 @@ use shoal_client::client::Client;
 use shoal_client::limits::CLIENT_LOOK;
 use shoal_client::target::Target;
 use shoal_disk::DataDirectory;
+use shoal_disk::Minted;
 use shoal_host::address::parse_host_port;
-use shoal_host::entropy::mint;
+use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 use shoal_v1::quorum::{Quorum, QuorumChange, QuorumChanged, QuorumMaster};
@@ -134,7 +135,7 @@ fn confirmed(client: &Client, master: &str) -> Result<(), Failure> {
 
 fn reset(form: OutputForm, data: &Path) -> Result<(), Failure> {
     let reset = during("reset: moving the ledger aside", || {
-        DataDirectory::reset_master(data, mint)
+        DataDirectory::reset_master(data, Minted::from_entropy(entropy::draw))
     });
     let aside = reset.map_err(|error| Failure::new(Exit::Failed, error.to_string(), ""))?;
     let aside = aside.map(|aside| aside.display().to_string());

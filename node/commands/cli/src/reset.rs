@@ -19,7 +19,7 @@ pub fn run(form: OutputForm, data: &Path) -> Result<(), Failure> {
         let hint = "drain and stop the node; its keeper exits 5 seconds after the last task";
         return Err(Failure::new(Exit::Failed, error, hint));
     }
-    let aside = DataDirectory::reset(data)?;
+    let aside = DataDirectory::reset(data).map_err(Failure::of_storage)?;
     let (data, aside) = (data.display().to_string(), aside.display().to_string());
     let line = format!("{data} will start as a new node; its old data is in {aside}\n");
     let document = serde_json::json!({ "data": data, "aside": aside });

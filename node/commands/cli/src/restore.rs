@@ -7,9 +7,10 @@ use std::path::Path;
 
 use serde_json::json;
 use shoal_api::Index;
+use shoal_disk::Minted;
 use shoal_disk::{Backup, BackupHeader, DataDirectory, SnapshotFile, System, append, recover};
 use shoal_host::clock;
-use shoal_host::entropy::mint;
+use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
 use shoal_master::State;
@@ -60,15 +61,25 @@ pub fn write_directory(
 ) -> Result<Replayed, Failure> {
     let mut backup = Backup::open(file).map_err(|error| failed(&error))?;
     let header = backup.header().clone();
-    let minted = mint().map_err(|error| failed(&error))?;
+    let minted = Minted::from_entropy(entropy::draw)().map_err(|error| failed(&error))?;
     let mut replayed = None;
     DataDirectory::found(data, minted, header.cluster, |directory| {
-        let filled = replayed.insert(fill(directory, &mut backup, &header, file)?);
-        check(&filled.state)
-    })?;
+        let filled = replayed.insert(fill(directory, &mut backup, &header, file).map_err(Aborted)?);
+        check(&filled.state).map_err(Aborted)
+    })
+    .map_err(|Aborted(failure)| failure)?;
     let replayed = replayed.expect("a directory that was filled has a ledger");
-    DataDirectory::raise_level(data, replayed.state.level())?;
+    DataDirectory::raise_level(data, replayed.state.level()).map_err(Failure::of_storage)?;
     Ok(replayed)
+}
+
+/// Why a new data directory was not completed.
+struct Aborted(Failure);
+
+impl From<shoal_disk::DirectoryError> for Aborted {
+    fn from(error: shoal_disk::DirectoryError) -> Aborted {
+        Aborted(Failure::of_storage(error))
+    }
 }
 
 /// Writes snapshot and log, and reads both back as a start would.

@@ -74,7 +74,7 @@ impl Plan {
         let original = file.settings()?;
         let data = data_directory(&layout, &file, &original)?;
         preflight::writable(&data)?;
-        let identity = DataDirectory::look(&data)?;
+        let identity = DataDirectory::look(&data).map_err(Failure::of_storage)?;
         let stage = stage(&data, identity, &original)?;
         match stage {
             Stage::New => complete(&mut file, flags, defaults, &data)?,
@@ -129,9 +129,14 @@ impl Plan {
             return Err(Failure::new(Exit::Failed, error, "wait for it to finish"));
         }
         self.lock = Some(lock);
-        let identity = match DataDirectory::look(data)? {
+        let identity = match DataDirectory::look(data).map_err(Failure::of_storage)? {
             Some(identity) => identity,
-            None => DataDirectory::open(data, shoal_host::entropy::mint)?.identity(),
+            None => DataDirectory::open(
+                data,
+                shoal_disk::Minted::from_entropy(shoal_host::entropy::draw),
+            )
+            .map_err(Failure::of_storage)?
+            .identity(),
         };
         TrustStore::node_key(data).map_err(pki_failure)?;
         Ok(identity.node)

@@ -49,7 +49,11 @@ impl Machine {
     fn insecure(level: FormatLevel) -> (Machine, String) {
         let machine = Machine::new();
         let (data, address) = (machine.path("old"), machine.address);
-        let mut directory = DataDirectory::open(&data, shoal_host::entropy::mint).unwrap();
+        let mut directory = DataDirectory::open(
+            &data,
+            shoal_disk::Minted::from_entropy(shoal_host::entropy::draw),
+        )
+        .unwrap();
         directory.belong_to(ClusterId(5)).unwrap();
         DataDirectory::raise_level(&data, level).unwrap();
         let text = format!(

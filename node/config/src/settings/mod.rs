@@ -16,6 +16,7 @@ use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet};
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
 use shoal_api::agent::HostPort;
 use shoal_api::isolation::CapabilitySet;
+use shoal_api::zone::Zone;
 use shoal_api::{FaultDomain, Name, Resources};
 use shoal_auth::credentials::Realm;
 use shoal_gossip_shell::handlers::HandlerSpec;
@@ -25,7 +26,6 @@ use shoal_host::telemetry::log::{LogFilter, LogFormat};
 use shoal_images::Place;
 use shoal_kv::Scope;
 use shoal_membership::Label;
-use shoal_serve_native::dns::zone::Zone;
 
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;

@@ -4,7 +4,6 @@
 //! request reaches this code, and who may send it, is the node's affair.
 
 pub mod agent;
-pub mod bytes;
 pub mod call;
 pub mod codec;
 pub mod duration;

@@ -27,7 +27,7 @@ pub(crate) const LANES: &str = "shoal_lanes";
 /// The value of [`LANES`] when the names do not fit.
 pub(crate) const ANY_LANE: &str = "*";
 /// The tag that a master carries while its disk is full.
-pub const DISK_FULL: &str = shoal_master::DISK_FULL_TAG;
+pub const DISK_FULL: &str = shoal_api::member::DISK_FULL_TAG;
 /// The tag that a master carries while its scheduled backups fail.
 pub const BACKUP_FAILED: &str = "shoal_backup_failed";
 

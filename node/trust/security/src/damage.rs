@@ -44,7 +44,7 @@ impl Node<'_> {
                 let error = format!("{}/identity is missing or damaged", data.display());
                 return Err(Failure::new(Exit::Usage, error, self.rejoin_as_new()));
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(Failure::of_storage(error)),
         }
         let trust = TrustStore::open(data).or_else(|error| match error {
             PkiError::Damaged {

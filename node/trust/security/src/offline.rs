@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 use shoal_api::{Incarnation, NodeId};
 use shoal_disk::DataDirectory;
+use shoal_disk::Minted;
 use shoal_host::clock;
-use shoal_host::entropy::mint;
+use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::NodeRoles;
 use shoal_ledger::records::{Records, Transaction};
@@ -97,7 +98,10 @@ impl OfflineCa {
         if TrustStore::exists(data) {
             return Ok(());
         }
-        let node = DataDirectory::open(data, mint)?.identity().node;
+        let node = DataDirectory::open(data, Minted::from_entropy(entropy::draw))
+            .map_err(Failure::of_storage)?
+            .identity()
+            .node;
         self.issue(data, node, roles, &[host.to_owned()])?;
         if let Some(seed) = self.stored.seed.take_if(|_| roles.master) {
             TrustStore::write_seed(data, seed).map_err(failed)?;

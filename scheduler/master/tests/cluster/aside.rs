@@ -68,7 +68,7 @@ fn a_master_names_the_full_disks_that_block_its_quorum() {
     cluster.run(Duration::from_secs(5));
     let mut write_after = |id: u64, is_full: bool| {
         let mut tags = tags(id, env!("CARGO_PKG_VERSION"));
-        tags.extend(is_full.then(|| (shoal_master::DISK_FULL_TAG.into(), "true".into())));
+        tags.extend(is_full.then(|| (shoal_api::member::DISK_FULL_TAG.into(), "true".into())));
         let member = Member {
             id: NodeId(u128::from(id)),
             generation: Generation(1),

@@ -66,7 +66,7 @@ impl Budget {
         } else if Instant::now() >= self.until {
             format!("timed out after {:?}", limits::FETCH_TIME)
         } else if bytes > self.bytes {
-            match self.quota.map(shoal_mesos::bytes::write) {
+            match self.quota.map(shoal_api::size::write) {
                 Some(quota) => format!("it exceeds the task's quota ({quota}): request more disk"),
                 None => format!("it is larger than {} bytes", limits::FETCHED_BYTES),
             }

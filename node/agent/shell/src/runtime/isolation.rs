@@ -10,12 +10,12 @@ use std::sync::Arc;
 use rustix::process::{Resource, getrlimit};
 use shoal_agent::Spawn;
 use shoal_api::isolation::{Capabilities, Ceiling, ResourceLimits};
+use shoal_api::size;
 use shoal_api::task::{Limited, ProcessLimit};
 use shoal_api::{LaunchIndex, NodeId, Resources, TaskSpec};
 use shoal_host::cgroups::{self, Hierarchy, Sharing};
 use shoal_images::Sources;
 use shoal_keeper::protocol::{Confinement, Group, Limit};
-use shoal_mesos::bytes;
 
 use super::controllers::{By, Held, Whose, find, group_name, omit_no_quota};
 use super::isolators::{Means, has_right, possible};
@@ -313,7 +313,7 @@ impl Isolation {
             Some(asked) if asked.soft.max(asked.hard) > most => {
                 return Err(format!(
                     "the task's core dump limit exceeds the {} that this agent allows (task_core_size)",
-                    bytes::write(most)
+                    size::write(most)
                 ));
             }
             Some(_) => {}

@@ -16,9 +16,9 @@ use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, OFlags, SeekFrom};
 use rustix::io::Errno;
+use shoal_api::size;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Timestamp};
-use shoal_mesos::bytes;
 
 use super::log_handles::{Handles, LogHandles};
 use super::sandbox::Sandboxes;
@@ -140,7 +140,7 @@ impl Logs {
 
 /// How much the task itself wants to be kept.
 fn asked(task: &Assignment, variable: &str) -> Option<u64> {
-    let asked = bytes::parse(task.spec.environment.get(variable)?).ok()?;
+    let asked = size::parse(task.spec.environment.get(variable)?).ok()?;
     Some(asked.max(crate::limits::TASK_LOG_LEAST))
 }
 

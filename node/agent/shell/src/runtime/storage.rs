@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use shoal_agent::Input;
+use shoal_api::size;
 use shoal_api::task::Assignment;
 use shoal_api::{AgentInfo, Amount, ContainerId, Resources};
 use shoal_host::clock;
 use shoal_images::Images;
-use shoal_mesos::bytes;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::forward::Forwarder;
@@ -308,8 +308,8 @@ fn may_wait(since: Duration, before: Duration, age: Duration) -> bool {
 fn excess(quota: Amount, used: u64) -> String {
     format!(
         "Disk usage ({}) exceeds quota ({})",
-        bytes::write(used),
-        bytes::write(weigh::bytes_of(quota))
+        size::write(used),
+        size::write(weigh::bytes_of(quota))
     )
 }
 

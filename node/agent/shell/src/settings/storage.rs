@@ -4,7 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use shoal_mesos::{bytes, duration};
+use shoal_api::size;
+use shoal_mesos::duration;
 
 use crate::limits;
 
@@ -17,11 +18,11 @@ impl LogSize {
         if text == "unlimited" {
             return Ok(LogSize(None));
         }
-        match bytes::parse(text)? {
+        match size::parse(text)? {
             size if size >= limits::TASK_LOG_LEAST => Ok(LogSize(Some(size))),
             _ => Err(format!(
                 "'{text}' is less than {}",
-                bytes::write(limits::TASK_LOG_LEAST)
+                size::write(limits::TASK_LOG_LEAST)
             )),
         }
     }
@@ -30,7 +31,7 @@ impl LogSize {
 impl fmt::Display for LogSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(size) => f.write_str(&bytes::write(size)),
+            Some(size) => f.write_str(&size::write(size)),
             None => f.write_str("unlimited"),
         }
     }

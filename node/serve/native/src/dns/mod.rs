@@ -10,7 +10,6 @@ mod names;
 mod query;
 mod site;
 mod udp;
-pub mod zone;
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,8 +28,8 @@ use crate::limits;
 use dotted::DottedIds;
 use names::{Code, Place, Source, Tasks};
 use query::Query;
+use shoal_api::zone::Zone;
 use udp::ReplySocket;
-use zone::Zone;
 
 /// The sockets of a name server.
 #[derive(Debug)]
