@@ -1,4 +1,4 @@
-//! Source: docs/how-to/local-jobs.md: a job that is changed, disabled or removed is so on an agent once that can be reached. A run
+//! Source: docs/how-to/edge.md: a job that is changed, disabled or removed is so on an agent once that can be reached. A run
 //! that goes on then may end first; no other one begins.
 
 use std::collections::BTreeSet;

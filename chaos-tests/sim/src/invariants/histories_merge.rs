@@ -1,4 +1,4 @@
-//! Source: docs/how-to/local-jobs.md: what became of each time that an agent took is in the history once, as soon as the agent
+//! Source: docs/how-to/edge.md: what became of each time that an agent took is in the history once, as soon as the agent
 //! has told. So the ledger's history is that of all agents: it has no run twice, none that never was, and at last all.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Source: docs/how-to/local-jobs.md: the times of jobs that agents run by themselves are those of the agent's own clock, also
+//! Source: docs/how-to/edge.md: the times of jobs that agents run by themselves are those of the agent's own clock, also
 //! once somebody has set it.
 
 use super::{Fact, Invariant};

@@ -1,4 +1,4 @@
-//! Source: docs/how-to/system-services.md: a system service has one instance on each agent that matches its constraints. An
+//! Source: docs/how-to/services.md: a system service has one instance on each agent that matches its constraints. An
 //! agent never runs two at once, and after convergence it runs exactly one if it matches and none otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
