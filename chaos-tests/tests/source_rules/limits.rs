@@ -1,29 +1,13 @@
-//! Generates `docs/limits.md` from the constants of every `limits.rs`, and checks that the page is current.
+//! Checks the values in `docs/limits.md` against the constants of the `limits.rs` files, and updates them.
+//!
+//! The second cell of each row is `VALUE<!--PATH-->`, where `PATH` is the Rust path of a constant.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 
-use syn::{BinOp, Expr, Item, ItemConst, Lit, Member, Meta, UseTree, Visibility};
+use syn::{BinOp, Expr, Item, ItemConst, Lit, Meta, UseTree};
 
 use super::{crates, root, texts};
-
-const INTRODUCTION: &str = "\
-# Limits
-
-This page is generated from the constants in each crate's `limits.rs`. The values are fixed at build time. They are hard
-caps, not tested sizes: [Benchmarks](bench.md) shows what has been measured. [Known limitations](reference/limits.md)
-lists security gaps and unsupported features.
-
-| Subject | Sections |
-| --- | --- |
-| Agents, frameworks and tasks | [scheduler/offers](#scheduleroffers), [scheduler/api](#schedulerapi) |
-| Services and jobs | [scheduler/builtin](#schedulerbuiltin), [node/formats/marathon](#nodeformatsmarathon), [node/formats/chronos](#nodeformatschronos) |
-| Masters and ledger writes | [scheduler/master](#schedulermaster), [scheduler/quorum](#schedulerquorum) |
-| Gossip members, tags and events | [membership](#membership) |
-| HTTP connections and request bodies | [node/net/http](#nodenethttp), [node/formats/mesos](#nodeformatsmesos), [node/serve/marathon](#nodeservemarathon) |
-| Sandboxes, logs and images | [node/agent/shell](#nodeagentshell), [node/agent/fetch](#nodeagentfetch), [node/agent/images](#nodeagentimages) |
-";
 
 /// Constructors of `Duration` with their nanoseconds and their unit, largest first.
 const DURATIONS: [(&str, i128, &str); 7] = [
@@ -41,10 +25,7 @@ const SIZES: [(i128, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, 
 #[derive(Debug)]
 enum Value {
     Integer(i128),
-    Float(f64),
     Nanoseconds(i128),
-    /// A value that takes no part in arithmetic, as it is shown.
-    Text(String),
 }
 
 /// One `limits.rs`.
@@ -84,10 +65,11 @@ impl Module {
 struct Modules(BTreeMap<String, Module>);
 
 impl Modules {
-    fn constant(&self, module: &str, name: &str) -> Option<Value> {
+    /// The value of a constant, and its declaration.
+    fn constant(&self, module: &str, name: &str) -> Option<(Value, &ItemConst)> {
         let Module { constants, imports } = self.0.get(module)?;
         match constants.iter().find(|constant| constant.ident == name) {
-            Some(constant) => self.evaluate(module, &constant.expr),
+            Some(constant) => Some((self.evaluate(module, &constant.expr)?, constant)),
             None => self.constant(imports.get(name)?, name),
         }
     }
@@ -97,8 +79,6 @@ impl Modules {
         match expression {
             Expr::Lit(literal) => match &literal.lit {
                 Lit::Int(number) => number.base10_parse().ok().map(Value::Integer),
-                Lit::Float(number) => number.base10_parse().ok().map(Value::Float),
-                Lit::Str(text) => Some(Value::Text(format!("`{}`", text.value()))),
                 _ => None,
             },
             Expr::Paren(inner) => evaluate(&inner.expr),
@@ -109,8 +89,8 @@ impl Modules {
                 evaluate(&binary.right)?,
             ),
             Expr::Path(path) => match &segments(&path.path)[..] {
-                [name] => self.constant(module, name),
-                [other @ .., name] => self.constant(&other.join("::"), name),
+                [name] => Some(self.constant(module, name)?.0),
+                [other @ .., name] => Some(self.constant(&other.join("::"), name)?.0),
                 [] => None,
             },
             Expr::Call(call) => {
@@ -123,42 +103,35 @@ impl Modules {
                 let (_, nanos, _) = DURATIONS.iter().find(|(known, ..)| *known == name)?;
                 Some(Value::Nanoseconds(count * nanos))
             }
-            Expr::Struct(value) => {
-                let fields = value.fields.iter().map(|field| match &field.member {
-                    Member::Named(name) => {
-                        Some(format!("{name} {}", show(evaluate(&field.expr)?, false)))
-                    }
-                    Member::Unnamed(_) => None,
-                });
-                Some(Value::Text(fields.collect::<Option<Vec<_>>>()?.join(", ")))
-            }
             _ => None,
         }
     }
 
-    fn table(&self, module: &str) -> String {
-        let mut table = String::new();
-        // A private constant is only a term of other limits.
-        let constants = self.0[module].constants.iter();
-        for constant in constants.filter(|one| !matches!(one.vis, Visibility::Inherited)) {
-            let (name, description) = (constant.ident.to_string(), description(constant));
-            assert!(
-                !description.is_empty(),
-                "{module}::{name} needs a doc comment"
-            );
-            let value = self.evaluate(module, &constant.expr).unwrap_or_else(|| {
-                panic!(
-                    "cannot evaluate {module}::{name}: use literals, arithmetic and other limits"
-                )
-            });
-            let is_size = name.ends_with("BYTES") || description.starts_with("Bytes");
-            let unit = if name.ends_with("SECONDS") { " s" } else { "" };
-            table += &format!(
-                "| `{name}` | {}{unit} | {description} |\n",
-                show(value, is_size)
-            );
+    /// A table row with the current value, or `None` if it names no constant that can be evaluated.
+    fn row(&self, row: &str) -> Option<String> {
+        let (before, after) = row.split_once("<!--")?;
+        let (label, _) = before.rsplit_once('|')?;
+        let (module, name) = after.split_once("-->")?.0.rsplit_once("::")?;
+        let (value, constant) = self.constant(module, name)?;
+        let value = show(value, is_size(constant));
+        Some(format!("{label}| {value}<!--{after}"))
+    }
+
+    /// The page with current values, or the rows for which there is none.
+    fn refresh<'a>(&self, page: &'a str) -> Result<String, Vec<&'a str>> {
+        let (mut current, mut invalid) = (String::new(), Vec::new());
+        let mut in_table_body = false;
+        for line in page.split_inclusive('\n') {
+            if !in_table_body || !line.starts_with('|') {
+                in_table_body = line.starts_with("| ---");
+                current += line;
+            } else if let Some(row) = self.row(line) {
+                current += &row;
+            } else {
+                invalid.push(line);
+            }
         }
-        table
+        invalid.is_empty().then_some(current).ok_or(invalid)
     }
 }
 
@@ -168,14 +141,13 @@ fn segments(path: &syn::Path) -> Vec<String> {
 }
 
 fn arithmetic(left: Value, operator: &BinOp, right: Value) -> Option<Value> {
-    use Value::{Float, Integer};
+    use Value::Integer;
     Some(match (left, operator, right) {
         (Integer(a), BinOp::Add(_), Integer(b)) => Integer(a + b),
         (Integer(a), BinOp::Sub(_), Integer(b)) => Integer(a - b),
         (Integer(a), BinOp::Mul(_), Integer(b)) => Integer(a * b),
         (Integer(a), BinOp::Div(_), Integer(b)) => Integer(a / b),
         (Integer(a), BinOp::Shl(_), Integer(b)) => Integer(a << b),
-        (Float(a), BinOp::Mul(_), Float(b)) => Float(a * b),
         _ => return None,
     })
 }
@@ -193,13 +165,10 @@ fn show(value: Value, is_size: bool) -> String {
             round.unwrap_or_else(|| format!("{} bytes", grouped(bytes)))
         }
         Value::Integer(number) => grouped(number),
-        Value::Float(number) if number.fract() == 0.0 => grouped(number as i128),
-        Value::Float(number) => number.to_string(),
         Value::Nanoseconds(nanos) => {
             let units = DURATIONS.map(|(_, nanos, unit)| (nanos, unit));
             largest(nanos, &units).expect("the last unit is 1")
         }
-        Value::Text(text) => text,
     }
 }
 
@@ -210,81 +179,59 @@ fn grouped(number: i128) -> String {
     }
 }
 
-/// The doc comment on one line, without rustdoc links and without the sentence that justifies the value.
-fn description(constant: &ItemConst) -> String {
-    let mut text = String::new();
-    for attribute in &constant.attrs {
-        if let Meta::NameValue(doc) = &attribute.meta
-            && let Expr::Lit(literal) = &doc.value
-            && let Lit::Str(line) = &literal.lit
-        {
-            text += &line.value();
-        }
+/// Whether the name or the doc comment says that the constant counts bytes.
+fn is_size(constant: &ItemConst) -> bool {
+    if let Some(attribute) = constant.attrs.first()
+        && let Meta::NameValue(doc) = &attribute.meta
+        && let Expr::Lit(literal) = &doc.value
+        && let Lit::Str(line) = &literal.lit
+        && line.value().starts_with(" Bytes")
+    {
+        return true;
     }
-    let text = text
-        .replace("[`", "`")
-        .replace("`]", "`")
-        .replace('|', "\\|");
-    let sentences = text.trim().split_inclusive(". ");
-    let kept: String = sentences.filter(|one| !one.starts_with("Ours")).collect();
-    kept.trim_end().to_owned()
+    constant.ident.to_string().ends_with("BYTES")
 }
 
-fn page() -> String {
-    let (mut modules, mut sections) = (BTreeMap::new(), BTreeMap::new());
+fn modules() -> Modules {
+    let mut modules = BTreeMap::new();
     let crates = crates();
     for (path, text) in texts(&["rs"]) {
         let owner = crates.iter().find_map(|(directory, name, _)| {
-            Some((
-                directory,
-                name,
-                path.strip_prefix(directory.join("src")).ok()?,
-            ))
+            Some((name, path.strip_prefix(directory.join("src")).ok()?))
         });
-        if let Some((directory, name, file)) = owner
+        if let Some((name, file)) = owner
             && file.ends_with("limits.rs")
         {
             let inner = file.with_extension("").display().to_string();
             let module = format!("{}::{}", name.replace('-', "_"), inner.replace('/', "::"));
-            let title = directory.join(file);
-            let title = title.parent().map(Path::to_path_buf).unwrap_or_default();
-            sections.insert(title, module.clone());
             modules.insert(module, Module::parse(&text));
         }
     }
-    let modules = Modules(modules);
-    let mut page = INTRODUCTION.to_owned();
-    for (title, module) in sections {
-        let (title, table) = (title.display(), modules.table(&module));
-        if !table.is_empty() {
-            page += &format!(
-                "\n## {title}\n\n| Name | Value | Description |\n| --- | --- | --- |\n{table}"
-            );
-        }
-    }
-    page
+    Modules(modules)
 }
 
 #[test]
 fn the_limits_page_is_current() {
-    let (file, page) = (root().join("docs/limits.md"), page());
+    let file = root().join("docs/limits.md");
+    let written = fs::read_to_string(&file).unwrap();
+    let page = modules().refresh(&written).unwrap_or_else(|rows| {
+        panic!("these rows of docs/limits.md name no constant that can be evaluated: {rows:#?}")
+    });
     if std::env::var_os("SHOAL_WRITE_REFERENCE").is_some() {
         fs::write(&file, &page).unwrap();
+    } else {
+        assert!(
+            written == page,
+            "docs/limits.md is out of date: run `SHOAL_WRITE_REFERENCE=1 cargo test -p chaos-tests --test source_rules limits`"
+        );
     }
-    assert!(
-        fs::read_to_string(&file).is_ok_and(|written| written == page),
-        "docs/limits.md is out of date: run `SHOAL_WRITE_REFERENCE=1 cargo test -p chaos-tests --test source_rules limits`"
-    );
 }
 
 #[test]
 fn constants_are_evaluated_across_crates() {
-    let first =
-        "/// Bytes of a frame. Ours: a page. See [`B`].\npub const A: usize = (3 + 1) << 10;";
-    let second = "use a::limits::{A};
-        /// B.
+    let first = "/// Bytes of a frame.\npub const A: usize = (3 + 1) << 10;";
+    let second = "pub use a::limits::{A};
         pub(crate) const B_BYTES: u64 = 1000 * A as u64 - a::limits::A / 4096;
-        /// C.
         pub const C: Duration = Duration::from_secs(2 * 3_600);";
     let modules = [("a::limits", first), ("b::limits", second)];
     let modules = Modules(
@@ -292,12 +239,16 @@ fn constants_are_evaluated_across_crates() {
             .map(|(path, text)| (path.to_owned(), Module::parse(text)))
             .into(),
     );
-    assert_eq!(
-        modules.table("a::limits"),
-        "| `A` | 4 KiB | Bytes of a frame. See `B`. |\n"
-    );
-    assert_eq!(
-        modules.table("b::limits"),
-        "| `B_BYTES` | 4,095,999 bytes | B. |\n| `C` | 2 h | C. |\n"
-    );
+    for (name, value) in [("A", "4 KiB"), ("B_BYTES", "4,095,999 bytes"), ("C", "2 h")] {
+        let page =
+            |value| format!("| --- | --- |\n| x | {value}<!--b::limits::{name}--> |\n\ntext\n");
+        assert_eq!(modules.refresh(&page("1")), Ok(page(value)));
+    }
+}
+
+#[test]
+fn a_row_without_a_constant_is_reported() {
+    let rows = ["| x | 1 |\n", "| y | 2<!--a::limits::GONE--> |\n"];
+    let page = format!("| Limit | Value |\n| --- | --- |\n{}", rows.concat());
+    assert_eq!(Modules(BTreeMap::new()).refresh(&page), Err(rows.to_vec()));
 }
