@@ -12,15 +12,16 @@ use shoal_http::reply::{self, Reply};
 use shoal_http::{gzip, query};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::lease::Lease;
-use shoal_serve_core::route::{self, Door, Endpoint, Page};
+use shoal_serve_core::route::{self, Door, Endpoint, Page, Routed};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{access, audit, authentication, basics, cors, listing, origin, permissions};
+use shoal_serve_core::{access, audit, authentication, basics, cors, listing, origin};
 use shoal_serve_edge::{editor, rollouts, sites};
-use shoal_serve_marathon::{apply, chronos, marathon, service};
+use shoal_serve_marathon::{chronos, marathon, service};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
     teardown, v0,
 };
+use shoal_serve_native::v1::apply;
 use shoal_serve_native::{keyring, members, v1};
 
 /// Answers one request, and records it in the audit log if it is a change or is refused.
@@ -42,31 +43,32 @@ async fn respond(
     mut request: Request<Incoming>,
 ) -> Reply {
     let started = Instant::now();
-    let endpoint = route::route(door, request.uri().path());
-    let label = endpoint.as_ref().map_or("none", Endpoint::label);
+    let routed = route::route(door, request.uri().path());
+    let label = routed.as_ref().map_or(route::NO_LABEL, |it| it.route.label);
     let gzip = gzip::is_accepted(request.headers());
     let discovery =
-        shoal_serve_core::discovery::wanted(&api, door, endpoint.as_ref(), request.headers());
-    let console = cors::allowed_origin(&api, endpoint.as_ref(), request.headers());
+        shoal_serve_core::discovery::wanted(&api, door, routed.as_ref(), request.headers());
+    let console = cors::allowed_origin(&api, routed.as_ref(), request.headers());
     if let Some(origin) = console
         .clone()
         .filter(|_| request.method() == Method::OPTIONS)
     {
         return cors::preflight(origin);
     }
-    shoal_serve_core::websocket::adopt_token(endpoint.as_ref(), request.headers_mut());
-    let caller = match origin::check(&api, endpoint.as_ref(), &request) {
-        Ok(()) => authentication::caller(&api, door, endpoint.as_ref(), from, &request).await,
+    let endpoint = routed.as_ref().map(|it| &it.endpoint);
+    shoal_serve_core::websocket::adopt_token(endpoint, request.headers_mut());
+    let caller = match origin::check(&api, routed.as_ref(), &request) {
+        Ok(()) => authentication::caller(&api, door, routed.as_ref(), from, &request).await,
         Err(refusal) => Err(refusal),
     };
-    let reply = match (endpoint, caller) {
+    let reply = match (routed, caller) {
         (None, _) => not_found(request.uri().path()),
         (Some(_), Err(refusal)) => *refusal,
         (Some(_), Ok(_)) if !query::is_readable(request.uri().query()) => {
             unreadable(request.uri().path())
         }
-        (Some(endpoint), Ok(caller)) => {
-            let reply = answer(&api, door, &caller, endpoint, request).await;
+        (Some(routed), Ok(caller)) => {
+            let reply = answer(&api, door, &caller, routed, request).await;
             api.authenticator.count_forbidden(reply.status());
             Lease::of(&api, door, &caller).guard(reply)
         }
@@ -96,19 +98,20 @@ async fn answer(
     api: &Arc<Api>,
     door: Door,
     caller: &Caller,
-    endpoint: Endpoint,
+    routed: Routed,
     request: Request<Incoming>,
 ) -> Reply {
-    audit::begin(caller, &endpoint, &request);
-    let (action, object) = access::wanted(&endpoint);
-    let permitted = permissions::check(caller, &endpoint, request.method(), request.uri().path());
+    audit::begin(caller, routed.route, &request);
+    let (action, object) = routed.route.acl;
+    let permitted =
+        access::check_token(caller, routed.route, request.method(), request.uri().path());
     if let Err(denied) = permitted.and_then(|()| api.policy.authorize(caller, action, object)) {
         return reply::forbidden(&denied);
     }
-    match (&endpoint, api.master.get()) {
+    match (&routed.endpoint, api.master.get()) {
         (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,
         // This future is as large as the largest answer's, and would be moved about with each call of a framework.
-        _ => Box::pin(dispatch(api, door, caller, endpoint, request)).await,
+        _ => Box::pin(dispatch(api, door, caller, routed, request)).await,
     }
 }
 
@@ -125,19 +128,18 @@ async fn dispatch(
     api: &Arc<Api>,
     door: Door,
     caller: &Caller,
-    endpoint: Endpoint,
+    routed: Routed,
     request: Request<Incoming>,
 ) -> Reply {
-    let read = request.method() == Method::GET || request.method() == Method::HEAD;
-    let master = api.master.get();
-    match endpoint {
+    let master = api.master.get().filter(|_| door == Door::Node);
+    if !routed.route.accepts(request.method()) && needs_method_check(&routed.endpoint, master) {
+        return reply::method_not_allowed(routed.route.allow);
+    }
+    match routed.endpoint {
         Endpoint::Health => basics::health(api, door),
         Endpoint::Version => basics::version(request.uri().query()),
         Endpoint::Driver(door) => {
             shoal_serve_mesos::libprocess::answer(api, door, caller, request).await
-        }
-        Endpoint::Page(_) | Endpoint::Metrics | Endpoint::Leader if !read => {
-            reply::method_not_allowed("GET")
         }
         Endpoint::Page(page) => serve_page(api, &page, request.uri().path()),
         Endpoint::Metrics => metrics(api, caller, request.headers()).await,
@@ -156,8 +158,8 @@ async fn dispatch(
         | Endpoint::Marathon(_)
         | Endpoint::Chronos(_)
         | Endpoint::Redirect => match master {
-            Some(master) => of_master(api, caller, master, endpoint, request).await,
-            None => no_foreign_master(&endpoint),
+            Some(master) => of_master(api, caller, master, routed, request).await,
+            None => no_foreign_master(&routed.endpoint),
         },
         Endpoint::Lanes(route) => {
             shoal_serve_edge::lanes::answer(api, caller, route, request).await
@@ -175,15 +177,35 @@ async fn dispatch(
         | Endpoint::Kv(_)
         | Endpoint::Editor(_)
         | Endpoint::Apply => match master {
-            Some(master) => of_master(api, caller, master, endpoint, request).await,
+            Some(master) => of_master(api, caller, master, routed, request).await,
             None => no_master(),
         },
-        Endpoint::Ours(ours) => match master.filter(|_| door == Door::Node) {
+        Endpoint::Ours(ours) => match master {
             Some(master) => v1::answer(api, caller, master, ours, request).await,
             None => {
                 (sites::tasks(api, door, caller, ours, request).await).unwrap_or_else(no_master)
             }
         },
+    }
+}
+
+/// Whether the dispatcher refuses a method that the route does not list.
+fn needs_method_check(endpoint: &Endpoint, master: Option<&Mailbox>) -> bool {
+    use Endpoint as E;
+    match endpoint {
+        E::Page(_) | E::Metrics | E::Leader | E::Members(_) | E::Sites(_) | E::Lanes(_) => true,
+        // A node without a master answers 503, or leaves the request to its site.
+        E::Ours(_) | E::Rollouts(_) | E::Service(..) | E::Chaos(_) | E::Editor(_) | E::Apply => {
+            master.is_some()
+        }
+        // These handlers check the method after a check of their own.
+        E::Kv(_) | E::Keyring(_) => false,
+        // These refuse a method in the format of their dialect.
+        E::Marathon(_) | E::Chronos(_) | E::Scheduler | E::Operator | E::Driver(_) => false,
+        E::Weights | E::Quota | E::Reservations(_) | E::Teardown | E::Maintenance(_) => false,
+        // Most of these accept any method, as in Mesos.
+        E::Health | E::Version | E::Redirect | E::Listing(_) | E::Flags | E::System => false,
+        E::Logging | E::Snapshot | E::Files(_) | E::Own(_) => false,
     }
 }
 
@@ -209,11 +231,11 @@ async fn of_master(
     api: &Arc<Api>,
     caller: &Caller,
     master: &Mailbox,
-    endpoint: Endpoint,
+    routed: Routed,
     request: Request<Incoming>,
 ) -> Reply {
-    let asked = request.uri().query();
-    match endpoint {
+    let (asked, methods) = (request.uri().query(), routed.route.methods);
+    match routed.endpoint {
         Endpoint::Scheduler => scheduler::call(api, caller, master, request).await,
         Endpoint::Operator => operator::call(api, caller, master, request).await,
         Endpoint::Listing(which) => v0::answer(api, caller, master, which, asked).await,
@@ -223,7 +245,7 @@ async fn of_master(
             reservations::answer(api, caller, master, form, request).await
         }
         Endpoint::Maintenance(which) => {
-            maintenance::answer(api, caller, master, which, request).await
+            maintenance::answer(api, caller, master, which, methods, request).await
         }
         Endpoint::Teardown => teardown::answer(api, caller, master, request).await,
         Endpoint::Snapshot => snapshot::answer(api, master, asked).await,
@@ -232,8 +254,12 @@ async fn of_master(
             reader.answer(which, asked).await
         }
         Endpoint::Redirect => v0::redirect(api, &request),
-        Endpoint::Chronos(which) => chronos::answer(api, caller, master, which, request).await,
-        Endpoint::Marathon(which) => marathon::answer(api, caller, master, which, request).await,
+        Endpoint::Chronos(which) => {
+            chronos::answer(api, caller, master, which, methods, request).await
+        }
+        Endpoint::Marathon(which) => {
+            marathon::answer(api, caller, master, which, methods, request).await
+        }
         Endpoint::Rollouts(route) => rollouts::answer(api, caller, master, route, request).await,
         Endpoint::Service(verb, name) => {
             service::answer(api, caller, master, (verb, &name), request).await

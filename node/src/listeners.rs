@@ -135,7 +135,7 @@ fn is_local_executor<B>(
     request: &Request<B>,
 ) -> bool {
     let (from, to) = (ends.from.ip().to_canonical(), ends.to.ip().to_canonical());
-    let endpoint = route::route(Door::Agent, request.uri().path());
+    let endpoint = route::route(Door::Agent, request.uri().path()).map(|it| it.endpoint);
     let has_token = identity::token(request.headers()).is_some();
     let is_executor = endpoint == Some(Endpoint::Own(Own::Executor))
         || endpoint == Some(Endpoint::Own(Own::Operator)) && has_token;

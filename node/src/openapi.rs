@@ -11,7 +11,7 @@ use shoal_v1::openapi::{DOCUMENT, operations};
 fn each_route_has_one_operation_and_each_operation_a_route() {
     let mut routed = BTreeSet::new();
     for (door, path) in route::paths().filter(|(_, path)| path.starts_with("/shoal/v1/")) {
-        let methods = route::route(door, &path).unwrap().methods();
+        let methods = route::route(door, &path).unwrap().route.methods;
         routed.extend(methods.iter().map(|method| format!("{method} {path}")));
     }
     let mut documented = BTreeSet::new();

@@ -88,7 +88,7 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
 
     let mut shown = 0;
     for (door, path) in paths() {
-        let endpoint = route(door, &path.replace(['{', '}'], "")).expect("it is a route");
+        let routed = route(door, &path.replace(['{', '}'], "")).expect("it is a route");
         let path = path
             .replace("{task}", id)
             .replace("{name}", id)
@@ -104,7 +104,7 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
             "/shoal/v1/members/stream" => "?log=info",
             _ => "",
         };
-        for method in endpoint.methods() {
+        for method in routed.route.methods {
             let request = format!("{method} {path}{query}");
             let (status, text) = answer(address, &request, NOBODY, "");
             let calls = ["/api/v1", "/api/v1/scheduler", "/api/v1/executor"];

@@ -50,8 +50,8 @@ fn request(input: &[u8]) -> Verdict {
     let (path, asked, content, accept) = (next(), next(), next(), next());
     let path = path.unwrap_or("/");
     let found = [Door::Node, Door::Agent].map(|door| route(door, path));
-    for endpoint in found.iter().flatten() {
-        assert!(!endpoint.label().is_empty(), "an endpoint has a label");
+    for routed in found.iter().flatten() {
+        assert!(!routed.route.label.is_empty(), "an endpoint has a label");
     }
     if let Some(text) = decode(path) {
         assert!(text.len() <= path.len(), "percent signs shorten");

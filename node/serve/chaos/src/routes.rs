@@ -38,18 +38,8 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let method = if parts.method == Method::HEAD {
-        "GET"
-    } else {
-        parts.method.as_str()
-    };
-    let served = match route.methods() {
-        methods if !methods.contains(&method) => Ok(reply::method_not_allowed(match methods {
-            [only] => only,
-            [_, _] => "GET, POST",
-            _ => "GET, PUT, DELETE",
-        })),
-        _ if method == "GET" => read(api, caller, master, route, &parts).await,
+    let served = match parts.method {
+        Method::GET | Method::HEAD => read(api, caller, master, route, &parts).await,
         _ => change(api, caller, master, route, parts, incoming).await,
     };
     served.unwrap_or_else(|refusal| *refusal)

@@ -1,30 +1,26 @@
-//! Decides which HTTP requests enter the audit log, finds the objects that they name, and reads this node's entries.
+//! Records HTTP requests in the audit log with the objects that they name, and reads this node's entries.
 
 use std::collections::BTreeMap;
 
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use serde_json::value::RawValue;
 use shoal_auth::audit::query::{Query, Report};
 use shoal_auth::audit::request;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 
-use crate::route::chaos::ChaosRoute;
 use crate::route::chronos::Chronos;
-use crate::route::kv::KvRoute;
 use crate::route::marathon::{Marathon, Pods};
-use crate::route::orders::TrashRoute;
-use crate::route::security::{SecretRoute, SecurityRoute};
-use crate::route::{self, Door, Endpoint, KeyringRoute, Ours, Own};
+use crate::route::{self, Door, Endpoint, Route};
 
 pub use shoal_auth::audit::request::name_object;
 
 /// Notes the caller of a request, and whether the request is recorded if it is not refused.
-pub fn begin<Body>(caller: &Caller, endpoint: &Endpoint, request: &Request<Body>) {
+pub fn begin<Body>(caller: &Caller, route: &Route, request: &Request<Body>) {
     if let Some(principal) = &caller.principal {
         request::identify(principal.as_str());
     }
-    if is_audited(endpoint, request.method(), request.uri().query()) {
+    if route.is_audited(request.method(), request.uri().query()) {
         request::keep();
     }
 }
@@ -46,109 +42,20 @@ pub fn finish(reply: &Reply) {
     request::finish(refused.map_or(reply.status(), |refused| refused.0));
 }
 
-fn is_audited(endpoint: &Endpoint, method: &Method, query: Option<&str>) -> bool {
-    // The handlers of these decide by the call in the body.
-    let has_calls = matches!(
-        endpoint,
-        Endpoint::Scheduler
-            | Endpoint::Operator
-            | Endpoint::Driver(_)
-            | Endpoint::Own(Own::Operator | Own::Executor)
-    );
-    let is_sensitive = matches!(
-        endpoint,
-        Endpoint::Keyring(KeyringRoute::List)
-            | Endpoint::Ours(
-                Ours::Backup
-                    | Ours::TaskTerminal(_)
-                    | Ours::Trash(TrashRoute::Archive(_))
-                    | Ours::Security(SecurityRoute::Secrets(SecretRoute::Get(_)))
-            )
-    );
-    let is_write = || method != Method::GET && endpoint.methods().contains(&method.as_str());
-    // A plan is sent by POST and changes nothing. A fault has its own entries on the master and on each node.
-    let is_query = matches!(
-        endpoint,
-        Endpoint::Ours(Ours::Status(_))
-            | Endpoint::Editor(_)
-            | Endpoint::Kv(KvRoute::Renew)
-            | Endpoint::Chaos(ChaosRoute::Guard | ChaosRoute::Node)
-    );
-    !has_calls
-        && !is_query
-        && (is_sensitive || is_write() || (*endpoint == Endpoint::Logging && query.is_some()))
-}
-
-/// The service, job, task or other object in a path.
+/// The service, job, task or other object in a path. With few exceptions, it is the first name.
 pub fn object_of(path: &str) -> Option<String> {
-    let endpoint = route::route(Door::Node, path)?;
-    if let Endpoint::Marathon(which) = endpoint {
-        return of_marathon(which);
-    }
-    if let Endpoint::Chronos((_, which)) = endpoint {
-        return of_chronos(which);
-    }
-    route::name_in(path)
-}
-
-fn of_marathon(which: Marathon) -> Option<String> {
-    match which {
-        Marathon::App(id)
+    let found = route::route(Door::Node, path)?;
+    if let Endpoint::Marathon(
+        Marathon::AppTask(_, id)
+        | Marathon::Pods(Pods::Instance(_, id))
         | Marathon::AppsBelow(id)
-        | Marathon::Restart(id)
-        | Marathon::AppTasks(id)
-        | Marathon::AppTask(_, id)
-        | Marathon::Versions(id)
-        | Marathon::Version(id, _)
-        | Marathon::Group(id)
-        | Marathon::GroupApps(id)
-        | Marathon::GroupVersions(id)
-        | Marathon::GroupVersion(id, _)
-        | Marathon::Deployment(id)
-        | Marathon::QueueDelay(id)
-        | Marathon::Pods(
-            Pods::One(id)
-            | Pods::Status(id)
-            | Pods::Versions(id)
-            | Pods::Version(id, _)
-            | Pods::Instances(id)
-            | Pods::Instance(_, id)
-            | Pods::Restart(id)
-            | Pods::Scale(id),
-        ) => Some(id),
-        Marathon::Ping
-        | Marathon::Info
-        | Marathon::Leader
-        | Marathon::Plugins
-        | Marathon::Events
-        | Marathon::Apps
-        | Marathon::Pods(Pods::All | Pods::Statuses)
-        | Marathon::Tasks
-        | Marathon::TasksDelete
-        | Marathon::Deployments
-        | Marathon::Queue => None,
+        | Marathon::GroupVersion(id, _),
+    ) = found.endpoint
+    {
+        return Some(id);
     }
-}
-
-fn of_chronos(which: Chronos) -> Option<String> {
-    match which {
-        Chronos::Job(name)
-        | Chronos::Statistics(name)
-        | Chronos::Succeed(name)
-        | Chronos::Kill(name)
-        | Chronos::Finish(name)
-        | Chronos::Progress(name, _) => Some(name),
-        Chronos::Jobs
-        | Chronos::Search
-        | Chronos::Summary
-        | Chronos::Figure(_)
-        | Chronos::Dot
-        | Chronos::Csv
-        | Chronos::Write
-        | Chronos::Depend
-        | Chronos::KillAll
-        | Chronos::Leader => None,
-    }
+    let has_none = matches!(found.endpoint, Endpoint::Chronos((_, Chronos::Figure(_))));
+    (!has_none).then_some(found.name)
 }
 
 /// Names the objects in a JSON body: an object, or a list of objects. Only the top-level `fields` are read.
@@ -231,6 +138,9 @@ mod tests {
             ("POST", "/shoal/v1/plan-toml", None),
             ("POST", "/shoal/v1/services/a%2Fb/stop", Some("a/b")),
             ("POST", "/v2/apps/shop/web/restart", Some("/shop/web")),
+            ("DELETE", "/v2/apps/shop/web/tasks/t1", Some("t1")),
+            ("DELETE", "/v2/pods/web::instances/i1", Some("i1")),
+            ("PUT", "/v2/groups/versions/1", Some("")),
             ("PUT", "/v1/scheduler/job/night%20ly", Some("night ly")),
             ("POST", "/shoal/v1/agents/a1/drain", Some("a1")),
             ("GET", "/shoal/v1/secrets/shop%2Fdb", Some("shop/db")),
@@ -238,8 +148,8 @@ mod tests {
             ("GET", "/shoal/v1/backup", Some("")),
             ("GET", "/shoal/v1/tasks/t1/terminal", Some("t1")),
         ] {
-            let endpoint = route::route(Door::Node, path).unwrap();
-            let is_audited = is_audited(&endpoint, &method.parse().unwrap(), None);
+            let row = route::route(Door::Node, path).unwrap().route;
+            let is_audited = row.is_audited(&method.parse().unwrap(), None);
             let object = is_audited.then(|| object_of(path).unwrap_or_default());
             assert_eq!(object.as_deref(), expected, "{method} {path}");
         }

@@ -18,9 +18,9 @@ use shoal_pki::delegation::Delegation;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
 
-use crate::permissions::{self, Need};
+use crate::access::Need;
 use crate::route::security::{SecurityRoute, TokenRoute};
-use crate::route::{Door, Endpoint, LaneRoute, Ours, Own};
+use crate::route::{Door, Endpoint, LaneRoute, Ours, Own, Routed, route};
 use crate::state::Api;
 use crate::{identity, limits, origin};
 
@@ -49,7 +49,7 @@ impl Api {
 pub async fn caller<Body: Sync>(
     api: &Api,
     door: Door,
-    endpoint: Option<&Endpoint>,
+    routed: Option<&Routed>,
     from: SocketAddr,
     request: &Request<Body>,
 ) -> Result<Caller, Box<Reply>> {
@@ -59,8 +59,8 @@ pub async fn caller<Body: Sync>(
         grant,
     };
     let header = request.headers().get(AUTHORIZATION);
-    let by_credentials = |endpoint| {
-        identity::of(api, door, endpoint, from, request).inspect_err(|refusal| {
+    let by_credentials = |routed: Option<&Routed>| {
+        identity::of(api, door, routed, from, request).inspect_err(|refusal| {
             api.authenticator.count(match (refusal.status(), header) {
                 (StatusCode::TOO_MANY_REQUESTS, _) => Rejected::Throttled,
                 (_, Some(_)) => Rejected::Invalid,
@@ -68,14 +68,15 @@ pub async fn caller<Body: Sync>(
             });
         })
     };
-    let Some((trust, endpoint)) = api.trust.get().zip(endpoint) else {
-        return Ok(named(by_credentials(endpoint)?, None));
+    let Some((trust, routed)) = api.trust.get().zip(routed) else {
+        return Ok(named(by_credentials(routed)?, None));
     };
+    let endpoint = &routed.endpoint;
     if let Some(verified) = delegated(api, trust, endpoint, request) {
         return verified.map(|grant| named(grant.principal(), Some(Arc::new(grant))));
     }
     let presented = header.map(|value| Presented::parse(value.to_str().unwrap_or_default()));
-    if passes_anonymously(api, endpoint, presented.as_ref(), request)? {
+    if passes_anonymously(api, routed, presented.as_ref(), request)? {
         return Ok(named(None, None));
     }
     // Otherwise a principal that the ACLs restrict, or an anonymous caller during a migration, could create a token.
@@ -93,17 +94,13 @@ pub async fn caller<Body: Sync>(
         Some(Presented::Damaged) => invalid(),
         Some(Presented::Password) if needs_token => Rejected::Missing,
         _ if !needs_token && !api.requires_tokens() => {
-            return Ok(named(by_credentials(Some(endpoint))?, None));
+            return Ok(named(by_credentials(Some(routed))?, None));
         }
         Some(Presented::Password) => {
             // `/redirect` has no realm of its own.
             let is_redirect = *endpoint == Endpoint::Redirect;
-            let like = if is_redirect {
-                &Endpoint::Leader
-            } else {
-                endpoint
-            };
-            match by_credentials(Some(like))? {
+            let like = is_redirect.then(|| route(door, "/shoal/v1/leader"));
+            match by_credentials(like.flatten().as_ref().or(Some(routed)))? {
                 Some(principal) => return Ok(named(Some(principal), None)),
                 None => invalid(),
             }
@@ -129,12 +126,12 @@ fn challenge<Body>(why: Rejected, request: &Request<Body>) -> Reply {
 /// Whether a request needs no API token: its endpoint is public, or the agent verifies its executor's token.
 fn passes_anonymously<Body>(
     api: &Api,
-    endpoint: &Endpoint,
+    routed: &Routed,
     presented: Option<&Presented>,
     request: &Request<Body>,
 ) -> Result<bool, Box<Reply>> {
     let is_executor = matches!(presented, Some(Presented::Executor));
-    match permissions::need(endpoint, request.method()) {
+    match routed.route.need(request.method()) {
         Need::Public => Ok(true),
         Need::Executor if is_executor || !api.requires_tokens() => Ok(true),
         Need::Executor if request.extensions().get::<TokenOptional>().is_some() => Ok(true),
@@ -146,7 +143,7 @@ fn passes_anonymously<Body>(
         Need::Chaos => Ok(false),
         // The agent accepts the token only for containers within that executor.
         Need::Scoped(_) | Need::Cluster(_) => {
-            Ok(is_executor && *endpoint == Endpoint::Own(Own::Operator))
+            Ok(is_executor && routed.endpoint == Endpoint::Own(Own::Operator))
         }
     }
 }

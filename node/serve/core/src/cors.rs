@@ -7,7 +7,7 @@ use http::header::{
 use http::{HeaderMap, StatusCode};
 use shoal_http::reply::{self, Reply};
 
-use crate::route::Endpoint;
+use crate::route::Routed;
 use crate::state::Api;
 
 /// The base URLs of all masters.
@@ -20,31 +20,14 @@ pub fn master_urls(api: &Api) -> Vec<String> {
 /// The request's `Origin`, if a page of one master calls `/shoal/v1` at the address of another.
 pub fn allowed_origin(
     api: &Api,
-    endpoint: Option<&Endpoint>,
+    routed: Option<&Routed>,
     headers: &HeaderMap,
 ) -> Option<HeaderValue> {
     let origin = headers
         .get(ORIGIN)
-        .filter(|_| endpoint.is_some_and(is_native))?;
+        .filter(|_| routed.is_some_and(|it| it.route.allows_cors()))?;
     let target = format!("{}://{}", api.scheme(), headers.get(HOST)?.to_str().ok()?);
     is_between(&master_urls(api), origin.to_str().ok()?, &target).then(|| origin.clone())
-}
-
-fn is_native(endpoint: &Endpoint) -> bool {
-    matches!(
-        endpoint,
-        Endpoint::Ours(_)
-            | Endpoint::Apply
-            | Endpoint::Chaos(_)
-            | Endpoint::Kv(_)
-            | Endpoint::Editor(_)
-            | Endpoint::Service(..)
-            | Endpoint::Leader
-            | Endpoint::Lanes(_)
-            | Endpoint::Members(_)
-            | Endpoint::Rollouts(_)
-            | Endpoint::Sites(_)
-    )
 }
 
 fn is_between(masters: &[String], origin: &str, target: &str) -> bool {
@@ -94,8 +77,8 @@ mod tests {
         for (door, path) in crate::route::paths() {
             let is_excepted = path.contains("/keyring") || path.ends_with("/openapi.json");
             let expected = path.starts_with("/shoal/v1/") && !is_excepted;
-            let endpoint = crate::route::route(door, &path);
-            assert_eq!(endpoint.as_ref().is_some_and(is_native), expected, "{path}");
+            let row = crate::route::route(door, &path).unwrap().route;
+            assert_eq!(row.allows_cors(), expected, "{path}");
         }
     }
 

@@ -6,7 +6,7 @@ use http::StatusCode;
 use metrics::{Counter, Histogram};
 use shoal_host::telemetry::metrics::{catalogue, counter, histogram};
 
-use crate::route::Endpoint;
+use crate::route;
 
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
@@ -28,12 +28,12 @@ impl std::fmt::Debug for Counters {
 impl Counters {
     /// Looks every handle up once.
     pub(crate) fn new() -> Counters {
-        let of = |label: &&'static str| OfEndpoint {
+        let of = |label: &'static str| OfEndpoint {
             label,
             requests: CLASSES.map(|class| counter(&catalogue::HTTP_REQUESTS, &[label, class])),
             seconds: histogram(&catalogue::HTTP_SECONDS, &[label]),
         };
-        Counters(Endpoint::LABELS.iter().map(of).collect())
+        Counters(route::labels().into_iter().map(of).collect())
     }
 
     /// Counts one answer.

@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use shoal_client::discovery::{Discovery, REQUEST_HEADER};
 
-use crate::route::{Door, Endpoint};
+use crate::route::{Door, Routed};
 use crate::state::Api;
 
 /// The report for a successful response to this request. Only a master of a TLS cluster has one, and routes that
@@ -11,19 +11,10 @@ use crate::state::Api;
 pub fn wanted(
     api: &Api,
     door: Door,
-    endpoint: Option<&Endpoint>,
+    routed: Option<&Routed>,
     headers: &HeaderMap,
 ) -> Option<Discovery> {
-    let is_api = matches!(
-        endpoint?,
-        Endpoint::Ours(_)
-            | Endpoint::Leader
-            | Endpoint::Members(_)
-            | Endpoint::Rollouts(_)
-            | Endpoint::Marathon(_)
-            | Endpoint::Chronos(_)
-            | Endpoint::Apply
-    );
+    let is_api = routed?.route.reports_masters();
     if door != Door::Node || !is_api || !headers.contains_key(REQUEST_HEADER) {
         return None;
     }

@@ -3,15 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 
 use http::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode};
 use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::Principal;
 use shoal_auth::credentials::{Realm, Unproven};
 use shoal_auth::tokens::{Presented, Rejected};
 use shoal_http::reply::{self, Reply};
 
-use crate::route::chaos::ChaosRoute;
-use crate::route::{Door, Endpoint, Ours, Own};
+use crate::route::{Door, Endpoint, Own, Routed};
 use crate::state::Api;
 
 /// The principal of a request; nobody where nothing has to be proven.
@@ -21,16 +20,16 @@ use crate::state::Api;
 pub fn of<Body>(
     api: &Api,
     door: Door,
-    endpoint: Option<&Endpoint>,
+    routed: Option<&Routed>,
     from: SocketAddr,
     request: &Request<Body>,
 ) -> Result<Option<Principal>, Box<Reply>> {
-    if matches!(endpoint, Some(Endpoint::Own(Own::Operator))) && token(request.headers()).is_some()
-    {
+    let is_operator = routed.is_some_and(|it| it.endpoint == Endpoint::Own(Own::Operator));
+    if is_operator && token(request.headers()).is_some() {
         // An executor, which the agent knows by this, and lets do something to its own containers only.
         return Ok(None);
     }
-    let realm = endpoint.and_then(|endpoint| realm(endpoint, request.method()));
+    let realm = routed.and_then(|it| it.route.realm(request.method()));
     let Some((credentials, realm)) = api.credentials.get().zip(realm) else {
         return Ok(None);
     };
@@ -82,27 +81,6 @@ pub fn stranger() -> Reply {
     let challenge = HeaderValue::from_static(challenge(Realm::Executors, Door::Agent));
     reply.headers_mut().insert(WWW_AUTHENTICATE, challenge);
     reply
-}
-
-/// What a request must prove its caller for. Source: Mesos, the realms of its endpoints.
-fn realm(endpoint: &Endpoint, method: &Method) -> Option<Realm> {
-    match endpoint {
-        // An executor has no principal: its agent knows it by its token. A v0 driver authenticates with CRAM-MD5.
-        Endpoint::Health
-        | Endpoint::Version
-        | Endpoint::Redirect
-        | Endpoint::Driver(_)
-        | Endpoint::Chaos(ChaosRoute::Guard)
-        | Endpoint::Own(Own::Executor) => None,
-        Endpoint::Scheduler => Some(Realm::Frameworks),
-        // A backup is everything that a cluster knows, and a terminal runs commands.
-        Endpoint::Operator
-        | Endpoint::Own(Own::Operator)
-        | Endpoint::Logging
-        | Endpoint::Ours(Ours::Backup | Ours::TaskTerminal(_)) => Some(Realm::ReadWrite),
-        _ if method == Method::GET || method == Method::HEAD => Some(Realm::ReadOnly),
-        _ => Some(Realm::ReadWrite),
-    }
 }
 
 fn refusal(why: Unproven, realm: Realm, door: Door, path: &str) -> Reply {

@@ -17,7 +17,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_http::server::Encrypted;
 
 use crate::cors;
-use crate::route::{Endpoint, Ours};
+use crate::route::{Endpoint, Ours, Routed};
 use crate::state::Api;
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -42,7 +42,7 @@ enum Hosts<'a> {
 /// The response: 403.
 pub fn check<Body>(
     api: &Api,
-    endpoint: Option<&Endpoint>,
+    routed: Option<&Routed>,
     request: &Request<Body>,
 ) -> Result<(), Box<Reply>> {
     let is_encrypted = request.extensions().get::<Encrypted>().is_some();
@@ -51,11 +51,10 @@ pub fn check<Body>(
         Reach::Loopback => Hosts::Loopback(&api.facts.hosts),
         Reach::Insecure => Hosts::Network(&api.facts.hosts),
     };
-    if cors::allowed_origin(api, endpoint, request.headers()).is_some() {
+    if cors::allowed_origin(api, routed, request.headers()).is_some() {
         return Ok(());
     }
-    let Some((error, hint)) = endpoint.and_then(|endpoint| refusal(hosts, endpoint, request))
-    else {
+    let Some((error, hint)) = routed.and_then(|it| refusal(hosts, &it.endpoint, request)) else {
         return Ok(());
     };
     shoal_auth::audit::request::deny(&error);
@@ -216,7 +215,7 @@ mod tests {
             request = request.header(name, value.as_bytes());
         }
         let request = request.body(()).unwrap();
-        let endpoint = route(door, request.uri().path()).unwrap();
+        let endpoint = route(door, request.uri().path()).unwrap().endpoint;
         refusal(hosts, &endpoint, &request).is_none()
     }
 

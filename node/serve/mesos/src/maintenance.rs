@@ -16,7 +16,7 @@ use shoal_mesos::proto::v1::master::call::Type;
 use shoal_offers::{MachineMode, MaintenanceOrder};
 use shoal_serve_core::listing::{self, answers};
 use shoal_serve_core::responses::{self, not_allowed};
-use shoal_serve_core::route::{Endpoint, Maintenance};
+use shoal_serve_core::route::Maintenance;
 use shoal_serve_core::state::Api;
 
 use crate::roles;
@@ -27,10 +27,10 @@ pub async fn answer(
     caller: &Caller,
     master: &Mailbox,
     which: Maintenance,
+    methods: &[&str],
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let methods = Endpoint::Maintenance(which).methods();
     let reads = methods[0] == "GET" && matches!(parts.method, Method::GET | Method::HEAD);
     if reads {
         let view = match listing::view(master).await {

@@ -1,5 +1,7 @@
 //! Sends every route, with every method, through authentication and the role table, as every kind of caller.
 
+mod decisions;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ use super::*;
 use crate::access;
 use crate::facts::Facts;
 use crate::lease::Lease;
-use crate::route::{paths, route};
+use crate::route::paths;
 
 const PUBLIC: [&str; 8] = [
     "/shoal/v1/chaos/guard",
@@ -67,6 +69,15 @@ impl Node {
         Node { api, data }
     }
 
+    /// Adds a credentials file with [`PASSWORD`].
+    fn require_passwords(&self) {
+        let file = self.data.path().join("credentials");
+        let known = r#"{"credentials": [{"principal": "ops", "secret": "hush"}]}"#;
+        std::fs::write(&file, known).unwrap();
+        let credentials = Credentials::read(&file, &Realm::ALL).unwrap();
+        self.api.credentials.set(Arc::new(credentials)).unwrap();
+    }
+
     fn change_bundle(&self, change: impl FnOnce(&mut shoal_pki::Bundle)) {
         let trust = self.api.trust.get().unwrap();
         let mut bundle = trust.current().bundle.clone();
@@ -99,12 +110,12 @@ impl Node {
         if let Some(header) = header {
             request = request.header(AUTHORIZATION, header);
         }
-        let (request, endpoint) = (request.body(()).unwrap(), route(door, path).unwrap());
+        let (request, routed) = (request.body(()).unwrap(), route(door, path).unwrap());
         let from = "127.0.0.1:1".parse().unwrap();
-        let caller = caller(&self.api, door, Some(&endpoint), from, &request).await;
+        let caller = caller(&self.api, door, Some(&routed), from, &request).await;
         let caller = caller.map_err(|reply| reply.status().as_u16())?;
-        let (action, object) = access::wanted(&endpoint);
-        permissions::check(&caller, &endpoint, request.method(), path)
+        let (action, object) = routed.route.acl;
+        access::check_token(&caller, routed.route, request.method(), path)
             .and_then(|()| self.api.policy.authorize(&caller, action, object))
             .map_err(|_| 403_u16)?;
         Ok(caller)
@@ -115,7 +126,7 @@ impl Node {
         let mut admitted = BTreeSet::new();
         for (door, path) in paths() {
             let path = path.replace(['{', '}'], "");
-            for method in route(door, &path).unwrap().methods() {
+            for method in route(door, &path).unwrap().route.methods {
                 let passes = self.admit(door, method, &path, header).await.is_ok();
                 let is_public = PUBLIC.contains(&path.as_str());
                 assert!(passes || !is_public, "{method} {path}");
@@ -276,18 +287,7 @@ async fn a_token_with_a_prefix_reaches_only_routes_that_filter_by_it() {
 async fn security_routes_need_a_token_even_where_others_do_not() {
     let migrating = Node::new(true, None);
     let with_file = Node::new(false, None);
-    let file = with_file.data.path().join("credentials");
-    std::fs::write(
-        &file,
-        r#"{"credentials": [{"principal": "ops", "secret": "hush"}]}"#,
-    )
-    .unwrap();
-    let credentials = Credentials::read(&file, &Realm::ALL).unwrap();
-    with_file
-        .api
-        .credentials
-        .set(Arc::new(credentials))
-        .unwrap();
+    with_file.require_passwords();
     for (node, header) in [(&migrating, None), (&with_file, Some(PASSWORD))] {
         let status =
             async |method, path| node.admit(Door::Node, method, path, header).await.map(drop);

@@ -14,18 +14,3 @@ pub enum LaneRoute {
     /// Opens a stream from a placer to this node's agent.
     Stream(String),
 }
-
-impl LaneRoute {
-    pub(super) fn methods(&self) -> &'static [&'static str] {
-        match self {
-            LaneRoute::List | LaneRoute::Usage => &["GET"],
-            LaneRoute::Delete(_) => &["DELETE"],
-            LaneRoute::Run(_) | LaneRoute::Stream(_) => &["POST"],
-        }
-    }
-
-    /// Whether it only reads.
-    pub(crate) fn is_query(&self) -> bool {
-        matches!(self, LaneRoute::List | LaneRoute::Usage)
-    }
-}

@@ -47,21 +47,6 @@ pub enum Deployments {
     Steer(Steer, String),
 }
 
-impl Deployments {
-    /// Whether it changes something.
-    pub fn changes(&self) -> bool {
-        match self {
-            Deployments::Steer(..) => true,
-            Deployments::List
-            | Deployments::One(_)
-            | Deployments::Scaling
-            | Deployments::Rollouts
-            | Deployments::History(_)
-            | Deployments::Definition(_) => false,
-        }
-    }
-}
-
 /// What answers a request about members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Members {
@@ -87,22 +72,6 @@ pub enum Members {
     Query,
     /// Ask everyone for a sign of life.
     Reachability,
-}
-
-impl Members {
-    /// Whether it changes something or costs all members work: such a request is a POST.
-    pub fn changes(self) -> bool {
-        match self {
-            Members::List | Members::Own | Members::Stream | Members::Distance => false,
-            Members::Join
-            | Members::Leave
-            | Members::Remove
-            | Members::Tags
-            | Members::Event
-            | Members::Query
-            | Members::Reachability => true,
-        }
-    }
 }
 
 /// A request for a diagnosis. None of these changes anything.

@@ -25,10 +25,3 @@ pub enum RolloutVerb {
     /// Removes the definition from all sites.
     Remove,
 }
-
-impl RolloutRoute {
-    /// Whether it is a POST.
-    pub fn changes(&self) -> bool {
-        matches!(self, RolloutRoute::Apply | RolloutRoute::Steer(..))
-    }
-}

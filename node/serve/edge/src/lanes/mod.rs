@@ -6,7 +6,7 @@ mod stream;
 
 use std::sync::Arc;
 
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_auth::authorize::Caller;
@@ -16,7 +16,7 @@ use shoal_gossip_shell::tags;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_serve_core::lanes;
-use shoal_serve_core::route::{Endpoint, LaneRoute};
+use shoal_serve_core::route::LaneRoute;
 use shoal_serve_core::state::Api;
 
 use crate::limits;
@@ -30,11 +30,6 @@ pub async fn answer(
     route: LaneRoute,
     request: Request<Incoming>,
 ) -> Reply {
-    let method = Endpoint::Lanes(route.clone()).methods()[0];
-    let is_head = method == "GET" && request.method() == Method::HEAD;
-    if request.method() != method && !is_head {
-        return reply::method_not_allowed(method);
-    }
     let Some(gossip) = api.gossip.get() else {
         return reply::unchanged("this node is starting", "try again");
     };

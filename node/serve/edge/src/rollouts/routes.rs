@@ -7,6 +7,7 @@ use hyper::body::Incoming;
 use serde::Serialize;
 use shoal_api::ServiceId;
 use shoal_auth::authorize::{Action, Caller, List, Object};
+use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
 use shoal_http::query::query;
@@ -23,7 +24,6 @@ use shoal_spec::site_rollouts::{ApplySites, SiteRollouts};
 
 use super::apply::{self, conflict};
 use super::permit::{Permit, samples, sees};
-use super::record::Rollout;
 use crate::limits::ROLLOUT_COMMIT_ATTEMPTS;
 
 /// A response, and the record to commit before it is sent.
@@ -49,14 +49,8 @@ async fn serve(
     request: Request<Incoming>,
 ) -> Result<Reply, Box<Reply>> {
     let (parts, incoming) = request.into_parts();
-    let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
     let mut applied = None;
-    if !route.changes() && !is_read {
-        return Ok(reply::method_not_allowed("GET"));
-    } else if route.changes() {
-        if parts.method != Method::POST {
-            return Ok(reply::method_not_allowed("POST"));
-        }
+    if parts.method == Method::POST {
         let allowed =
             api.policy
                 .authorize(caller, Action::Ruled(List::RunTasks), Object::Something);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
 use shoal_auth::authorize::{Caller, Sight};
@@ -24,9 +24,6 @@ pub async fn status(
     route: SiteRoute,
     request: Request<Incoming>,
 ) -> Reply {
-    if request.method() != Method::GET && request.method() != Method::HEAD {
-        return reply::method_not_allowed("GET");
-    }
     let is_stale = query(request.uri().query(), "stale").as_deref() == Some("ok");
     let sight = api.policy.sight(caller);
     let outcome = match route {
@@ -63,6 +60,7 @@ async fn ledger(api: &Api, is_stale: bool) -> Result<View, Box<Reply>> {
         Answer::Done
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => unreachable!("a read has no such answer"),
     }

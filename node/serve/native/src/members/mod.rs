@@ -39,13 +39,6 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let read = parts.method == Method::GET || parts.method == Method::HEAD;
-    if which.changes() && parts.method != Method::POST {
-        return reply::method_not_allowed("POST");
-    }
-    if !which.changes() && !read {
-        return reply::method_not_allowed("GET");
-    }
     if which == Members::List {
         return list::list(api, parts.uri.query()).unwrap_or_else(|refusal| *refusal);
     }
@@ -54,7 +47,7 @@ pub async fn answer(
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };
     shoal_serve_core::audit::name_from_body(&bytes, &["name", "member", "addresses"]);
-    if which.changes()
+    if parts.method == Method::POST
         && !bytes.is_empty()
         && let Err(refused) = page::refuse_form(&parts.headers)
     {

@@ -237,9 +237,6 @@ pub async fn run(
     (session, task): (Session, &str),
     mut request: Request<Incoming>,
 ) -> Reply {
-    if request.method() != Method::POST {
-        return reply::method_not_allowed("POST");
-    }
     let upgrade = hyper::upgrade::on(&mut request);
     let (parts, incoming) = request.into_parts();
     let asks = parts.headers.get(UPGRADE);

@@ -3,6 +3,7 @@
 mod agent_list;
 mod agent_metrics;
 mod agents;
+pub mod apply;
 mod backup;
 mod deployments;
 mod drains;
@@ -90,18 +91,11 @@ pub async fn answer(
         return terminal::open(api, caller, master, task, request).await;
     }
     let (parts, incoming) = request.into_parts();
-    let read = parts.method == Method::GET || parts.method == Method::HEAD;
-    if ours.changes() && parts.method != Method::POST {
-        return reply::method_not_allowed("POST");
-    }
-    if !ours.changes() && !read {
-        return reply::method_not_allowed("GET");
-    }
     let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };
-    if ours.changes()
+    if parts.method == Method::POST
         && !bytes.is_empty()
         && let Err(refused) = page::refuse_form(&parts.headers)
     {
@@ -267,6 +261,7 @@ impl Call<'_> {
             Answer::Done
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_)
             | Answer::Explained(_) => Err(Box::new(unexpected())),
         }
@@ -375,6 +370,7 @@ fn done(answer: &Answer) -> Outcome {
         Answer::State(_)
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => Err(Box::new(unexpected())),
     }

@@ -3,8 +3,8 @@
 use http::{Method, StatusCode};
 use shoal_auth::authorize::Action;
 use shoal_http::reply::{self, Reply};
-use shoal_serve_core::route::{self, Door, Endpoint};
-use shoal_serve_core::{access, permissions};
+use shoal_serve_core::access;
+use shoal_serve_core::route::{self, Door, Route};
 use shoal_v1::session::{MasterUrl, Session};
 
 use super::Call;
@@ -37,9 +37,9 @@ impl Call<'_> {
             let pattern = path
                 .strip_prefix("/shoal/v1/")
                 .filter(|_| door == Door::Node);
-            if let Some((pattern, endpoint)) = pattern.zip(route::route(door, &path)) {
-                let methods = endpoint.methods().iter();
-                let methods = methods.filter(|method| self.may_call(&endpoint, method));
+            if let Some((pattern, found)) = pattern.zip(route::route(door, &path)) {
+                let methods = found.route.methods.iter();
+                let methods = methods.filter(|method| self.may_call(found.route, method));
                 allowed.extend(methods.map(|method| format!("{method} {pattern}")));
             }
         }
@@ -48,9 +48,9 @@ impl Call<'_> {
         allowed
     }
 
-    fn may_call(&self, endpoint: &Endpoint, method: &str) -> bool {
+    fn may_call(&self, route: &Route, method: &str) -> bool {
         let method = Method::from_bytes(method.as_bytes()).expect("the table has valid methods");
-        let (action, object) = access::wanted(endpoint);
+        let (action, object) = route.acl;
         let policy = self.api.policy.for_caller(self.caller);
         let by_rules = match (action, &policy.acls) {
             // `Policy::authorize` would log each denial by the ACLs.
@@ -59,6 +59,6 @@ impl Call<'_> {
             }
             _ => policy.authorize(self.caller, action, object).is_ok(),
         };
-        by_rules && permissions::check(self.caller, endpoint, &method, "").is_ok()
+        by_rules && access::check_token(self.caller, route, &method, "").is_ok()
     }
 }

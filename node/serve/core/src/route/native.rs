@@ -1,0 +1,256 @@
+//! Shoal's own routes.
+//!
+//! The columns are the fields of [`Route`]: methods, paths, token role (reads/writes), ACL, password realm, audit
+//! policy, listener, optional headers, metric label, and the value for the handler.
+
+use std::convert::identity;
+
+use shoal_auth::authorize::List::{
+    AccessSandboxes, DeactivateAgents, DrainAgents, EnterTasks, MarkAgentsGone, ReactivateAgents,
+    RunTasks, StartMaintenances, StopMaintenances, TeardownFrameworks, UpdateMaintenanceSchedules,
+    UpdateQuotas, UpdateWeights, ViewContainers,
+};
+use shoal_builtin::services::Steer;
+
+use super::chaos::ChaosRoute;
+use super::kv::KvRoute;
+use super::orders::{
+    AgentVerb, Deployments, JobVerb, MachineVerb, Members, StatusRoute, TrashRoute,
+};
+use super::rollouts::{RolloutRoute, RolloutVerb};
+use super::row::{Route, routes};
+use super::security::{ClusterRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TokenRoute};
+use super::services::{EditorRoute, ServiceVerb};
+use super::sites::SiteRoute;
+use super::{Endpoint, KeyringRoute, LaneRoute, Ours, Page};
+use crate::access::{
+    ADMIN, ANY, CHAOS, DEPLOY, METRICS, OBSERVE, PUBLIC, READ, VIEW, VIEW_ALL, admin, all, get,
+    some,
+};
+
+/// The routes that match before all others, and only without additional slashes.
+pub(super) const ROOT: &[Route] = routes! {
+    identity => {
+        GET "shoal/v1/members"                   VIEW_ALL OBSERVE                  Method Writes Agent All   "members" => Endpoint::Members(Members::List);
+        GET ""|"page.js"|"page.css"|"console/**" PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    file => Endpoint::Page(Page::Console(file));
+        GET "shoal/v1/openapi.json"              PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    => Endpoint::Page(Page::OpenApi);
+        GET "runbooks"                           PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    => Endpoint::Page(Page::Runbooks);
+        GET "metrics"                            METRICS  get("/metrics/snapshot") Method Writes Both  Plain "metrics" => Endpoint::Metrics;
+    }
+};
+
+/// The routes below `/shoal/v1/`. `shoal_v1::openapi` describes their parameters and documents.
+pub(super) const NATIVE: &[Route] = routes! {
+    Endpoint::Keyring => {
+        GET  "keyring"         ADMIN OBSERVE          Method Always Node Plain "keyring" => KeyringRoute::List;
+        POST "keyring/install" ADMIN admin("keyring") Method Writes Node Plain "keyring" => KeyringRoute::Install;
+        POST "keyring/use"     ADMIN admin("keyring") Method Writes Node Plain "keyring" => KeyringRoute::Use;
+        POST "keyring/remove"  ADMIN admin("keyring") Method Writes Node Plain "keyring" => KeyringRoute::Remove;
+    }
+    Endpoint::Members => {
+        GET  "members"              VIEW_ALL OBSERVE          Method Writes Node All "members" => Members::List;
+        GET  "members/self"         VIEW_ALL OBSERVE          Method Writes Node All "members" => Members::Own;
+        GET  "members/stream"       VIEW_ALL OBSERVE          Method Writes Node All "members" => Members::Stream;
+        GET  "members/rtt"          VIEW_ALL OBSERVE          Method Writes Node All "members" => Members::Distance;
+        POST "members/join"         ADMIN    admin("members") Method Writes Node All "members" => Members::Join;
+        POST "members/leave"        ADMIN    admin("members") Method Writes Node All "members" => Members::Leave;
+        POST "members/remove"       ADMIN    admin("members") Method Writes Node All "members" => Members::Remove;
+        POST "members/tags"         ADMIN    admin("members") Method Writes Node All "members" => Members::Tags;
+        POST "members/event"        ADMIN    admin("events")  Method Writes Node All "members" => Members::Event;
+        POST "members/query"        ADMIN    admin("events")  Method Writes Node All "members" => Members::Query;
+        POST "members/reachability" ADMIN    admin("events")  Method Writes Node All "members" => Members::Reachability;
+    }
+    identity => {
+        GET  "leader"                      ANY    OBSERVE        Method Writes Node All  "leader"      => Endpoint::Leader;
+        POST "apply"                       DEPLOY READ           Method Writes Node All  "apply"       => Endpoint::Apply;
+        POST "services/{service}/scale"    DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Scale, id);
+        POST "services/{service}/restart"  DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Restart, id);
+        POST "services/{service}/rollback" DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Rollback, id);
+        POST "services/{service}/promote"  DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Promote, id);
+        POST "services/{service}/stop"     DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Stop, id);
+    }
+    Endpoint::Ours => {
+        GET "events"       VIEW READ Method Writes Node All "events"    => Ours::Events;
+        GET "targets"      ANY  READ Method Writes Node All "targets"   => Ours::Targets;
+        GET "published"    VIEW READ Method Writes Node All "published" => Ours::Published;
+        GET "traefik"      VIEW READ Method Writes Node All "traefik"   => Ours::Traefik;
+        GET "why/{name}"   VIEW READ Method Writes Node All "why"       id => Ours::Why(id);
+        GET "session"      ANY  READ Method Writes Node All "status"    => Ours::Session;
+        GET "specs"        VIEW READ Method Writes Node All "specs"     => Ours::Specs(None);
+        GET "specs/{name}" VIEW READ Method Writes Node All "specs"     id => Ours::Specs(Some(id));
+    }
+    Endpoint::Ours => {
+        GET  "agents"                    VIEW_ALL READ                     Method Writes Node All "agents"     => Ours::Agents;
+        GET  "agent-map"                 VIEW_ALL READ                     Method Writes Node All "agents"     => Ours::AgentMap;
+        GET  "agents/{agent}"            VIEW_ALL READ                     Method Writes Node All "agents"     id => Ours::Agent(id);
+        POST "agents/{agent}/gone"       ADMIN    all(MarkAgentsGone)      Method Writes Node All "agents"     id => Ours::AgentOrder(AgentVerb::Gone, id);
+        POST "agents/{agent}/drain"      ADMIN    all(DrainAgents)         Method Writes Node All "agents"     id => Ours::AgentOrder(AgentVerb::Drain, id);
+        POST "agents/{agent}/deactivate" ADMIN    all(DeactivateAgents)    Method Writes Node All "agents"     id => Ours::AgentOrder(AgentVerb::Deactivate, id);
+        POST "agents/{agent}/reactivate" ADMIN    all(ReactivateAgents)    Method Writes Node All "agents"     id => Ours::AgentOrder(AgentVerb::Reactivate, id);
+        POST "agents/{agent}/migrate"    ADMIN    all(DrainAgents)         Method Writes Node All "migrations" id => Ours::Migrate(id);
+        GET  "agents/{agent}/metrics"    METRICS  get("/metrics/snapshot") Method Writes Node All "metrics"    id => Ours::AgentMetrics(id);
+        GET  "migrations"                VIEW_ALL READ                     Method Writes Node All "migrations" => Ours::Migrations;
+        POST "rebalance"                 DEPLOY   some(RunTasks)           Method Writes Node All "migrations" => Ours::Rebalance;
+    }
+    Endpoint::Ours => {
+        GET  "maintenance"                    VIEW_ALL READ                            Method Writes Node All "maintenance" => Ours::Maintenance;
+        POST "maintenance/{machine}/schedule" ADMIN    all(UpdateMaintenanceSchedules) Method Writes Node All "maintenance" id => Ours::Maintain(MachineVerb::Schedule, id);
+        POST "maintenance/{machine}/cancel"   ADMIN    all(UpdateMaintenanceSchedules) Method Writes Node All "maintenance" id => Ours::Maintain(MachineVerb::Cancel, id);
+        POST "maintenance/{machine}/down"     ADMIN    all(StartMaintenances)          Method Writes Node All "maintenance" id => Ours::Maintain(MachineVerb::Down, id);
+        POST "maintenance/{machine}/up"       ADMIN    all(StopMaintenances)           Method Writes Node All "maintenance" id => Ours::Maintain(MachineVerb::Up, id);
+    }
+    Endpoint::Ours => {
+        GET  "frameworks"                      VIEW_ALL READ                     Method Writes Node All "frameworks" => Ours::Frameworks;
+        POST "frameworks/{framework}/teardown" ADMIN    some(TeardownFrameworks) Method Writes Node All "teardown"   id => Ours::Teardown(id);
+        GET  "offers"                          VIEW_ALL READ                     Method Writes Node All "offers"     => Ours::Offers;
+        GET  "roles"                           VIEW_ALL READ                     Method Writes Node All "roles"      => Ours::Roles;
+        POST "roles/{role}/weight"             ADMIN    some(UpdateWeights)      Method Writes Node All "roles"      id => Ours::RoleWeight(id);
+        POST "roles/{role}/quota"              ADMIN    some(UpdateQuotas)       Method Writes Node All "roles"      id => Ours::RoleQuota(id);
+    }
+    Endpoint::Ours => {
+        GET  "tasks"                     VIEW   READ                  Method Writes Node All "tasks"    => Ours::Tasks;
+        GET  "tasks/{task}"              VIEW   READ                  Method Writes Node All "tasks"    id => Ours::Task(id);
+        GET  "tasks/{task}/timeline"     VIEW   READ                  Method Writes Node All "timeline" id => Ours::Timeline(id);
+        GET  "tasks/{task}/logs"         VIEW   some(AccessSandboxes) Method Writes Both All "logs"     id => Ours::TaskLogs(id);
+        GET  "tasks/{task}/files"        VIEW   some(AccessSandboxes) Method Writes Node All "files"    id => Ours::TaskFiles(id);
+        GET  "tasks/{task}/file"         VIEW   some(AccessSandboxes) Method Writes Node All "files"    id => Ours::TaskFile(id);
+        GET  "tasks/{task}/usage"        VIEW   some(ViewContainers)  Method Writes Node All "usage"    id => Ours::TaskUsage(id);
+        POST "tasks/{task}/exec"         DEPLOY some(EnterTasks)      Method Writes Both All "exec"     id => Ours::TaskExec(id);
+        GET  "tasks/{task}/terminal"     DEPLOY some(EnterTasks)      Write  Always Node All "exec"     id => Ours::TaskTerminal(id);
+        POST "tasks/{task}/port-forward" DEPLOY some(EnterTasks)      Method Writes Node All "exec"     id => Ours::TaskPortForward(id);
+        GET  "resolve"                   VIEW   READ                  Method Writes Both All "tasks"    => Ours::Resolve;
+        GET  "names"                     VIEW   READ                  Method Writes Node All "tasks"    => Ours::Names;
+        GET  "usage"                     VIEW   some(ViewContainers)  Method Writes Node All "usage"    => Ours::Usage;
+        POST "tasks/{task}/kill"         DEPLOY some(RunTasks)        Method Writes Node All "kill"     id => Ours::TaskKill(id);
+    }
+    Endpoint::Ours => {
+        POST "runs"                DEPLOY some(RunTasks) Method Writes Node All "runs" => Ours::Runs;
+        GET  "runs/{run}"          VIEW   READ           Method Writes Node All "runs" id => Ours::Run(id);
+        POST "runs/{run}/kill"     DEPLOY some(RunTasks) Method Writes Node All "kill" id => Ours::RunKill(id);
+        GET  "jobs"                VIEW   READ           Method Writes Node All "jobs" => Ours::Jobs;
+        GET  "jobs/graph"          VIEW   READ           Method Writes Node All "jobs" => Ours::JobGraph;
+        POST "jobs/pause"          ADMIN  all(RunTasks)  Method Writes Node All "jobs" => Ours::JobsPause;
+        POST "jobs/resume"         ADMIN  all(RunTasks)  Method Writes Node All "jobs" => Ours::JobsResume;
+        GET  "jobs/{job}/runs"     VIEW   READ           Method Writes Node All "jobs" id => Ours::JobRuns(id);
+        POST "jobs/{job}/run"      DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Run, id);
+        POST "jobs/{job}/backfill" DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Backfill, id);
+        POST "jobs/{job}/rerun"    DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Rerun, id);
+        POST "jobs/{job}/enable"   DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Enable, id);
+        POST "jobs/{job}/disable"  DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Disable, id);
+        POST "jobs/{job}/kill"     DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Kill, id);
+        POST "jobs/{job}/remove"   DEPLOY some(RunTasks) Method Writes Node All "jobs" id => Ours::JobOrder(JobVerb::Remove, id);
+    }
+    Endpoint::Lanes => {
+        GET    "lanes"               VIEW   READ           Method Writes Both Cors "lanes" => LaneRoute::List;
+        DELETE "lanes/{lane}"        DEPLOY some(RunTasks) Method Writes Both Cors "lanes" id => LaneRoute::Delete(id);
+        POST   "lanes/{lane}/run"    DEPLOY some(RunTasks) Method Writes Both Cors "lanes" id => LaneRoute::Run(id);
+        POST   "lanes/{lane}/stream" DEPLOY some(RunTasks) Method Writes Both Cors "lanes" id => LaneRoute::Stream(id);
+        GET    "lane-usage"          VIEW   READ           Method Writes Both Cors "lanes" => LaneRoute::Usage;
+    }
+    Endpoint::Sites => {
+        GET "site"         VIEW READ Method Writes Both Cors "sites" => SiteRoute::Own;
+        GET "sites"        VIEW READ Method Writes Node Cors "sites" => SiteRoute::List;
+        GET "sites/{site}" VIEW READ Method Writes Node Cors "sites" id => SiteRoute::One(id);
+    }
+    |it| Endpoint::Ours(Ours::Deployments(it)) => {
+        GET  "deployments"                     VIEW   READ           Method Writes Node All "deployments" => Deployments::List;
+        GET  "deployments/{deployment}"        VIEW   READ           Method Writes Node All "deployments" id => Deployments::One(id);
+        POST "deployments/{deployment}/pause"  DEPLOY some(RunTasks) Method Writes Node All "deployments" id => Deployments::Steer(Steer::Pause, id);
+        POST "deployments/{deployment}/resume" DEPLOY some(RunTasks) Method Writes Node All "deployments" id => Deployments::Steer(Steer::Resume, id);
+        GET  "rollouts"                        VIEW   READ           Method Writes Node All "deployments" => Deployments::Rollouts;
+        GET  "history/{service}"               VIEW   READ           Method Writes Node All "deployments" id => Deployments::History(id);
+        GET  "definitions/{service}"           VIEW   READ           Method Writes Node All "deployments" id => Deployments::Definition(id);
+        GET  "scaling"                         VIEW   READ           Method Writes Node All "deployments" => Deployments::Scaling;
+    }
+    |it| Endpoint::Ours(Ours::Status(it)) => {
+        GET  "services"           VIEW READ Method Writes  Node All "status" => StatusRoute::Services;
+        GET  "services/{service}" VIEW READ Method Writes  Node All "status" id => StatusRoute::Service(id);
+        GET  "status"             VIEW READ Method Writes  Node All "status" => StatusRoute::Cluster;
+        GET  "status/{name}"      VIEW READ Method Writes  Node All "status" id => StatusRoute::One(id);
+        GET  "overview"           VIEW READ Method Writes  Node All "status" => StatusRoute::Summary;
+        POST "plan"               VIEW READ Method Handler Node All "status" => StatusRoute::Plan;
+    }
+    Endpoint::Editor => {
+        GET  "specs/{name}/toml" VIEW   READ           Method Writes  Node Cors "specs" id => EditorRoute::Export(id);
+        POST "plan-toml"         DEPLOY some(RunTasks) Method Handler Node Cors "specs" => EditorRoute::Plan;
+    }
+    Endpoint::Rollouts => {
+        POST "apply-sites"                   DEPLOY READ Method Writes Node All "deployments" => RolloutRoute::Apply;
+        GET  "site-rollouts"                 VIEW   READ Method Writes Node All "deployments" => RolloutRoute::List;
+        GET  "site-rollouts/{name}"          VIEW   READ Method Writes Node All "deployments" id => RolloutRoute::One(id);
+        POST "site-rollouts/{name}/pause"    DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Pause, id);
+        POST "site-rollouts/{name}/resume"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Resume, id);
+        POST "site-rollouts/{name}/rollback" DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Rollback, id);
+        POST "site-rollouts/{name}/remove"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Remove, id);
+    }
+    |it| Endpoint::Ours(Ours::Trash(it)) => {
+        GET  "trash"                 VIEW   READ                  Method Writes Node All "trash" => TrashRoute::List;
+        GET  "trash/preview"         VIEW   READ                  Method Writes Node All "trash" => TrashRoute::Preview;
+        GET  "trash/{entry}/archive" DEPLOY some(AccessSandboxes) Method Always Node All "trash" id => TrashRoute::Archive(id);
+        POST "trash/{entry}/restore" DEPLOY some(RunTasks)        Method Writes Node All "trash" id => TrashRoute::Restore(id);
+        POST "trash/{entry}/purge"   DEPLOY some(RunTasks)        Method Writes Node All "trash" id => TrashRoute::Purge(id);
+    }
+    Endpoint::Ours => {
+        GET  "quorum"           VIEW_ALL READ            Method Writes Node All "quorum"  => Ours::Quorum;
+        GET  "backup"           ADMIN    admin("backup") Write  Always Node All "backup"  => Ours::Backup;
+        POST "quorum/remove"    ADMIN    admin("quorum") Method Writes Node All "quorum"  => Ours::QuorumRemove;
+        POST "quorum/transfer"  ADMIN    admin("quorum") Method Writes Node All "quorum"  => Ours::QuorumTransfer;
+        POST "quorum/promote"   ADMIN    admin("quorum") Method Writes Node All "quorum"  => Ours::QuorumPromote;
+        GET  "upgrade"          VIEW_ALL READ            Method Writes Node All "upgrade" => Ours::Upgrade;
+        POST "upgrade/finalize" ADMIN    admin("quorum") Method Writes Node All "upgrade" => Ours::UpgradeFinalize;
+    }
+    Endpoint::Chaos => {
+        GET            "chaos/faults"           VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" => ChaosRoute::Faults;
+        GET|PUT|DELETE "chaos/faults/{fault}"   VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" id => ChaosRoute::Fault(id);
+        POST           "chaos/halt"             VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" => ChaosRoute::Halt;
+        GET            "chaos/health/{service}" VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" id => ChaosRoute::Health(id);
+        GET            "chaos/invariants"       VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" => ChaosRoute::Invariants;
+        GET|POST       "chaos/reports"          VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" => ChaosRoute::Reports;
+        GET            "chaos/reports/{report}" VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" id => ChaosRoute::Report(id);
+        POST           "chaos/node"             VIEW_ALL/CHAOS READ Method Handler Node Cors "chaos" => ChaosRoute::Node;
+        // A guard has no token. Its fault's key permits it only to learn of a halt, and to report the end.
+        POST           "chaos/guard"            PUBLIC         READ Open   Handler Node Cors "chaos" => ChaosRoute::Guard;
+    }
+    Endpoint::Kv => {
+        GET  "kv"                VIEW   READ Method Writes  Node Cors "kv" => KvRoute::List;
+        POST "kv/put"            DEPLOY READ Method Writes  Node Cors "kv" => KvRoute::Put;
+        POST "kv/delete"         DEPLOY READ Method Writes  Node Cors "kv" => KvRoute::Delete;
+        POST "kv/import"         ADMIN  READ Method Writes  Node Cors "kv" => KvRoute::Import;
+        POST "kv/sessions/open"  DEPLOY READ Method Writes  Node Cors "kv" => KvRoute::Open;
+        POST "kv/sessions/renew" DEPLOY READ Method Handler Node Cors "kv" => KvRoute::Renew;
+        POST "kv/sessions/close" DEPLOY READ Method Writes  Node Cors "kv" => KvRoute::Close;
+    }
+    |it| security(SecurityRoute::Cluster(it)) => {
+        GET  "cluster"                    ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::Status;
+        GET  "cluster/nodes"              ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::Nodes;
+        POST "cluster/nodes/{node}/evict" ADMIN admin("security") Method Writes Node All "cluster" id => ClusterRoute::Evict(id);
+        POST "cluster/rotate-ca"          ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::RotateCa;
+        POST "cluster/rotate-gossip-key"  ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::RotateGossipKey;
+        POST "cluster/enforce"            ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::Enforce;
+    }
+    |it| security(SecurityRoute::JoinTokens(it)) => {
+        GET  "cluster/join-tokens"                ADMIN admin("security") Method Writes Node All "cluster" => JoinTokenRoute::List;
+        POST "cluster/join-tokens/create"         ADMIN admin("security") Method Writes Node All "cluster" => JoinTokenRoute::Create;
+        POST "cluster/join-tokens/{token}/revoke" ADMIN admin("security") Method Writes Node All "cluster" id => JoinTokenRoute::Revoke(id);
+    }
+    |it| security(SecurityRoute::Tokens(it)) => {
+        GET  "tokens"                ADMIN admin("security") Method Writes Node All "tokens" => TokenRoute::List;
+        GET  "tokens/self"           ANY   READ              Method Writes Node All "tokens" => TokenRoute::Own;
+        POST "tokens/create"         ADMIN admin("security") Method Writes Node All "tokens" => TokenRoute::Create;
+        POST "tokens/{token}/revoke" ADMIN admin("security") Method Writes Node All "tokens" id => TokenRoute::Revoke(id);
+    }
+    |it| security(SecurityRoute::Secrets(it)) => {
+        GET  "secrets"                 VIEW   READ           Method Writes Node All "secrets" => SecretRoute::List;
+        GET  "secrets/{secret}"        DEPLOY some(RunTasks) Method Always Node All "secrets" id => SecretRoute::Get(id);
+        POST "secrets/{secret}/set"    DEPLOY some(RunTasks) Method Writes Node All "secrets" id => SecretRoute::Set(id);
+        POST "secrets/{secret}/delete" DEPLOY some(RunTasks) Method Writes Node All "secrets" id => SecretRoute::Delete(id);
+    }
+    security => {
+        GET "audit"   ADMIN admin("security") Method Writes Node All "audit"  => SecurityRoute::Audit;
+        GET "backups" ADMIN admin("security") Method Writes Node All "backup" => SecurityRoute::Backups;
+    }
+};
+
+fn security(route: SecurityRoute) -> Endpoint {
+    Endpoint::Ours(Ours::Security(route))
+}
