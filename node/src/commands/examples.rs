@@ -649,7 +649,7 @@ const EXEC_CODES: &str = "Exit codes: the command's exit code; 128 plus the sign
 
 /// The command line with its examples.
 pub fn command() -> Command {
-    let mut command = super::groups::grouped(Flags::command());
+    let mut command = super::groups::common(Flags::command());
     command = command.after_help(CODES);
     for (path, examples) in EXAMPLES {
         let codes = match path {

@@ -1,9 +1,25 @@
-//! The command list of `shoal --help`, grouped by chore with the daily ones first.
+//! The command lists: the common commands for `shoal --help`, and all of them for `shoal help --all`.
 
-use clap::Command;
+use clap::{Arg, Command};
 
-/// Each heading with its commands, in the order in which they are shown.
-const GROUPS: &[(&str, &str)] = &[
+/// Headings with their commands, in the order in which they are shown.
+type Groups = &'static [(&'static str, &'static str)];
+
+const GLOBAL_OPTIONS: &str = "Global options";
+
+const COMMON: Groups = &[
+    (
+        "Deploy",
+        "init plan apply scale restart rollback stop run job secret",
+    ),
+    ("Inspect", "status services jobs tasks logs exec why events"),
+    (
+        "Manage a cluster",
+        "dev cluster context agents drain backup doctor",
+    ),
+];
+
+const ALL: Groups = &[
     ("Daily use", "status apply plan logs exec why rollback run"),
     ("Spec files", "init validate get diff schema"),
     (
@@ -42,14 +58,45 @@ const GROUPS: &[(&str, &str)] = &[
     ("Other", "version completions man bench"),
 ];
 
-/// Replaces the flat command list in the help of the root command.
-pub fn grouped(root: Command) -> Command {
+/// Gives the root command a help that fits on one screen, and the global flags their own heading in every command.
+pub fn common(root: Command) -> Command {
+    let literal = *root.get_styles().get_literal();
+    let mut template = template(&root, COMMON);
+    for (flag, summary) in root.get_arguments().map(summarize) {
+        template += &format!("  {literal}{flag:23}{literal:#}  {summary}\n");
+    }
+    template += "\n`shoal help --all` lists all commands. `shoal help COMMAND` explains one.";
+    let root = root.mut_args(|flag| flag.help_heading(GLOBAL_OPTIONS));
+    root.help_template(template)
+}
+
+/// Makes the help of the root command list every command.
+pub fn all(root: Command) -> Command {
+    let template = template(&root, ALL) + "{options}{after-help}";
+    root.help_template(template)
+}
+
+/// A flag's syntax, and the first clause of its help.
+fn summarize(flag: &Arg) -> (String, String) {
+    let short = flag
+        .get_short()
+        .map(|it| format!("-{it},"))
+        .unwrap_or_default();
+    let long = flag.get_long().unwrap_or_default();
+    let value = flag.get_value_names().map_or("", |names| names[0].as_str());
+    let help = flag.get_help().unwrap_or_default().to_string();
+    let clause = help.split([':', ',', '.']).next().unwrap_or_default();
+    (format!("{short:3} --{long} {value}"), clause.to_owned())
+}
+
+/// The help up to the heading of the global flags.
+fn template(root: &Command, groups: Groups) -> String {
     let styles = root.get_styles();
     let (header, literal) = (*styles.get_header(), *styles.get_literal());
-    let names = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
+    let names = groups.iter().flat_map(|(_, names)| names.split(' '));
     let width = names.map(str::len).max().unwrap_or(0);
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
-    for (heading, names) in GROUPS {
+    for (heading, names) in groups {
         template += &format!("\n{header}{heading}:{header:#}\n");
         for command in (names.split(' ')).filter_map(|name| root.find_subcommand(name)) {
             let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
@@ -62,9 +109,7 @@ pub fn grouped(root: Command) -> Command {
             template.push('\n');
         }
     }
-    template += "\nRun `shoal help COMMAND` for the options and examples of a command.\n";
-    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    root.help_template(template)
+    template + &format!("\n{header}{GLOBAL_OPTIONS}:{header:#}\n")
 }
 
 #[cfg(test)]
@@ -75,14 +120,35 @@ mod tests {
     use crate::commands::tree::Flags;
 
     #[test]
+    fn the_common_commands_fit_on_one_screen() {
+        let help = common(Flags::command()).render_long_help().to_string();
+        assert!(help.lines().count() <= 45, "{help}");
+        for name in COMMON.iter().flat_map(|(_, names)| names.split(' ')) {
+            assert!(
+                help.contains(&format!("\n  {name} ")),
+                "`{name}` is no command"
+            );
+        }
+    }
+
+    #[test]
+    fn global_flags_follow_the_flags_of_a_command() {
+        let help = common(Flags::command()).try_get_matches_from(["shoal", "logs", "-h"]);
+        let help = help.unwrap_err().to_string();
+        let (own, global) = help.split_once("\nGlobal options:\n").unwrap();
+        assert!(own.contains("--follow") && !own.contains("--addr"), "{own}");
+        assert!(global.contains("--addr"), "{global}");
+    }
+
+    #[test]
     fn every_visible_command_is_in_one_group() {
-        let mut root = grouped(Flags::command());
+        let mut root = all(Flags::command());
         let help = root.render_help().to_string();
         let visible = root.get_subcommands().filter(|it| !it.is_hide_set());
         for name in visible.map(Command::get_name).filter(|it| *it != "help") {
             let start = format!("  {name} ");
             let lines = help.lines().filter(|line| line.starts_with(&start));
-            assert_eq!(lines.count(), 1, "add `{name}` to one entry of GROUPS");
+            assert_eq!(lines.count(), 1, "add `{name}` to one entry of ALL");
         }
     }
 }

@@ -19,6 +19,7 @@ pub mod version;
 use std::path::Path;
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches};
 use shoal_auth::credentials::Credential;
 use shoal_cli::agents::undrain;
@@ -61,7 +62,14 @@ fn matches() -> ArgMatches {
         .try_get_matches()
         .unwrap_or_else(|error| {
             let words = std::env::args_os().map(|word| output::escaped(&word.to_string_lossy()));
-            let words = words.map(|word| shoal_setup::redact(&word));
+            let words: Vec<String> = words.map(|word| shoal_setup::redact(&word)).collect();
+            // clap's `help` command takes no flags.
+            if matches!(&words[..], [.., help, all] if help == "help" && all == "--all")
+                && error.kind() == ErrorKind::InvalidSubcommand
+            {
+                return groups::all(examples::command())
+                    .get_matches_from([words[0].as_str(), "-h"]);
+            }
             let again = examples::command().try_get_matches_from(words);
             again.err().unwrap_or(error).exit()
         })

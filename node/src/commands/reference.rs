@@ -9,7 +9,7 @@ use super::examples;
 const INTRODUCTION: &str = "\
 # Command reference
 
-This page is generated from `shoal --help`. `shoal man` writes the same text as manual pages.
+This page is generated from the help of each command. `shoal man` writes the same text as manual pages.
 
 | Command | Description |
 | --- | --- |

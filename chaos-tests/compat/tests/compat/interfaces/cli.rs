@@ -36,7 +36,10 @@ pub fn commands() -> Items {
     let mut pending = vec!["shoal keeper".to_owned(), "shoal".to_owned()];
     while let Some(command) = pending.pop() {
         let arguments: Vec<&str> = command.split(' ').skip(1).chain(["-h"]).collect();
-        let help = String::from_utf8(run(&arguments).stdout).unwrap();
+        // Releases up to 0.2.0 have no `help --all`, and list every command in `-h`.
+        let all = (command == "shoal").then(|| run(&["help", "--all"]));
+        let all = all.filter(|output| output.status.success());
+        let help = String::from_utf8(all.unwrap_or_else(|| run(&arguments)).stdout).unwrap();
         let mut flag = "";
         let mut in_options = false;
         for line in help.lines() {
@@ -44,7 +47,7 @@ pub fn commands() -> Items {
             let indent = line.len() - line.trim_start().len();
             let mut found = Vec::new();
             if line.ends_with(':') && indent == 0 {
-                in_options = line == "Options:" || line == "Arguments:";
+                in_options = ["Options:", "Global options:", "Arguments:"].contains(&line);
             } else if (1..=6).contains(&indent) && entry.starts_with('-') {
                 let words = entry.split([' ', ',', '[', '=', '.']);
                 let names: Vec<&str> = words.filter(|word| word.starts_with('-')).collect();
