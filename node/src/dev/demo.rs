@@ -3,6 +3,7 @@
 //! The service runs this binary (`shoal demo-server`), so the demo needs no other program or image.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::process::ExitCode;
 
 use http::StatusCode;
@@ -13,6 +14,7 @@ use shoal_cli::{print_text, say};
 use shoal_client::client::Client;
 use shoal_client::contexts::Contexts;
 use shoal_client::target::DEFAULT_ADDRESS;
+use shoal_config::settings::Settings;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::{io_runtime, stop};
 use shoal_http::{reply, server};
@@ -22,6 +24,9 @@ use tokio::time::Instant;
 use crate::limits;
 
 const INSTANCES: usize = 2;
+/// The service publishes the first of these ports that is free.
+const PORTS: Range<u16> = 8080..8100;
+const GREETING: &str = "Hello from Shoal task";
 
 /// The context that commands without `--addr` use in this environment.
 pub fn context_in_use() -> Option<String> {
@@ -31,22 +36,76 @@ pub fn context_in_use() -> Option<String> {
     named.or_else(|| Some(Contexts::of_user().default_context().ok()??.label))
 }
 
-/// Deploys the demo, waits until its service is healthy, and prints the URLs and commands.
+/// Chooses the published address, and prints it with the console's. Call it before the nodes start, because they
+/// listen on the port of an earlier run. It prints to standard error: programs expect the `node` lines first.
+pub fn announce(nodes: &[Settings]) -> Option<SocketAddr> {
+    let console = nodes[0].http.primary;
+    let is_free = |port: &u16| {
+        let mut addresses = nodes.iter().map(|node| (node.http.primary.ip(), *port));
+        addresses.all(|address| std::net::TcpListener::bind(address).is_ok())
+    };
+    let own = [console, nodes[0].agent_http, nodes[0].gossip, nodes[0].peer].map(|it| it.port());
+    let port = PORTS.filter(|port| !own.contains(port)).find(is_free);
+    let published = port.map(|port| SocketAddr::new(console.ip(), port));
+    let web = published
+        .map(|it| format!(", service web http://{it}/"))
+        .unwrap_or_default();
+    say(format_args!(
+        "Starting the demo: console http://{console}/{web}"
+    ));
+    published
+}
+
+/// Deploys the demo, waits until its service answers, and prints the URLs and commands. If the port cannot be
+/// published, it prints the URLs of the instances.
 ///
 /// # Errors
 /// The API refuses a definition, or standard output is closed.
-pub async fn run(client: &Client) -> Result<(), Failure> {
-    blocking(client, deploy).await?;
+pub async fn run(client: &Client, mut published: Option<SocketAddr>) -> Result<(), Failure> {
+    // Another service of an existing cluster may publish the port.
+    while let Err(failure) = blocking(client, move |it| deploy(it, published)).await {
+        let Some(address) = published.take() else {
+            return Err(failure);
+        };
+        say(format_args!(
+            "shoal: not publishing {address}: {}",
+            failure.error
+        ));
+    }
+    let mut urls = wait_for_instances(client).await;
+    match published {
+        Some(address) if answers(address).await? => urls = vec![format!("http://{address}/")],
+        Some(address) => say(format_args!(
+            "shoal: {address} does not answer; see `shoal status web`"
+        )),
+        None => {}
+    }
+    let program = std::env::args().next();
+    let program = program.as_deref().unwrap_or("shoal");
+    print_text(&instructions(program, &client.first_address(), &urls))
+}
+
+/// Waits until the service answers at its published address. Another program may have taken the port.
+async fn answers(address: SocketAddr) -> Result<bool, Failure> {
+    let deadline = Instant::now() + limits::DEV_WORD;
+    let web = Client::of_stranger(&address.to_string())?;
+    while Instant::now() < deadline {
+        let answer = blocking(&web, |web| web.get_raw("/")).await;
+        if answer.is_ok_and(|answer| answer.body.starts_with(GREETING.as_bytes())) {
+            return Ok(true);
+        }
+        tokio::time::sleep(limits::DEMO_POLL).await;
+    }
+    Ok(false)
+}
+
+async fn wait_for_instances(client: &Client) -> Vec<String> {
     let mut next_report = Instant::now() + limits::DEV_WORD;
     loop {
         // An error here is transient, for example a leader election.
         let urls = blocking(client, healthy_urls).await.unwrap_or_default();
         if urls.len() >= INSTANCES {
-            let program = std::env::args()
-                .next()
-                .unwrap_or_else(|| "shoal".to_owned());
-            let api = client.first_address();
-            return print_text(&instructions(&program, &api, &urls));
+            return urls;
         }
         if Instant::now() >= next_report {
             say(format_args!(
@@ -59,35 +118,36 @@ pub async fn run(client: &Client) -> Result<(), Failure> {
     }
 }
 
-async fn blocking<T: Send + 'static>(client: &Client, call: fn(&Client) -> T) -> T {
+async fn blocking<T: Send + 'static>(
+    client: &Client,
+    call: impl FnOnce(&Client) -> T + Send + 'static,
+) -> T {
     let client = client.clone();
     let result = tokio::task::spawn_blocking(move || call(&client)).await;
     result.expect("API calls do not panic")
 }
 
-fn deploy(client: &Client) -> Result<(), Failure> {
+fn deploy(client: &Client, published: Option<SocketAddr>) -> Result<(), Failure> {
     let program = std::env::current_exe().map_err(|error| {
         let why = format!("cannot find this binary for the demo service: {error}");
         Failure::new(Exit::Failed, why, "")
     })?;
-    let service = json!({
-        "id": "/web",
-        "args": [program.to_string_lossy(), "demo-server"],
+    let web = json!({
+        "command": [program.to_string_lossy(), "demo-server"],
         "instances": INSTANCES,
         "cpus": 0.1,
-        "mem": 64,
-        "healthChecks": [{ "protocol": "HTTP", "path": "/", "intervalSeconds": 1 }],
+        "memory": "64MiB",
+        "ports": { "http": { "publish": published.map(|it| it.port()) } },
+        "health": { "http": "/", "interval": "1s" },
     });
-    let path = "/v2/apps/web?partialUpdate=false&force=true";
-    client.deploy("PUT", path, Some(&service))?;
-    let job = json!({
-        "name": "tick",
+    let tick = json!({
         "command": "echo \"tick at $(date)\"",
         "schedule": "*/10 * * * * *",
         "cpus": 0.1,
-        "mem": 32,
+        "memory": "32MiB",
     });
-    client.post("/v1/scheduler/iso8601", &job).map(drop)
+    let file = json!({ "service": { "web": web }, "job": { "tick": tick }, "force": true });
+    client.post("/shoal/v1/apply", &file).map(drop)
 }
 
 fn healthy_urls(client: &Client) -> Result<Vec<String>, Failure> {
@@ -109,7 +169,7 @@ fn instructions(program: &str, api: &str, urls: &[String]) -> String {
     }
     format!(
         "\nThe demo is running. Ctrl-C stops it.\n\n  \
-         status page  http://{api}/\n  \
+         console      http://{api}/\n  \
          service web  {}\n  \
          job tick     runs every 10 seconds\n\n\
          Try these in another terminal, in this directory:\n\n  \
@@ -135,7 +195,7 @@ pub fn serve() -> Result<ExitCode, Failure> {
     let mut addresses = vec![IpAddr::from(Ipv4Addr::LOCALHOST)];
     addresses.extend(variable("HOST").parse::<IpAddr>());
     addresses.dedup();
-    let greeting = format!("Hello from Shoal task {}\n", variable("MESOS_TASK_ID"));
+    let greeting = format!("{GREETING} {}\n", variable("MESOS_TASK_ID"));
     io_runtime::runtime()?.block_on(async {
         let (_running, stopped) = stop::pair();
         for address in addresses.iter().map(|ip| SocketAddr::new(*ip, port)) {
@@ -155,6 +215,21 @@ pub fn serve() -> Result<ExitCode, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_that_is_busy_on_any_node_is_not_published() {
+        let nodes = [1, 2].map(|host| Settings {
+            http: SocketAddr::from(([127, 0, 99, host], 5050)).into(),
+            ..Settings::default()
+        });
+        let occupy = |port| std::net::TcpListener::bind((nodes[1].http.primary.ip(), port));
+        let first = announce(&nodes).unwrap();
+        assert_eq!(first.ip(), nodes[0].http.primary.ip());
+        let _first = occupy(first.port());
+        assert_ne!(announce(&nodes).unwrap(), first);
+        let _all: Vec<_> = PORTS.map(occupy).collect();
+        assert_eq!(announce(&nodes), None);
+    }
 
     #[test]
     fn printed_commands_can_be_pasted_into_a_shell() {

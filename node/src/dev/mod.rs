@@ -69,14 +69,15 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     folder::refuse_other_size(&data, &masters(&nodes))?;
     folder::keys(&data)?;
     folder::secrets_key(&data)?;
+    let published = flags.demo.then(|| demo::announce(&nodes)).flatten();
     dns::skip_taken(&mut nodes);
     orphans::adopt().map_err(|error| system("adopt orphans", &error))?;
     let runtime = io_runtime::runtime()?;
     let outcome = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let outcome = match <[Settings; 1]>::try_from(nodes) {
-            Ok([single]) => run_here(single, flags, &data, &mut signals).await,
-            Err(nodes) => run_children(nodes, flags, &data, &mut signals).await,
+            Ok([single]) => run_here(single, published, flags, &data, &mut signals).await,
+            Err(nodes) => run_children(nodes, published, flags, &data, &mut signals).await,
         };
         let left = orphans::end().await;
         outcome.and(left.map_err(|error| system("stop the remaining processes", &error)))
@@ -169,6 +170,7 @@ fn announce(node: &Settings, pid: u32) -> Result<(), Failure> {
 /// One node in this process.
 async fn run_here(
     settings: Settings,
+    published: Option<SocketAddr>,
     flags: &DevFlags,
     data: &Path,
     signals: &mut Signals,
@@ -185,7 +187,7 @@ async fn run_here(
     let (stop_node, stopped) = stop::pair();
     let life = node::run(config, Some(keeper), stopped, |_, _, _| ());
     tokio::pin!(life);
-    let usable = announce_usable(api, dns, flags, data);
+    let usable = announce_usable(api, dns, published, flags, data);
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -212,6 +214,7 @@ async fn run_here(
 /// Nodes as children, each started again when it dies.
 async fn run_children(
     nodes: Vec<Settings>,
+    published: Option<SocketAddr>,
     flags: &DevFlags,
     data: &Path,
     signals: &mut Signals,
@@ -232,7 +235,7 @@ async fn run_children(
         start(&mut node)?;
         lives.spawn(keep_alive(node, ended.clone()));
     }
-    let usable = announce_usable(api.join(","), dns, flags, data);
+    let usable = announce_usable(api.join(","), dns, published, flags, data);
     tokio::pin!(usable);
     let mut announced = false;
     loop {
@@ -334,6 +337,7 @@ async fn rest(data: &Path) {
 async fn announce_usable(
     api: String,
     dns: Option<SocketAddr>,
+    published: Option<SocketAddr>,
     flags: &DevFlags,
     data: &Path,
 ) -> Result<(), Failure> {
@@ -375,7 +379,7 @@ async fn announce_usable(
                     ));
                 }
                 return match flags.demo {
-                    true => demo::run(&client).await,
+                    true => demo::run(&client, published).await,
                     false => Ok(()),
                 };
             }
