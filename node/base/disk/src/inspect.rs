@@ -15,7 +15,7 @@ use shoal_quorum::{HardState, LogEntry, Membership};
 use crate::directory::{self, DirectoryError, Identity};
 use crate::frames::{FrameError, Frames};
 use crate::record::Record;
-use crate::recovery::{later, mark};
+use crate::recovery::{later, mark, used_length};
 use crate::snapshot::{self, Head};
 use crate::{backup, log};
 
@@ -178,7 +178,7 @@ pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
     if sequence.is_none() {
         let why = "its first record is missing";
         Ending::Damaged { offset, why }
-    } else if rest.iter().all(|byte| *byte == 0) {
+    } else if used_length(&rest) == 0 {
         Ending::Whole(offset)
     } else if later(&rest) >= missing {
         let why = "a record is missing that a later record lists as durable";

@@ -210,7 +210,7 @@ pub(crate) fn scan(
     }
     let missing = sequence.map_or(0, |sequence| sequence.saturating_add(1));
     let rest = bytes.slice(at..);
-    let empty = rest.iter().all(|byte| *byte == 0);
+    let empty = used_length(&rest) == 0;
     let damaged = match is_last {
         // What was written and not synced may be there in part, in any order; what was is missed.
         true => durable >= missing || (!empty && later(&rest) >= missing),
@@ -223,11 +223,17 @@ pub(crate) fn scan(
     Ok(at as u64)
 }
 
+/// The length without the trailing blocks of zeros, in which no record can start.
+pub(crate) fn used_length(bytes: &[u8]) -> usize {
+    let is_zero = |block: &&[u8]| **block == [0; 4096][..block.len()];
+    let used = bytes.rchunks(4096).skip_while(is_zero);
+    used.map(<[u8]>::len).sum()
+}
+
 /// The highest sequence that any whole record after a gap says to be durable.
 pub(crate) fn later(rest: &Bytes) -> u64 {
-    let mut durable = 0;
-    let mut at = 1;
-    while at + HEAD <= rest.len() {
+    let (mut durable, mut at, used) = (0, 1, used_length(rest));
+    while at < used && at + HEAD <= rest.len() {
         match Record::decode(&rest.slice(at..)) {
             Some((record, length)) => {
                 durable = durable.max(record.synced);
@@ -289,7 +295,7 @@ pub(crate) fn cut(folder: &Path, position: &Position) -> io::Result<()> {
             .min(usize::try_from(size - at).unwrap_or(usize::MAX));
         let mut piece = vec![0; length];
         file.read_exact_at(&mut piece, at)?;
-        if piece.iter().any(|byte| *byte != 0) {
+        if piece != zeros[..length] {
             file.write_all_at(&zeros[..length], at)?;
         }
         at += length as u64;

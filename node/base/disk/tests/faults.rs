@@ -256,7 +256,12 @@ fn rot_is_refused_and_never_read() {
         paths.sort();
         let path = &paths[moves.below(paths.len() as u64) as usize];
         let mut bytes = std::fs::read(path).unwrap();
-        let end = bytes
+        // Most of a segment is preallocated zeros, which are quicker to skip in blocks.
+        let zeros = bytes
+            .rchunks(4096)
+            .take_while(|it| **it == [0; 4096])
+            .count();
+        let end = bytes[..bytes.len() - zeros * 4096]
             .iter()
             .rposition(|byte| *byte != 0)
             .map_or(0, |at| at + 1);
