@@ -6,33 +6,23 @@ Usage: suite.py SHOAL_BINARY TOOLS [TEST]...
 import contextlib
 import http.client
 import json
-import os
 import queue
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+from testbed import CheckError, check, kill_all_in, spawn, until
 
 SHOAL, TOOLS = sys.argv[1], Path(sys.argv[2])
 PATIENCE = 120
 AGENT = "127.0.30.9"
 PRINCIPAL, SECRET = "batch", "correct horse"
-
-
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError, ValueError, KeyError):
-            if holds():
-                return
-        time.sleep(0.1)
-    raise TimeoutError(what)
 
 
 class Cluster:
@@ -54,8 +44,7 @@ class Cluster:
             command += ["--roles", "master", "--bootstrap-expect", str(len(self.masters)), *self.flags]
             if len(self.masters) > 1:
                 command += ["--zookeeper", f"{address}:2181"]
-        with open(self.directory / f"{address}.log", "ab") as log:
-            self.nodes[address] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.nodes[address] = spawn(command, self.directory / f"{address}.log")
 
     def kill(self, address: str) -> None:
         self.nodes[address].kill()
@@ -65,8 +54,13 @@ class Cluster:
         assert all(node.poll() is None for node in self.nodes.values()), "a node has exited"
         master = next(address for address in self.masters if address in self.nodes)
         with contextlib.closing(http.client.HTTPConnection(master, 5050, timeout=10)) as connection:
-            connection.request("GET", "/state")
-            return json.load(connection.getresponse())
+            try:
+                connection.request("GET", "/state")
+                response = connection.getresponse()
+                check(response.status == 200, f"GET /state: {response.status}")
+                return json.load(response)
+            except OSError as error:
+                raise CheckError(f"GET /state: {error}") from error
 
     def stop(self) -> None:
         for framework in self.frameworks:
@@ -74,12 +68,7 @@ class Cluster:
             framework.wait()
         for address in list(self.nodes):
             self.kill(address)
-        # The keeper and the tasks outlive their agent. They are the processes that use this cluster's directory.
-        for process in Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError):
-                is_keeper = os.fsencode(self.directory) in (process / "cmdline").read_bytes()
-                if is_keeper or (process / "cwd").readlink().is_relative_to(self.directory):
-                    os.kill(int(process.name), signal.SIGKILL)
+        kill_all_in(self.directory)
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from findings import lasting
+from testbed import start_dev
 
 MASTERS = ["master1", "master2", "master3"]
 AGENTS = [f"agent{number}" for number in range(1, 7)]
@@ -34,16 +34,8 @@ class Cluster:
         context = self.data / "admin.toml"
         self.environment = os.environ | {"XDG_CONFIG_HOME": str(directory), "XDG_CACHE_HOME": str(directory)}
         flags = f"--tls --zookeeper --masters {len(MASTERS)} --agents {len(AGENTS)} --sites 1"
-        with self.log.open("w") as log:
-            self.dev = subprocess.Popen(
-                [shoal, "dev", *flags.split(), "--resources", RESOURCES, "--data", self.data],
-                env=self.environment | {"SHOAL_ZOOKEEPER_ANONYMOUS": "write:/soak"},
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
-        if lasting(lambda: set() if "\napi " in self.log.read_text() else {"starting"}, 60):
-            raise SystemExit(f"the cluster did not start:\n{self.log.read_text()}")
+        environment = self.environment | {"SHOAL_ZOOKEEPER_ANONYMOUS": "write:/soak"}
+        self.dev = start_dev(shoal, [*flags.split(), "--resources", RESOURCES, "--data", self.data], self.log, environment)
         self.environment["SHOAL_CONTEXT"] = str(context)
         settings = tomllib.loads(context.read_text())
         self.masters: list[str] = [address.removeprefix("https://") for address in settings["addresses"]]

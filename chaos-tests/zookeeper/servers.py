@@ -4,14 +4,13 @@ import os
 import socket
 import subprocess
 import tempfile
-import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
-T = TypeVar("T")
+from testbed import start_dev, until
 
 SHOAL = os.environ["TEST_SHOAL"]
 # ZooKeeper's super user, with the password `test`.
@@ -20,14 +19,6 @@ JAVA_FLAGS = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-U
 # All ZooKeeper servers dial from 127.0.0.1, so nftables distinguishes them by their group id.
 FIRST_GROUP = 50_000
 JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
-
-
-def until(what: str, check: Callable[[], T], seconds: float = 60) -> T:
-    deadline = time.monotonic() + seconds
-    while not (found := check()):
-        assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
-        time.sleep(0.1)
-    return found
 
 
 def dial(address: str) -> socket.socket:
@@ -139,17 +130,9 @@ class Shoal(Servers):
         """`settings` are keys of the nodes' configuration."""
         super().__init__(size, 2181)
         self.data = self.directory / "data"
-        log = self.directory / "dev.log"
-        with log.open("w") as output:
-            self._dev = subprocess.Popen(
-                [SHOAL, "dev", "--zookeeper", "--masters", str(size), "--agents", "2", "--data", self.data, *flags],
-                env=os.environ | {f"SHOAL_{key.upper()}": value for key, value in settings.items()},
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-            )
-        until("the cluster", lambda: "\napi " in log.read_text() or self._dev.poll() is not None)
-        assert self._dev.poll() is None, log.read_text()
+        flags = ("--zookeeper", f"--masters={size}", "--agents=2", f"--data={self.data}", *flags)
+        environment = os.environ | {f"SHOAL_{key.upper()}": value for key, value in settings.items()}
+        self._dev = start_dev(SHOAL, flags, self.directory / "dev.log", environment)
         self._context = {"SHOAL_CONTEXT": str(self.data / "admin.toml")} if "--tls" in flags else {}
 
     def run(self, *arguments: str | Path) -> str:

@@ -5,7 +5,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from servers import JARS, JAVA_FLAGS, SHOAL, Servers, until, word
+from servers import JARS, JAVA_FLAGS, SHOAL, Servers, word
+from testbed import until
 
 HERE = Path(__file__).parent
 

@@ -8,7 +8,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
-from servers import SHOAL, Servers, Shoal, dial, until, word
+from servers import SHOAL, Servers, Shoal, dial, word
+from testbed import until
 from wire import EPHEMERAL, NO_NODE, OPEN, QUOTA_EXCEEDED, Connection, Long, Op, encode
 
 FRAME_BYTES = 1_048_575
@@ -19,7 +20,7 @@ needs_shoal = pytest.mark.skipif(not SHOAL, reason="needs Shoal: ZooKeeper has n
 
 def limit(name: str) -> int:
     page = (Path(__file__).parents[2] / "docs/limits.md").read_text()
-    row = re.search(rf"^\| `{name}` \| ([\d,]+) \|", page, re.MULTILINE)
+    row = re.search(rf"\| ([\d,]+)<!--[\w:]+::{name}-->", page)
     assert row, f"docs/limits.md has no count named {name}"
     return int(row[1].replace(",", ""))
 
@@ -99,9 +100,9 @@ def test_a_server_that_is_cut_off_stops_answering_before_its_lock_is_free(server
     with Connection(servers.addresses[cut], 10_000) as holder:
         assert holder.create(path, flags=EPHEMERAL) == 0
         threading.Thread(target=ping, daemon=True).start()
-        until("a reply", lambda: replies)
+        until("a reply", lambda: replies, 60)
         with servers.cut_off(cut):
-            until("the lock", take_lock)
+            until("the lock", take_lock, 60)
             # A client gives up its connection after two thirds of its timeout without a reply.
             assert time.monotonic() - replies[-1] > holder.timeout / 1000 * 2 / 3
     with Connection(servers.addresses[(cut + 1) % 3], previous=holder) as resumed:

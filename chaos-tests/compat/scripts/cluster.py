@@ -6,52 +6,28 @@ A node's name gives its role: `m1` is a master, `a1` is an agent.
 import contextlib
 import http.client
 import json
-import os
 import random
 import shutil
 import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
-T = TypeVar("T")
+from testbed import TIMEOUT_SECONDS, CheckError, check, kill_all_in, spawn, until
+
 C = TypeVar("C", bound="Cluster")
 
 HTTP, AGENT_HTTP, GOSSIP, PEER = 15050, 15051, 17946, 17947
-# The gossip key of chaos-tests/tests/real/nodes.rs, which starts nodes on recorded directories.
+# The gossip key of chaos-tests/testkit/fixture/src/nodes.rs, which starts nodes on recorded directories.
 KEY = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=\n"
 RESOURCES = "cpus:4;mem:4096;disk:8192;ports:[31000-31099]"
-TIMEOUT_SECONDS = 180
-
-
-class CheckError(Exception):
-    """A command failed, or the cluster is not in the expected state."""
-
-
-def check(holds: object, problem: str) -> None:
-    if not holds:
-        raise CheckError(problem)
 
 
 def step(text: str) -> None:
     print(f"{time.strftime('%H:%M:%S')} {text}", flush=True)
-
-
-def until(what: str, probe: Callable[[], T]) -> T:
-    """Polls until the probe returns a true value. A failed request counts as false."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while True:
-        try:
-            if value := probe():
-                return value
-            last = repr(value)
-        except CheckError as error:
-            last = str(error)
-        check(time.monotonic() < deadline, f"timed out waiting until {what}: {last}")
-        time.sleep(0.2)
 
 
 class Cluster:
@@ -95,15 +71,7 @@ class Cluster:
 
     def start(self, name: str, *flags: str, binary: Path | None = None) -> None:
         command = [str(binary or self.binary), "node", *self.node_flags(name), *flags]
-        with (self.directory / f"{name}.log").open("ab") as log:
-            self.nodes[name] = subprocess.Popen(
-                command,
-                cwd=self.directory,
-                env={"PATH": "/usr/bin:/bin"},
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
+        self.nodes[name] = spawn(command, self.directory / f"{name}.log", {"PATH": "/usr/bin:/bin"}, self.directory)
 
     def stop(self, name: str, how: signal.Signals = signal.SIGTERM) -> None:
         """Stops a node. An agent's keeper and tasks keep running."""
@@ -113,13 +81,7 @@ class Cluster:
 
     def kill_tasks(self, name: str = "") -> None:
         """Kills the keeper and the tasks of a stopped node, or those of all nodes."""
-        directory = self.directory / name
-        for process in Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError):
-                arguments = (process / "cmdline").read_bytes().split(b"\0")
-                paths = [(process / "cwd").readlink(), *(Path(os.fsdecode(a)) for a in arguments)]
-                if any(directory in path.parents for path in paths):
-                    os.kill(int(process.name), signal.SIGKILL)
+        kill_all_in(self.directory / name)
 
     def shoal(self, *arguments: str, binary: Path | None = None) -> str:
         """Runs a command against the running masters and returns its standard output."""

@@ -5,7 +5,8 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from cluster import Cluster, check
+from cluster import Cluster
+from testbed import check
 
 PATH = "/api/v1/scheduler"
 ROLE = "analytics"

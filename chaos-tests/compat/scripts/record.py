@@ -12,9 +12,10 @@ from pathlib import Path
 
 import framework
 import secure
-from cluster import GOSSIP, CheckError, Cluster, check, running, step, until
+from cluster import GOSSIP, Cluster, running, step
 from secure import SecureCluster
 from tap import TAP, Tap, exec_lines
+from testbed import CheckError, check, until
 
 SPECS = Path(__file__).with_name("specs")
 WAIT = ("--wait", "--timeout", "60")

@@ -4,8 +4,9 @@ import json
 from pathlib import Path
 
 import secure
-from cluster import HTTP, CheckError, check, step, until
+from cluster import HTTP, step
 from secure import DARK_AGENT, MASTERS, SITES, SecureCluster
+from testbed import CheckError, check, until
 
 
 class Rescue:

@@ -11,9 +11,10 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from cluster import HTTP, CheckError, Cluster, check, running, step, until
+from cluster import HTTP, Cluster, running, step
 from rescue import Rescue
 from secure import SecureCluster, snapshots
+from testbed import CheckError, check, until
 
 MASTERS = ("m1", "m2", "m3")
 AGENTS = ("a1", "a2")

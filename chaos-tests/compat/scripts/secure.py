@@ -11,7 +11,8 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from cluster import AGENT_HTTP, GOSSIP, HTTP, PEER, RESOURCES, Cluster, check, step, until
+from cluster import AGENT_HTTP, GOSSIP, HTTP, PEER, RESOURCES, Cluster, step
+from testbed import check, until
 
 MASTERS = ("m1", "m2", "m3")
 SITES = {"a1": None, "a2": None, "a3": "shop", "a4": "shop", "a5": "depot"}

@@ -8,7 +8,8 @@ import struct
 import threading
 import urllib.parse
 
-from cluster import HTTP, PEER, Cluster, check
+from cluster import HTTP, PEER, Cluster
+from testbed import check
 
 TAP = PEER + 1
 RAFT, FORWARD, SESSION, BOOTSTRAP, TUNNEL = range(1, 6)
