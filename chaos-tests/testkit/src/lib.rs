@@ -1,12 +1,13 @@
-//! Support for tests that depend on the host: skip reporting and private loopback networks.
+//! Support for the tests of any crate: skip reporting, the size of searches and private loopback networks.
 //!
-//! Both work across processes, because `cargo nextest` runs each test in a process of its own.
-//! This crate is only ever a dev-dependency.
+//! All of it works across processes, because `cargo nextest` runs each test in a process of its own.
+//! This crate has no dependencies. `shoal-fixture`, in the directory `fixture`, runs real clusters.
 
 use std::fs::OpenOptions;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, UdpSocket};
+use std::process::Command;
 use std::{env, mem, thread};
 
 /// Names the file to which skips are appended. `.ci/test` sets it and counts the entries.
@@ -40,6 +41,52 @@ pub fn skip(reason: &str) {
 pub fn skip_missing_tool(reason: &str) {
     assert!(env::var_os("CI").is_none(), "cannot run in CI: {reason}");
     skip(reason);
+}
+
+/// Returns `long` if `SHOAL_TEST_LONG=1`, and `short` otherwise. Use it for the size of a search.
+pub fn scaled<T>(short: T, long: T) -> T {
+    match env::var_os("SHOAL_TEST_LONG").is_some_and(|value| value == "1") {
+        true => long,
+        false => short,
+    }
+}
+
+/// Whether a program is in `PATH`. If it is not, this calls [`skip_missing_tool`], and the caller returns.
+pub fn require_tool(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_found = env::split_paths(&path).any(|directory| directory.join(program).is_file());
+    if !is_found {
+        skip_missing_tool(&format!("needs {program}"));
+    }
+    is_found
+}
+
+/// Whether the current test runs in a mount namespace of its own, where the mounts of other tests do not appear.
+///
+/// If it does not, this runs the test again in one, and the caller returns. It needs root.
+///
+/// # Panics
+/// If the test fails there.
+pub fn in_own_mount_namespace() -> bool {
+    const MARKER: &str = "TEST_HAS_MOUNT_NAMESPACE";
+    if env::var_os(MARKER).is_some() {
+        return true;
+    }
+    if require_tool("unshare") {
+        // Shared propagation exposes a mount that leaks from a task's namespace.
+        let script = r#"mount --make-rshared / && exec "$@""#;
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", script, "sh"]);
+        command.arg(env::current_exe().expect("cannot find the test program"));
+        command.arg("--exact").args(thread::current().name());
+        let output = command
+            .env(MARKER, "1")
+            .output()
+            .expect("cannot run unshare");
+        let [out, err] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+        assert!(out.contains("test result: ok. 1 passed"), "{out}{err}");
+    }
+    false
 }
 
 /// Formats `SKIP PROGRAM TEST: REASON` as one line.

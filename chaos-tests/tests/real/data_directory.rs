@@ -60,7 +60,7 @@ fn intruder(cluster: &Cluster, roles: &str, data: &Path) -> Output {
 fn an_agent_of_another_cluster_is_refused() {
     let other = Cluster::start(1, 2).end();
     let cluster = Cluster::start(1, 1);
-    let output = intruder(&cluster, "agent", &other.data.join("agent1"));
+    let output = intruder(&cluster, "agent", &other.path("data/agent1"));
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(text.contains("cluster"), "it names the reason: {text}");
     assert_eq!(
@@ -74,7 +74,7 @@ fn an_agent_of_another_cluster_is_refused() {
 fn a_master_of_another_cluster_is_refused() {
     let other = Cluster::start(3, 0).end();
     let cluster = Cluster::start(1, 1);
-    let data = other.data.join("master2");
+    let data = other.path("data/master2");
     let output = intruder(&cluster, "master", &data);
     let text = String::from_utf8_lossy(&output.stderr);
     let theirs = "its --join leads to cluster";

@@ -2,17 +2,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::thread;
 
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use crate::cluster::said;
 use crate::islands::{self, Islands};
-use crate::nodes::{self, Nodes, SOON};
+use crate::nodes::{Nodes, SOON};
 use crate::process::{self, ProcessId};
-use crate::turn::Turn;
 use crate::wait::{check, until};
 use crate::{http, machine};
 
@@ -249,134 +247,69 @@ fn a_halt_needs_no_leader_and_names_the_nodes_that_it_did_not_reach() {
     nodes.end_without_quorum();
 }
 
-/// Nodes in network namespaces, which are killed when it is dropped.
-struct Machines {
-    islands: Islands,
-    directory: TempDir,
-    nodes: Vec<Child>,
-}
-
-impl Drop for Machines {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let (_, _) = (node.kill(), node.wait());
-        }
-        for (process, _) in process::in_folder(self.directory.path()) {
-            process.signal_if_alive(Signal::KILL);
-        }
-    }
-}
-
-impl Machines {
-    /// Machine 0 is the master.
-    fn start() -> Machines {
-        let (islands, directory) = (
-            Islands::new(3),
-            TempDir::with_prefix("shoal-faults-").unwrap(),
-        );
-        let key = directory.path().join("gossip-key");
-        fs::write(&key, nodes::KEY).unwrap();
-        let nodes = (0..3).map(|number| {
-            let (address, name) = (islands::address(number), format!("n{number}"));
-            let mut command = islands.command(number, &machine::shoal());
-            command.args([
-                "node",
-                "--config=",
-                "--insecure",
-                "--chaos",
-                "--name",
-                &name,
-                "--data",
-            ]);
-            command.arg(directory.path().join(&name));
-            command.arg("--gossip-key-file").arg(&key);
-            for (flag, port) in [
-                ("gossip", 7946),
-                ("peer", 7947),
-                ("http", 5050),
-                ("agent-http", 5051),
-            ] {
-                command.arg(format!("--{flag}={address}:{port}"));
-            }
-            match number {
-                0 => command.args(["--roles=master", "--bootstrap-expect=1"]),
-                _ => command.args([
-                    "--roles=agent",
-                    &format!("--join={}:7946", islands::address(0)),
-                ]),
-            };
-            command.stdin(Stdio::null()).spawn().unwrap()
-        });
-        Machines {
-            nodes: nodes.collect(),
-            islands,
-            directory,
-        }
-    }
-
-    fn chaos(&self, line: &str) -> Result<(), String> {
-        let mut command = self.islands.command(0, &machine::shoal());
+/// Whether a UDP datagram to a port that Shoal does not use arrives.
+fn delivers(islands: &Islands, from: usize, to: usize) -> bool {
+    const RECEIVE: &str = "import socket; s = socket.socket(2, 2); s.bind(('', 9)); s.settimeout(2); print(flush=True); s.recv(1)";
+    let python = |host, code: &str| {
+        let mut command = islands.command(host, Path::new("python3"));
         command
-            .arg("chaos")
-            .args(line.split(' '))
-            .env("SHOAL_ADDR", format!("{}:5050", islands::address(0)));
-        let output = command.output().unwrap();
-        check(output.status.success(), || said(&output))
-    }
-
-    /// Whether a UDP datagram to a port that Shoal does not use arrives.
-    fn delivers(&self, from: usize, to: usize) -> bool {
-        const RECEIVE: &str = "import socket; s = socket.socket(2, 2); s.bind(('', 9)); s.settimeout(2); print(flush=True); s.recv(1)";
-        let python = |host, code: &str| {
-            let mut command = self.islands.command(host, Path::new("python3"));
-            command
-                .args(["-c", code])
-                .stdout(Stdio::piped())
-                .stderr(Stdio::null())
-                .spawn()
-                .unwrap()
-        };
-        let mut receiver = python(to, RECEIVE);
-        std::io::Read::read_exact(receiver.stdout.as_mut().unwrap(), &mut [0]).unwrap();
-        let send = format!(
-            "import socket; socket.socket(2, 2).sendto(b'x', ('{}', 9))",
-            islands::address(to)
-        );
-        python(from, &send).wait().unwrap();
-        receiver.wait().unwrap().success()
-    }
+            .args(["-c", code])
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap()
+    };
+    let mut receiver = python(to, RECEIVE);
+    std::io::Read::read_exact(receiver.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    let send = format!(
+        "import socket; socket.socket(2, 2).sendto(b'x', ('{}', 9))",
+        islands::address(to)
+    );
+    python(from, &send).wait().unwrap();
+    receiver.wait().unwrap().success()
 }
 
 #[test]
 fn a_partition_drops_all_traffic_in_its_direction_until_it_is_halted() {
     if let Err(why) = islands::possible() {
         return shoal_testkit::skip(&why);
-    } else if !machine::has("nft") {
-        return shoal_testkit::skip_missing_tool("needs nft");
+    } else if !machine::has("nft") || !machine::has("python3") {
+        return shoal_testkit::skip_missing_tool("needs nft and python3");
     }
-    let _turn = Turn::take();
-    let machines = Machines::start();
+    let mut nodes = Nodes::in_namespaces(Islands::new(3), 5050);
+    nodes.start("m1", &["--chaos", "--roles=master", "--bootstrap-expect=1"]);
+    for name in ["n1", "n2"] {
+        nodes.start(name, &["--chaos", "--roles=agent"]);
+    }
+    let succeeds = |line| {
+        let output = chaos(&nodes, line);
+        check(output.status.success(), || said(&output))
+    };
     let until_delivers = |from, to, is_wanted| {
         until(
             &format!("delivery from {from} to {to} is {is_wanted}"),
             SOON,
-            || check(machines.delivers(from, to) == is_wanted, String::new),
+            || {
+                check(
+                    delivers(nodes.islands(), from, to) == is_wanted,
+                    String::new,
+                )
+            },
         );
     };
     until("it is injected", SOON, || {
-        machines.chaos("inject partition agents --node n1 --peers n2 --direction in --duration 1h")
+        succeeds("inject partition agents --node n1 --peers n2 --direction in --duration 1h")
     });
     until_delivers(2, 1, false);
     until_delivers(1, 2, true);
     until_delivers(0, 1, true);
-    until("it is halted", SOON, || machines.chaos("halt"));
+    until("it is halted", SOON, || succeeds("halt"));
     until("it is injected", SOON, || {
-        machines.chaos("inject partition agents --node n1 --duration 1h")
+        succeeds("inject partition agents --node n1 --duration 1h")
     });
     until_delivers(1, 0, false);
-    until("the halt crosses the partition", SOON, || {
-        machines.chaos("halt")
-    });
+    until("the halt crosses the partition", SOON, || succeeds("halt"));
     until_delivers(1, 0, true);
     until_delivers(2, 1, true);
+    nodes.end();
 }

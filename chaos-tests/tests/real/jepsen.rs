@@ -5,138 +5,50 @@
 //! an hour; any name of the simulator's terms that cut machines in halves will do. `SHOAL_JEPSEN_RUNS=5` asks five
 //! clusters at the same time, each with networks of its own and half a minute after the one before.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::fs;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use rustix::process::Signal;
 use serde_json::Value;
 use shoal_api::{Dice, Timestamp};
 use shoal_sim::jepsen::{Asked, CLIENTS, Nemesis, Ran, Terms, judge};
-use tempfile::TempDir;
 
+use crate::http;
 use crate::islands::{self, Islands, address};
-use crate::machine;
-use crate::process::{self, ProcessId};
-use crate::turn::Turn;
-use crate::wait::{check, seconds, until};
-use crate::{cluster::END, http};
+use crate::nodes::Nodes;
+use crate::wait::{eventually, seconds, until_moment};
 
 const MACHINES: usize = CLIENTS as usize;
 /// The port of Chronos' packages, which the original calls.
 const PORT: u16 = 4400;
 /// Between the beginnings of two trials, so that their networks break one after the other.
 const APART: Duration = seconds(30);
-const KEY: &str = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=\n";
 
-/// The cluster.
-struct Five {
-    folder: TempDir,
-    islands: Islands,
-    nodes: Vec<Child>,
-    ended: bool,
+fn start() -> Nodes {
+    let mut nodes = Nodes::in_namespaces(Islands::new(MACHINES), PORT);
+    let expect = format!("--bootstrap-expect={MACHINES}");
+    let resources = "--resources=cpus:4;mem:4096;disk:8192";
+    for number in 0..MACHINES {
+        nodes.start(
+            &format!("n{number}"),
+            &["--roles=master,agent", &expect, resources],
+        );
+    }
+    for name in nodes.running() {
+        nodes.until_usable(&name, MACHINES as u8);
+    }
+    nodes
 }
 
-impl Five {
-    fn start() -> Five {
-        let folder = TempDir::with_prefix("shoal-test-").expect("a temporary folder can be made");
-        fs::write(folder.path().join("key"), KEY).expect("a key can be written");
-        fs::create_dir(folder.path().join("runs")).expect("a folder can be made");
-        let mut five = Five {
-            folder,
-            islands: Islands::new(MACHINES),
-            nodes: Vec::new(),
-            ended: false,
-        };
-        for number in 0..MACHINES {
-            let node = five.node(number);
-            five.nodes.push(node);
-        }
-        for number in 0..MACHINES {
-            until("all agents have sessions", seconds(90), || {
-                let agents = http::json(&api(number), "/shoal/v1/agents")?;
-                let agents = agents["agents"].as_array().cloned().unwrap_or_default();
-                let there = agents.iter().filter(|agent| agent["status"] == "connected");
-                let there = there.count();
-                check(there == MACHINES, || format!("there are {there}"))
-            });
-        }
-        five
-    }
-
-    fn node(&self, number: usize) -> Child {
-        let (folder, address) = (self.folder.path(), address(number));
-        let log = File::create(folder.join(format!("n{number}.log"))).expect("a log can be made");
-        let mut command = self.islands.command(number, &machine::shoal());
-        command
-            .args(["node", "--config=", "--insecure", "--roles=master,agent"])
-            .arg(format!("--name=n{number}"))
-            .arg(format!(
-                "--data={}",
-                folder.join(format!("n{number}")).display()
-            ))
-            .arg(format!(
-                "--gossip-key-file={}",
-                folder.join("key").display()
-            ))
-            .arg(format!("--bootstrap-expect={MACHINES}"))
-            .arg("--resources=cpus:4;mem:4096;disk:8192");
-        for (flag, port) in [
-            ("http", PORT),
-            ("agent-http", 5051),
-            ("gossip", 7946),
-            ("peer", 7947),
-        ] {
-            command.arg(format!("--{flag}={address}:{port}"));
-        }
-        for other in (0..MACHINES).filter(|other| *other != number) {
-            command.arg(format!("--join={}:7946", islands::address(other)));
-        }
-        command
-            .env_remove("SHOAL_ADDR")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log);
-        command.spawn().expect("shoal can be run")
-    }
-
-    /// Everything that runs left a file.
-    fn runs(&self) -> Vec<Ran> {
-        let files = fs::read_dir(self.folder.path().join("runs")).expect("the folder is there");
-        let texts = files
-            .flatten()
-            .map(|file| fs::read_to_string(file.path()).unwrap_or_default());
-        texts.filter_map(|text| Ran::parse(&text)).collect()
-    }
-
-    fn clear(&mut self) {
-        for node in &self.nodes {
-            ProcessId(i32::try_from(node.id()).expect("a pid fits")).signal(Signal::TERM);
-        }
-        for node in &mut self.nodes {
-            until("a node ends", END, || {
-                let ended = node.try_wait().map_err(|why| why.to_string())?;
-                check(ended.is_some(), || "it runs".to_owned())
-            });
-        }
-        // Keepers and tasks outlive their nodes.
-        process::stop_all_in(self.folder.path());
-    }
-}
-
-impl Drop for Five {
-    fn drop(&mut self) {
-        if self.ended {
-            return;
-        }
-        for node in &mut self.nodes {
-            let (_, _) = (node.kill(), node.wait());
-        }
-        process::leave_behind(&mut self.folder);
-    }
+/// Reads the file that each run has left.
+fn read_runs(directory: &Path) -> Vec<Ran> {
+    let files = fs::read_dir(directory)
+        .expect("the directory exists")
+        .flatten();
+    let texts = files.map(|file| fs::read_to_string(file.path()).unwrap_or_default());
+    texts.filter_map(|text| Ran::parse(&text)).collect()
 }
 
 fn api(number: usize) -> String {
@@ -147,13 +59,6 @@ fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let nanos = since.expect("it is after 1970").as_nanos();
     Timestamp::from_nanos(i64::try_from(nanos).expect("it is before 2262"))
-}
-
-/// Waits until a moment of the trial has come.
-fn until_moment(moment: Instant) {
-    until("a moment comes", seconds(3600), || {
-        check(Instant::now() >= moment, || "it is to come".to_owned())
-    });
 }
 
 /// The command of the original, which leaves a file of when it began and ended.
@@ -170,19 +75,19 @@ fn add(
     number: usize,
     mut dice: Dice,
     (terms, begin): (Terms, Instant),
-    last: &Mutex<u64>,
+    drawn: &Mutex<Vec<Asked>>,
     runs: &Path,
 ) -> Vec<Asked> {
     let (mut next, mut accepted) = (begin + terms.wait(&mut dice), Vec::new());
     while next < begin + terms.adds {
         until_moment(next);
         next += terms.wait(&mut dice);
-        let name = {
-            let mut last = last.lock().expect("nobody panics with it");
-            *last += 1;
-            *last
+        let asked = {
+            let mut drawn = drawn.lock().expect("no holder panics");
+            let asked = terms.draw(&mut dice, drawn.len() as u64 + 1, now());
+            drawn.push(asked.clone());
+            asked
         };
-        let asked = terms.draw(&mut dice, name, now());
         let body: Value = asked.posted(&command(&asked, runs));
         let (body, api) = (body.to_string(), api(number));
         let head = format!(
@@ -198,30 +103,40 @@ fn add(
     accepted
 }
 
+/// Whether a scheduled time of the job is at most 1.5 s away.
+fn is_starting(job: &Asked) -> bool {
+    const MARGIN_NANOS: i64 = 1_500_000_000;
+    let since = now().as_nanos() + MARGIN_NANOS - job.start.as_nanos();
+    (0..2 * MARGIN_NANOS).contains(&(since % job.interval.as_nanos() as i64))
+}
+
 fn trial(terms: Terms, trial: u32) {
     until_moment(Instant::now() + APART * trial);
-    let mut five = Five::start();
-    let runs: PathBuf = five.folder.path().join("runs");
-    let (begin, last) = (Instant::now(), Arc::new(Mutex::new(0)));
+    let nodes = start();
+    let runs = nodes.path("runs");
+    fs::create_dir(&runs).expect("a directory can be created");
+    let (begin, drawn) = (Instant::now(), Arc::new(Mutex::new(Vec::<Asked>::new())));
     let clients: Vec<_> = (0..MACHINES)
         .map(|number| {
-            let (last, runs) = (Arc::clone(&last), runs.clone());
+            let (drawn, runs) = (Arc::clone(&drawn), runs.clone());
             let dice = Dice::new(number as u64 + 100 * u64::from(trial)).child("client");
-            thread::spawn(move || add(number, dice, (terms, begin), &last, &runs))
+            thread::spawn(move || add(number, dice, (terms, begin), &drawn, &runs))
         })
         .collect();
     let mut machines: Vec<usize> = (0..MACHINES).collect();
     Dice::new(u64::from(std::process::id() + trial)).shuffle(&mut machines);
     until_moment(begin + terms.strikes.0);
-    five.islands.cut(&machines[..2], &machines[2..]);
+    // A run whose start is not reported before the cut starts again elsewhere, as `delivery = "once"` allows.
+    eventually(|| !drawn.lock().unwrap().iter().any(is_starting));
+    nodes.islands().cut(&machines[..2], &machines[2..]);
     until_moment(begin + terms.strikes.1);
-    five.islands.heal();
+    nodes.islands().heal();
     let accepted = clients
         .into_iter()
         .flat_map(|client| client.join().expect("a client ends well"));
     let accepted: Vec<Asked> = accepted.collect();
     until_moment(begin + terms.adds + terms.rest);
-    let (all, read) = (five.runs(), now());
+    let (all, read) = (read_runs(&runs), now());
     let (mut kept, mut broken) = (0, Vec::new());
     for asked in &accepted {
         let judged = judge(asked, &all, terms.forgiveness, read);
@@ -247,8 +162,7 @@ fn trial(terms: Terms, trial: u32) {
         "{} jobs kept {kept} times while {cut:?} were cut off",
         accepted.len()
     );
-    five.clear();
-    five.ended = true;
+    nodes.end();
 }
 
 #[test]
@@ -264,7 +178,6 @@ fn each_time_has_its_run_though_the_network_breaks() {
     let terms = terms.unwrap_or_else(|| panic!("SHOAL_JEPSEN={name} are no terms with halves"));
     let trials = std::env::var("SHOAL_JEPSEN_RUNS").unwrap_or_else(|_| "1".to_owned());
     let trials: u32 = trials.parse().expect("SHOAL_JEPSEN_RUNS is a number");
-    let _turn = Turn::exclusive();
     // Each thread goes into a network of its own, and must not come back.
     let trials = (0..trials).map(|number| thread::spawn(move || trial(terms, number)));
     let trials: Vec<_> = trials.collect();

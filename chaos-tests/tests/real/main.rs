@@ -1,26 +1,18 @@
 //! Real clusters of real processes: the built `shoal` binary, sockets, disks, signals, and a
 //! third-party framework. Few tests, each about a promise that no simulation can show.
 //!
-//! What lives here is how such a cluster is started, watched, hurt and ended. What deliberately does
-//! not: anything that the simulator can check, since these tests cost seconds where it costs none.
-//!
-//! Nothing here sleeps for luck: every wait is for a condition and has a deadline. Ports are asked
-//! for, and at most three clusters run at a time (see `turn`).
+//! `shoal-fixture` starts and stops the clusters. Whatever the simulator can check belongs there, because it is faster.
 
-mod backup_check;
+use shoal_fixture::{
+    backup_check, cluster, http, islands, machine, nodes, process, tls_switch, turn, wait,
+};
+
 mod blocks;
-mod cluster;
 mod framework;
-mod http;
-mod islands;
-mod machine;
-mod nodes;
-mod process;
-mod turn;
-mod wait;
 mod wire;
 
 mod agents_killed;
+mod apply;
 mod bad_input;
 mod chaos_toolkit;
 mod command_line;
@@ -60,9 +52,9 @@ mod refused_calls;
 mod restored;
 mod secure;
 mod services;
+mod sidecars;
 mod sites;
 mod status;
-mod tls_switch;
 mod trash;
 mod upgrade;
 mod usage;

@@ -1,24 +1,22 @@
 //! A secure site of three machines behind NAT loses its uplink, and then the machine that runs its service and its job.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::net::UdpSocket;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
 
 use serde_json::Value;
 use shoal_api::NodeId;
 use shoal_api::ring::Ring;
 use shoal_pki::TrustStore;
-use tempfile::TempDir;
 
 use crate::cluster::said;
 use crate::islands::{self, Islands, PRIVATE_CLIENT, private_address};
 use crate::nodes::SOON;
-use crate::turn::Turn;
+use crate::secure::SecureCluster;
 use crate::wait::{check, seconds, until};
-use crate::{http, machine, process};
+use crate::{http, process};
 
+const HOSTS: [&str; 5] = ["host0", "host1", "host2", "host3", "host4"];
 const MASTER: usize = 0;
 const ROUTER: usize = 1;
 const SITE: [usize; 3] = [2, 3, 4];
@@ -39,15 +37,9 @@ health = { http = "/", interval = "1s" }
 "#;
 
 struct Shop {
-    islands: Islands,
-    directory: TempDir,
-    nodes: BTreeMap<usize, Child>,
+    cluster: SecureCluster,
     /// Receives the scheduled time of each run of the job.
     marks: UdpSocket,
-}
-
-fn name(host: usize) -> String {
-    format!("host{host}")
 }
 
 impl Shop {
@@ -57,69 +49,24 @@ impl Shop {
         let marks = UdpSocket::bind((PRIVATE_CLIENT, 0)).unwrap();
         marks.set_nonblocking(true).unwrap();
         let mut shop = Shop {
-            islands,
-            directory: TempDir::with_prefix("shoal-site-").unwrap(),
-            nodes: BTreeMap::new(),
+            cluster: SecureCluster::in_namespaces(islands, &HOSTS),
             marks,
         };
-        shop.set_up(MASTER, &["init", "--roles=master"]);
+        shop.cluster
+            .set_up(HOSTS[MASTER], &["init", "--roles=master"]);
         let token = until("the master answers", SOON, || {
             shop.admin(&["cluster", "token", "create", "--site=shop"])
         });
         let token = token["token"].as_str().unwrap().to_owned();
         for host in SITE {
-            shop.set_up(host, &["join", &token]);
+            shop.cluster.set_up(HOSTS[host], &["join", &token]);
         }
         shop
     }
 
-    fn home(&self, host: usize) -> PathBuf {
-        self.directory.path().join(name(host))
-    }
-
-    fn spawn(&mut self, host: usize, command: &mut Command) {
-        let log = self.home(host).with_extension("log");
-        let log = File::options().create(true).append(true).open(log).unwrap();
-        let child = command.stdin(Stdio::null()).stderr(log).spawn().unwrap();
-        self.nodes.insert(host, child);
-    }
-
-    fn set_up(&mut self, host: usize, arguments: &[&str]) {
-        let [report, log] = ["json", "log"].map(|it| self.home(host).with_extension(it));
-        let mut command = self.islands.command(host, &machine::shoal());
-        command.arg("cluster").args(arguments);
-        command.args(["--foreground", "-o", "json", "--name", &name(host), "--dir"]);
-        command.arg(self.home(host));
-        self.spawn(host, command.stdout(File::create(&report).unwrap()));
-        until(&format!("host {host} is set up"), SOON, || {
-            let report = serde_json::from_slice::<Value>(&fs::read(&report).unwrap());
-            report.map_err(|_| fs::read_to_string(&log).unwrap())
-        });
-    }
-
-    fn power_off(&mut self, host: usize) {
-        let mut node = self.nodes.remove(&host).unwrap();
-        let (_, _) = (node.kill(), node.wait());
-        process::power_off(&self.home(host));
-    }
-
-    fn power_on(&mut self, host: usize) {
-        let mut command = self.islands.command(host, &machine::shoal());
-        command.args(["node", "--config"]);
-        command.arg(self.home(host).join("shoal.toml"));
-        self.spawn(host, command.stdout(Stdio::null()));
-    }
-
-    fn command(&self, arguments: &[&str], token: &str) -> Command {
-        let mut command = Command::new(machine::shoal());
-        command.args(arguments).stdin(Stdio::null());
-        command.env("SHOAL_CONTEXT", self.home(MASTER).join("admin.toml"));
-        command.env("SHOAL_TOKEN", token).env_remove("SHOAL_ADDR");
-        command
-    }
-
     fn shoal(&self, arguments: &[&str], token: &str) -> Result<String, String> {
-        let output = self.command(arguments, token).output().unwrap();
+        let mut command = self.cluster.admin(arguments);
+        let output = command.env("SHOAL_TOKEN", token).output().unwrap();
         check(output.status.success(), || said(&output))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -141,7 +88,7 @@ impl Shop {
     }
 
     fn apply(&self, definition: &str) {
-        let file = self.directory.path().join("shop.toml");
+        let file = self.cluster.path("shop.toml");
         fs::write(&file, definition).unwrap();
         self.admin(&["apply", file.to_str().unwrap()]).unwrap();
     }
@@ -158,7 +105,7 @@ impl Shop {
             check(states == ["healthy", "idle"] && is_covered, || {
                 site.to_string()
             })?;
-            let host = |task: &Value| SITE.into_iter().find(|host| task["agent"] == name(*host));
+            let host = |task: &Value| SITE.into_iter().find(|host| task["agent"] == HOSTS[*host]);
             Ok([host(&tasks[0]).unwrap(), host(&tasks[1]).unwrap()])
         })
     }
@@ -166,7 +113,7 @@ impl Shop {
     /// Deploys a job whose usual agent is `host`, and returns its name.
     fn deploy_job(&self, host: usize) -> String {
         let node = |host| -> NodeId {
-            let store = TrustStore::open(&self.home(host).join("data")).unwrap();
+            let store = TrustStore::open(&self.cluster.path(HOSTS[host]).join("data")).unwrap();
             store.current().info.identity.node
         };
         let (ring, wanted) = (Ring::new(SITE.map(node)), Some(node(host)));
@@ -199,21 +146,9 @@ impl Shop {
     }
 
     fn servers(&self) -> usize {
-        let all = process::in_folder(self.directory.path()).into_iter();
+        let all = process::in_folder(&self.cluster.path("")).into_iter();
         all.filter(|(_, command)| command.starts_with("/usr/bin/python3 -m http.server"))
             .count()
-    }
-}
-
-impl Drop for Shop {
-    fn drop(&mut self) {
-        for node in self.nodes.values_mut() {
-            let (_, _) = (node.kill(), node.wait());
-        }
-        match std::thread::panicking() {
-            true => process::leave_behind(&mut self.directory),
-            false => process::stop_all_in(self.directory.path()),
-        }
     }
 }
 
@@ -252,7 +187,6 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
     if !Path::new("/usr/bin/python3").exists() {
         return shoal_testkit::skip_missing_tool("needs python3");
     }
-    let _turn = Turn::take();
     let mut shop = Shop::new();
     let tokens = [
         shop.token("operator", &["--role=deployer"]),
@@ -266,7 +200,7 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
     shop.until_runs(&mut times, 1);
     assert!(page(bystander).unwrap().starts_with("till till.instance-"));
 
-    shop.islands.cut_uplink(ROUTER);
+    shop.cluster.islands().cut_uplink(ROUTER);
     shop.until_runs(&mut times, 1);
     // A run that dies with its machine before the others hear of it may run twice.
     until("the others know of the run", SOON, || {
@@ -276,7 +210,7 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
             status
         })
     });
-    shop.power_off(victim);
+    shop.cluster.power_off(HOSTS[victim]);
     for host in [bystander, standby] {
         until("the standby answers", seconds(40), || {
             page(host).and_then(|page| check(page.starts_with("till till.standby-"), || page))
@@ -292,9 +226,9 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
     });
 
     // The site is dark, and its standby serves.
-    crate::backup_check::decodes(shop.command(&[], ""));
-    shop.islands.heal();
-    shop.power_on(victim);
+    crate::backup_check::decodes(shop.cluster.admin(&[]));
+    shop.cluster.islands().heal();
+    shop.cluster.restart(HOSTS[victim]);
     until("the standby has stopped", seconds(90), || {
         let page = page(bystander).expect("the service answers throughout");
         check(
@@ -313,5 +247,5 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
         times.windows(2).all(is_next),
         "each time ran once: {times:?}"
     );
-    crate::backup_check::decodes(shop.command(&[], ""));
+    shop.cluster.end();
 }

@@ -133,7 +133,7 @@ const EXEMPT: [(&str, &str, &str); 2] = [
         "it spells the words",
     ),
     (
-        "chaos-tests/tests/real/wait.rs",
+        "chaos-tests/testkit/fixture/src/wait.rs",
         "thread::sleep",
         "the pause between two looks at a condition, for all tests",
     ),
@@ -456,6 +456,7 @@ fn table<'a>(manifest: &'a str, name: &str) -> Vec<&'a str> {
 fn is_pure(folder: &Path) -> bool {
     folder.starts_with("scheduler")
         || folder.starts_with("membership")
+        || folder == Path::new("node/controllers")
         || folder == Path::new("node/agent/machine")
 }
 

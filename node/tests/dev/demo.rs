@@ -4,14 +4,15 @@ use super::*;
 
 #[test]
 fn the_demo_serves_http_and_runs_its_job() {
-    let mut dev = Dev::start(&["--demo"]);
-    assert_eq!(dev.nodes.len(), 6, "3 masters and 3 agents");
-    let url = loop {
-        if let Some(url) = dev.read_line().trim().strip_prefix("curl http://") {
-            break url.trim_end_matches('/').to_owned();
-        }
-    };
-    let mut stream = TcpStream::connect(&url).unwrap();
+    let dev = Cluster::with_flags(&["--demo"]);
+    assert_eq!(dev.nodes().len(), 6, "3 masters and 3 agents");
+    eventually(|| dev.printed().contains("job history tick"));
+    let printed = dev.printed();
+    let mut lines = printed.lines();
+    let url = lines.find_map(|line| line.trim().strip_prefix("curl http://"));
+    let address = url.unwrap().trim_end_matches('/');
+    assert!(address.contains(":80"), "{address} is not a published port");
+    let mut stream = TcpStream::connect(address).unwrap();
     let request = b"GET / HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n";
     stream.write_all(request).unwrap();
     let mut response = String::new();
@@ -24,16 +25,14 @@ fn the_demo_serves_http_and_runs_its_job() {
 
     for expected in ["/web ", "tick"] {
         // The other two printed commands; the program is this test's binary.
-        let line = dev.read_line();
+        let line = lines.next().unwrap();
         let arguments: Vec<&str> = line.split_whitespace().skip(3).collect();
-        let output = dev.shoal(&arguments);
+        let output = dev.output(&arguments);
         assert!(output.status.success(), "{line}: {}", text(&output.stderr));
         assert!(line.contains(expected) || text(&output.stdout).contains(expected));
     }
-    let deadline = Instant::now() + PATIENCE;
-    while !text(&dev.shoal(&["job", "history", "tick"]).stdout).contains("succeeded") {
-        assert!(Instant::now() < deadline, "the job did not succeed");
-    }
+    eventually(|| dev.run(&["job", "history", "tick"]).contains("succeeded"));
+    dev.end();
 }
 
 #[test]

@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use rustix::process::{Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Dev, PATIENCE, SHOAL, shoal, text};
+use super::{Cluster, PATIENCE, SHOAL, shoal, text};
 
 fn lines(output: &[u8]) -> Vec<Value> {
     let text = text(output);
@@ -29,8 +29,8 @@ fn get(address: &str, path: &str, headers: &str) -> String {
 
 #[test]
 fn events_are_the_same_at_every_master_and_go_on_from_any() {
-    let dev = Dev::start(&["--masters", "3", "--agents", "1"]);
-    let all = dev.addresses(3);
+    let dev = Cluster::with_flags(&["--masters", "3", "--agents", "1"]);
+    let all = dev.addresses_from("");
     let masters: Vec<&str> = all.split(',').collect();
     let ran = shoal(&all, &["run", "--name", "job", "--", "false"]);
     assert_eq!(ran.status.code(), Some(1), "{}", text(&ran.stderr));
@@ -84,6 +84,7 @@ fn events_are_the_same_at_every_master_and_go_on_from_any() {
     );
     let people = shoal(masters[2], &["events", "--type", "task_launched"]);
     assert!(text(&people.stdout).contains("task=job.1.0"));
+    dev.end();
 }
 
 /// Seen at one master, gone on at another: nothing twice, nothing missed.
@@ -109,8 +110,8 @@ fn resumes_at(master: &str, told: &[Value]) {
 
 #[test]
 fn what_cannot_be_given_is_said() {
-    let dev = Dev::start(&["--agents", "0"]);
-    let api = dev.api.to_string();
+    let dev = Cluster::with_flags(&["--agents", "0"]);
+    let api = dev.api().to_string();
     for (query, status, word) in [
         ("from=0", "410", "\"oldest\":\"1.0\""),
         ("from=4000000000", "400", "beyond the ledger"),
@@ -130,21 +131,22 @@ fn what_cannot_be_given_is_said() {
     }
     let answer = get(&api, "/shoal/v1/events", "Last-Event-ID: what\r\n");
     assert!(answer.contains("400 Bad Request"), "{answer}");
-    let code = |arguments: &[&str]| dev.shoal(arguments).status.code();
+    let code = |arguments: &[&str]| dev.output(arguments).status.code();
     assert_eq!(code(&["events"]), Some(0));
     assert_eq!(code(&["events", "--from", "0"]), Some(1));
     assert_eq!(code(&["events", "--from", "x"]), Some(2));
     assert_eq!(code(&["events", "--agent", "nobody"]), Some(4));
     let nobody = shoal("127.0.0.1:1", &["events", "-f"]);
     assert_eq!(nobody.status.code(), Some(3));
+    dev.end();
 }
 
 #[test]
 fn a_follower_goes_on_when_its_master_dies() {
-    let dev = Dev::start(&["--masters", "3", "--agents", "0"]);
+    let dev = Cluster::with_flags(&["--masters", "3", "--agents", "0"]);
     let leader = dev.json(&["leader"]);
     let leading = leader["http"].as_str().unwrap().to_owned();
-    let all = dev.addresses(3);
+    let all = dev.addresses_from("");
     let others: Vec<&str> = all.split(',').filter(|a| *a != leading).collect();
     let others = others.join(",");
     let mut follower = Command::new(SHOAL)
@@ -169,11 +171,12 @@ fn a_follower_goes_on_when_its_master_dies() {
     run(&all);
     assert_eq!(next(), 1);
     let name = leader["name"].as_str().unwrap();
-    kill_process(dev.pid_of(name), Signal::KILL).unwrap();
+    dev.node(name).pid.signal(Signal::KILL);
     run(&others);
     run(&others);
     assert_eq!(next(), 2);
     assert_eq!(next(), 3);
     follower.kill().unwrap();
     follower.wait().unwrap();
+    dev.end();
 }

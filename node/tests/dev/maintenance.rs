@@ -5,11 +5,11 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use super::{Dev, PATIENCE, text};
+use super::{Cluster, PATIENCE, eventually, text};
 
 /// Status and body of a request; an empty body is none.
-fn ask(dev: &Dev, method: &str, path: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(dev.api).unwrap();
+fn ask(dev: &Cluster, method: &str, path: &str, body: &str) -> (u16, String) {
+    let mut stream = TcpStream::connect(dev.api()).unwrap();
     let length = body.len();
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
@@ -31,14 +31,14 @@ struct Guest {
 }
 
 impl Guest {
-    fn subscribe(dev: &Dev) -> Guest {
+    fn subscribe(dev: &Cluster) -> Guest {
         let body =
             r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"root","name":"guest"}}}"#;
         Guest::open(dev, "/api/v1/scheduler", body)
     }
 
-    fn open(dev: &Dev, path: &str, body: &str) -> Guest {
-        let mut stream = TcpStream::connect(dev.api).unwrap();
+    fn open(dev: &Cluster, path: &str, body: &str) -> Guest {
+        let mut stream = TcpStream::connect(dev.api()).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let length = body.len();
         write!(
@@ -76,9 +76,9 @@ impl Guest {
         }
     }
 
-    fn call(&self, dev: &Dev, call: &Value) -> u16 {
+    fn call(&self, dev: &Cluster, call: &Value) -> u16 {
         let body = call.to_string();
-        let mut stream = TcpStream::connect(dev.api).unwrap();
+        let mut stream = TcpStream::connect(dev.api()).unwrap();
         let (id, length) = (&self.id, body.len());
         write!(
             stream,
@@ -94,7 +94,7 @@ impl Guest {
 
 #[test]
 fn a_framework_is_asked_about_a_maintenance_and_its_answer_is_shown() {
-    let dev = Dev::start(&["--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512"]);
     let mut guest = Guest::subscribe(&dev);
     let framework = guest.next("SUBSCRIBED")["subscribed"]["framework_id"].clone();
     let first = guest.next("OFFERS")["offers"]["offers"][0].clone();
@@ -147,17 +147,18 @@ fn a_framework_is_asked_about_a_maintenance_and_its_answer_is_shown() {
         rescinded["rescind_inverse_offer"]["inverse_offer_id"],
         again["id"]
     );
+    dev.end();
 }
 
-fn agents(dev: &Dev) -> Vec<Value> {
+fn agents(dev: &Cluster) -> Vec<Value> {
     let list = dev.json(&["agents"]);
     list["agents"].as_array().unwrap().clone()
 }
 
 #[test]
 fn a_machine_is_planned_for_taken_down_and_up_again() {
-    let dev = Dev::start(&["--agents", "2", "--resources", "cpus:2;mem:512"]);
-    let code = |arguments: &[&str]| dev.shoal(arguments).status.code();
+    let dev = Cluster::with_flags(&["--agents", "2", "--resources", "cpus:2;mem:512"]);
+    let code = |arguments: &[&str]| dev.output(arguments).status.code();
     let run = [
         "run", "--detach", "--count", "4", "--cpus", "1", "--mem", "32",
     ];
@@ -169,7 +170,7 @@ fn a_machine_is_planned_for_taken_down_and_up_again() {
         let list = dev.json(&["tasks", "--state", "running", "--agent", "agent2"]);
         list["tasks"].as_array().unwrap().len()
     };
-    while running() < 2 {}
+    eventually(|| running() >= 2);
     let mut operator = Guest::open(&dev, "/api/v1", r#"{"type":"SUBSCRIBE"}"#);
     let all = agents(&dev);
     let own = all.iter().find(|agent| agent["name"] == "agent2").unwrap();
@@ -207,12 +208,13 @@ fn a_machine_is_planned_for_taken_down_and_up_again() {
     );
     assert_eq!(ask(&dev, "GET", "/machine/up", "").0, 405);
 
-    let up = dev.shoal(&["maintenance", "up", "agent2"]);
+    let up = dev.output(&["maintenance", "up", "agent2"]);
     assert!(text(&up.stdout).contains(" is up"), "{up:?}");
-    while agents(&dev).len() < 2 {}
+    eventually(|| agents(&dev).len() >= 2);
     let added = operator.next("AGENT_ADDED")["agent_added"]["agent"].clone();
     assert_eq!(added["agent_info"]["hostname"], host, "{added}");
     assert!(added["total_resources"].is_array(), "{added}");
     assert_eq!(running(), 0, "what ran there before was lost");
     assert_eq!(dev.json(&["maintenance"])["machines"], json!([]));
+    dev.end();
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Dev, PATIENCE, SHOAL, shoal, text};
+use super::{Cluster, DEV, PATIENCE, SHOAL, eventually, shoal, text};
 
 /// A framework that takes offers and does nothing with them, while the stream is open.
 struct Idle(TcpStream);
@@ -42,21 +42,20 @@ fn rows(document: &Value, list: &str) -> Vec<Value> {
 
 #[test]
 fn offers_and_tasks_are_found_and_a_framework_is_removed() {
-    let dev = Dev::start(&["--agents", "2", "--resources", "cpus:2;mem:512"]);
-    let api = dev.api.to_string();
+    let dev = Cluster::with_flags(&["--agents", "2", "--resources", "cpus:2;mem:512"]);
+    let api = dev.api().to_string();
     let idle = Idle::subscribe(&api, "idler");
-    while rows(&dev.json(&["offers"]), "offers").len() < 2 {}
+    eventually(|| rows(&dev.json(&["offers"]), "offers").len() >= 2);
     let offers = dev.json(&["offers", "--agent", "agent1", "--framework", "idler"]);
     let offers = rows(&offers, "offers");
     assert_eq!(offers.len(), 1, "{offers:?}");
     assert_eq!(offers[0]["framework_name"], "idler");
-    assert!(text(&dev.shoal(&["offers"]).stdout).contains("cpus:2"));
-
-    let code = |arguments: &[&str]| dev.shoal(arguments).status.code();
+    assert!(text(&dev.output(&["offers"]).stdout).contains("cpus:2"));
+    let code = |arguments: &[&str]| dev.output(arguments).status.code();
     assert_eq!(code(&["offers", "--agent", "nobody"]), Some(4));
     assert_eq!(code(&["teardown", "nobody", "--yes"]), Some(4));
     assert_eq!(code(&["teardown", "shoal-runs", "--yes"]), Some(1));
-    let unasked = dev.shoal(&["teardown", "idler"]);
+    let unasked = dev.output(&["teardown", "idler"]);
     assert_eq!(unasked.status.code(), Some(2));
     assert!(text(&unasked.stderr).contains("--yes"));
 
@@ -90,7 +89,7 @@ fn offers_and_tasks_are_found_and_a_framework_is_removed() {
     assert_eq!(removed["tasks"], 0, "{removed}");
     idle.closed();
     let id = removed["framework"].as_str().unwrap();
-    let told = dev.shoal(&["events", "--framework", id, "--type", "framework_removed"]);
+    let told = dev.output(&["events", "--framework", id, "--type", "framework_removed"]);
     assert!(text(&told.stdout).contains("cause=operator"), "{told:?}");
     assert_eq!(rows(&dev.json(&["offers"]), "offers").len(), 0);
     assert_eq!(code(&["teardown", id, "--yes"]), Some(1));
@@ -98,7 +97,7 @@ fn offers_and_tasks_are_found_and_a_framework_is_removed() {
     let run = ["run", "--detach", "--name", "long", "--count", "2"];
     let run = [&run[..], &["--", "sleep", "1000"]].concat();
     assert_eq!(code(&run), Some(0));
-    while rows(&dev.json(&["tasks", "--state", "running"]), "tasks").len() < 2 {}
+    eventually(|| rows(&dev.json(&["tasks", "--state", "running"]), "tasks").len() >= 2);
     assert_eq!(code(&["run", "--name", "short", "--", "true"]), Some(0));
     let count = |arguments: &[&str]| rows(&dev.json(arguments), "tasks").len();
     assert_eq!(count(&["ps"]), 2);
@@ -110,20 +109,21 @@ fn offers_and_tasks_are_found_and_a_framework_is_removed() {
     assert_eq!(on("agent1") + on("agent2"), 2);
     assert_eq!(code(&["tasks", "--state", "tired"]), Some(2));
     assert_eq!(code(&["tasks", "--framework", "nobody"]), Some(4));
+    dev.end();
 }
 
 #[test]
 fn a_task_is_explained() {
-    let dev = Dev::start(&["--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512"]);
     let script = "echo words; echo trouble >&2; exec sleep 1000";
     let run = ["run", "--detach", "--name", "job", "--", "sh", "-c", script];
-    assert!(dev.shoal(&run).status.success());
-    while dev.json(&["tasks"])["tasks"][0]["state"] != "TASK_RUNNING" {}
-    assert!(dev.shoal(&["kill", "job.1.0"]).status.success());
-    assert!(dev.shoal(&["logs", "-f", "job.1.0"]).status.success());
-    while !rows(&dev.json(&["tasks"]), "tasks").is_empty() {}
+    assert!(dev.output(&run).status.success());
+    eventually(|| dev.json(&["tasks"])["tasks"][0]["state"] == "TASK_RUNNING");
+    assert!(dev.output(&["kill", "job.1.0"]).status.success());
+    assert!(dev.output(&["logs", "-f", "job.1.0"]).status.success());
+    eventually(|| rows(&dev.json(&["tasks"]), "tasks").is_empty());
 
-    let err = dev.shoal(&["logs", "--stderr", "job.1.0"]);
+    let err = dev.output(&["logs", "--stderr", "job.1.0"]);
     assert_eq!(
         (text(&err.stdout), text(&err.stderr)),
         ("trouble\n".into(), String::new())
@@ -153,46 +153,46 @@ fn a_task_is_explained() {
         assert!(rest.any(|kind| kind == wanted), "{wanted} in {kinds:?}");
     }
     assert_eq!(explained["unknown"], serde_json::json!([]));
-    let told = text(&dev.shoal(&["explain", "shoal-runs/job.1.0"]).stdout);
+    let told = text(&dev.output(&["explain", "shoal-runs/job.1.0"]).stdout);
     assert!(told.contains("kill requested by: operator"), "{told}");
     assert!(told.contains("acknowledged TASK_KILLED"), "{told}");
 
     let large = [
         "run", "--detach", "--name", "large", "--cpus", "99", "--", "true",
     ];
-    assert!(dev.shoal(&large).status.success());
-    let told = text(&dev.shoal(&["explain", "large.2.0"]).stdout);
+    assert!(dev.output(&large).status.success());
+    let told = text(&dev.output(&["explain", "large.2.0"]).stdout);
     assert!(told.contains("none of 1 agents is large enough"), "{told}");
-    assert_eq!(dev.shoal(&["explain", "nothing"]).status.code(), Some(4));
+    assert_eq!(dev.output(&["explain", "nothing"]).status.code(), Some(4));
     assert_eq!(
         shoal("127.0.0.1:1", &["explain", "x"]).status.code(),
         Some(3)
     );
+    dev.end();
 }
 
 #[test]
 fn a_cluster_grows_after_its_key_was_changed() {
-    let mut dev = Dev::start(&["--agents", "2"]);
+    let mut dev = Cluster::with_flags(&["--agents", "2"]);
     let id = |document: &Value| document["id"].as_str().unwrap().to_owned();
     let old = id(&dev.json(&["keyring", "list"])["keys"][0]);
     let made = dev.json(&["keyring", "generate"]);
-    let file = dev.data.path().join("new-key");
+    let file = dev.path("new-key");
     fs::write(&file, made["key"].as_str().unwrap()).unwrap();
     let mut install = Command::new(SHOAL);
-    install.args(["keyring", "install", "--addr", &dev.api.to_string()]);
+    install.args(["keyring", "install", "--addr", dev.api()]);
     let out = install.stdin(File::open(&file).unwrap()).output().unwrap();
     assert!(out.status.success(), "{}", text(&out.stderr));
     for arguments in [["keyring", "use", &id(&made)], ["keyring", "remove", &old]] {
-        let out = dev.shoal(&arguments);
+        let out = dev.output(&arguments);
         assert!(out.status.success(), "{}", text(&out.stderr));
     }
-    dev.signal(Signal::TERM);
-    assert!(dev.process.wait().unwrap().success());
-    let data = std::mem::replace(&mut dev.data, tempfile::tempdir().unwrap());
+    assert!(dev.stop(DEV, Signal::TERM).success());
 
-    let grown = Dev::start_in(data, dev.api, &["--agents", "3"]);
-    let agents = rows(&grown.json(&["agents"]), "agents");
+    dev.launch(dev.command(&[]), &["--agents", "3"]);
+    let agents = rows(&dev.json(&["agents"]), "agents");
     assert_eq!(agents.len(), 3, "{agents:?}");
+    dev.end();
 }
 
 #[test]

@@ -3,23 +3,23 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use super::{Dev, PATIENCE};
+use super::{Cluster, PATIENCE, eventually};
 
 /// A cluster in which an agent can be offered.
-fn with_an_agent() -> Dev {
-    let dev = Dev::start(&["--agents", "1", "--resources", "cpus:2;mem:512"]);
-    while dev.json(&["agents"])["agents"][0].is_null() {}
+fn with_an_agent() -> Cluster {
+    let dev = Cluster::with_flags(&["--agents", "1", "--resources", "cpus:2;mem:512"]);
+    eventually(|| !dev.json(&["agents"])["agents"][0].is_null());
     dev
 }
 
 /// One request of version 0 or 1: the status, and the body of the answer.
-fn ask(dev: &Dev, method: &str, path: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(dev.api).unwrap();
+fn ask(dev: &Cluster, method: &str, path: &str, body: &str) -> (u16, String) {
+    let mut stream = TcpStream::connect(dev.api()).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nContent-Type: application/json\r\n\
          Accept: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        dev.api,
+        dev.api(),
         body.len()
     );
     stream.write_all(head.as_bytes()).unwrap();
@@ -32,7 +32,7 @@ fn ask(dev: &Dev, method: &str, path: &str, body: &str) -> (u16, String) {
 
 #[test]
 fn weights_are_set_and_shown() {
-    let dev = Dev::start(&["--agents", "0"]);
+    let dev = Cluster::with_flags(&["--agents", "0"]);
     assert_eq!(ask(&dev, "GET", "/weights", ""), (200, "[]".to_owned()));
     let list = r#"[{"role":"web","weight":2.5}]"#;
     assert_eq!(ask(&dev, "PUT", "/weights", list), (200, String::new()));
@@ -70,6 +70,7 @@ fn weights_are_set_and_shown() {
             "405 Method Not Allowed. Expecting one of { 'GET', 'PUT' }, but received 'POST'."
         )
     );
+    dev.end();
 }
 
 #[test]
@@ -89,12 +90,12 @@ fn quotas_are_set_shown_and_kept_to() {
     let run = [
         "run", "--detach", "--cpus", "1", "--mem", "32", "--count", "2", "--", "sleep", "1000",
     ];
-    assert!(dev.shoal(&run).status.success());
+    assert!(dev.output(&run).status.success());
     let count = |state| {
         let tasks = dev.json(&["tasks", "--state", state]);
         tasks["tasks"].as_array().unwrap().len()
     };
-    while count("running") < 1 {}
+    eventually(|| count("running") >= 1);
     let (_, roles) = ask(&dev, "GET", "/roles", "");
     let quota = r#""quota":{"role":"*","guarantee":{},"limit":{"cpus":1.0},"consumed":{"cpus":1.0,"mem":32.0}}"#;
     assert!(roles.contains(quota), "{roles}");
@@ -104,7 +105,7 @@ fn quotas_are_set_shown_and_kept_to() {
     assert_eq!(update(less), (400, why.to_owned()));
     let (status, _) = ask(&dev, "DELETE", "/quota/*", "");
     assert_eq!(status, 200);
-    while count("running") < 2 {}
+    eventually(|| count("running") >= 2);
     assert_eq!(ask(&dev, "GET", "/quota", ""), (200, "{}".to_owned()));
     let set =
         r#"{"role":"old","guarantee":[{"name":"cpus","type":"SCALAR","scalar":{"value":9}}]}"#;
@@ -114,12 +115,13 @@ fn quotas_are_set_shown_and_kept_to() {
         (status, why.as_str()),
         (400, "Failed to remove quota: Role 'old' has no quota set")
     );
+    dev.end();
 }
 
 #[test]
 fn roles_are_listed_and_changed() {
     let dev = with_an_agent();
-    let code = |arguments: &[&str]| dev.shoal(arguments).status.code();
+    let code = |arguments: &[&str]| dev.output(arguments).status.code();
     assert_eq!(code(&["weights", "set", "a/b", "2.5"]), Some(0));
     assert_eq!(code(&["weights", "set", "a//b", "2"]), Some(2));
     assert_eq!(code(&["weights", "set", "web", "-1"]), Some(2));
@@ -154,15 +156,16 @@ fn roles_are_listed_and_changed() {
     );
     assert_eq!(row("*")["limits"], "cpus:0");
     assert_eq!(dev.json(&["quota"])["roles"].as_array().unwrap().len(), 1);
+    dev.end();
 }
 
 #[test]
 fn why_a_task_waits_is_told() {
     let dev = with_an_agent();
-    let code = |arguments: &[&str]| dev.shoal(arguments).status.code();
+    let code = |arguments: &[&str]| dev.output(arguments).status.code();
     assert_eq!(code(&["quota", "set", "*", "--limit", "cpus:0"]), Some(0));
     let run = ["run", "--detach", "--name", "held", "--", "true"];
-    assert!(dev.shoal(&run).status.success());
+    assert!(dev.output(&run).status.success());
     let why = loop {
         // Nothing is counted before the offers that the run declined are back.
         let why = dev.json(&["why", "held.1.0"]);
@@ -178,14 +181,14 @@ fn why_a_task_waits_is_told() {
         1,
         "{why}"
     );
-    let told = dev.shoal(&["why", "shoal runs"]);
+    let told = dev.output(&["why", "shoal runs"]);
     let told = String::from_utf8(told.stdout).unwrap();
     assert!(
         told.contains("quota of *: guaranteed {}, at most cpus:0"),
         "{told}"
     );
     assert_eq!(code(&["why", "nobody"]), Some(4));
-    let told = dev.shoal(&["why", "/nothing"]);
+    let told = dev.output(&["why", "/nothing"]);
     let told = String::from_utf8(told.stderr).unwrap();
     assert!(told.contains("service '/nothing' does not exist"), "{told}");
     assert_eq!(code(&["quota", "remove", "*"]), Some(0));
@@ -195,5 +198,6 @@ fn why_a_task_waits_is_told() {
             .unwrap()
             .len()
     };
-    while count() > 0 {}
+    eventually(|| count() == 0);
+    dev.end();
 }

@@ -2,7 +2,6 @@
 //! that leave, fail, and come back.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
@@ -66,14 +65,7 @@ impl Member {
 }
 
 pub fn until<T>(what: &str, mut holds: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = holds() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::park_timeout(Duration::from_millis(100));
-    }
+    shoal_fixture::wait::until(what, PATIENCE, || holds().ok_or_else(String::new))
 }
 
 #[test]

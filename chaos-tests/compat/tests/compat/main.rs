@@ -4,5 +4,3 @@ mod fixtures;
 mod interfaces;
 mod lists;
 mod schema;
-#[path = "../../../tests/real/wait.rs"]
-mod wait;

@@ -105,7 +105,8 @@ impl Victim {
     }
 
     fn damage_every_file(&mut self, vital_files: usize) {
-        for damage in [Damage::Missing, Damage::Empty, Damage::Altered] {
+        let damages = [Damage::Missing, Damage::Empty, Damage::Altered];
+        for (round, damage) in damages.into_iter().enumerate() {
             let refusal = self.start_after(damage, &|file| !is_vital(file));
             assert_eq!(refusal, None, "{damage:?}");
             let present = files(&self.data(), &self.data());
@@ -114,7 +115,9 @@ impl Victim {
                 .filter(|it| present.iter().any(|file| file.starts_with(*it)));
             let vital: Vec<&str> = vital.copied().collect();
             assert_eq!(vital.len(), vital_files, "{present:?}");
-            for start in vital {
+            // Each vital file gets one kind of damage, and all kinds with `SHOAL_TEST_LONG=1`.
+            let step = shoal_testkit::scaled(damages.len(), 1);
+            for start in vital.into_iter().skip(round % step).step_by(step) {
                 self.damage_vital_file(damage, start);
             }
         }
@@ -155,11 +158,9 @@ impl Victim {
             &format!("{name} works or exits, with {all:?} {damage:?}"),
             SOON,
             || {
-                let node = self.cluster.node(name);
-                if node.process.as_mut().unwrap().try_wait().unwrap().is_none() {
+                if self.cluster.exited(name).is_none() {
                     return (self.works)(self).map(|()| None);
                 }
-                node.process = None;
                 let log = self.cluster.log(name).split_off(logged);
                 let error = log
                     .rfind("shoal: ")
@@ -228,7 +229,7 @@ fn store(cluster: &SecureCluster, arguments: &[&str], value: &str) {
 /// The master votes, decrypts the secret, and refuses the revoked token.
 fn master_works(victim: &Victim) -> Result<(), String> {
     let (cluster, name) = (&victim.cluster, victim.name);
-    let address = format!("--addr=https://{}:5050", cluster.nodes[name].address);
+    let address = format!("--addr=https://{}:5050", cluster.address(name));
     let output = cluster.output(&[&address, "secret", "get", "/db"]);
     check(output.stdout == SECRET.as_bytes(), || said(&output))?;
     let mut revoked = cluster.command(&[&address, "token", "whoami"]);

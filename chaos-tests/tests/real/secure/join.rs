@@ -41,9 +41,12 @@ fn a_token_admits_only_what_it_grants_and_a_second_run_is_harmless() {
     assert!(again.unwrap().status.success());
     cluster.restart("a1");
     cluster.until_connected(2);
-    assert_eq!(cluster.set_up_again(FIRST, &["init"])["launch"], "running");
     assert_eq!(
-        cluster.set_up_again("a1", &["join", once])["changed"],
+        set_up_again(&mut cluster, FIRST, &["init"])["launch"],
+        "running"
+    );
+    assert_eq!(
+        set_up_again(&mut cluster, "a1", &["join", once])["changed"],
         false
     );
     cluster.run(&["cluster", "evict", "a1"]);
@@ -53,10 +56,8 @@ fn a_token_admits_only_what_it_grants_and_a_second_run_is_harmless() {
     cluster.end();
 }
 
-impl SecureCluster {
-    fn set_up_again(&mut self, name: &str, arguments: &[&str]) -> serde_json::Value {
-        let mut command = self.setup_command(name, arguments);
-        let output = command.arg("-ojson").output().unwrap();
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", said(&output)))
-    }
+fn set_up_again(cluster: &mut SecureCluster, name: &str, arguments: &[&str]) -> serde_json::Value {
+    let mut command = cluster.setup_command(name, arguments);
+    let output = command.arg("-ojson").output().unwrap();
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", said(&output)))
 }

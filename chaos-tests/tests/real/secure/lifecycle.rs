@@ -20,8 +20,7 @@ fn an_evicted_node_exits_and_an_absent_one_returns_after_the_rotations() {
     assert!(refused.contains("rotate-gossip-key"), "{refused}");
 
     let exited = until("the evicted node exits", SOON, || {
-        let child = cluster.node("a1").process.as_mut().expect("it was started");
-        child.try_wait().unwrap().ok_or("it runs".to_owned())
+        cluster.exited("a1").ok_or("it runs".to_owned())
     });
     assert_eq!(exited.code(), Some(5));
     assert!(cluster.log("a1").contains("shoal reset"));

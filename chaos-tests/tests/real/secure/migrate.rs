@@ -14,8 +14,8 @@ use crate::process::{self, ProcessId};
 use crate::wait::{check, until};
 
 fn start_insecure(cluster: &mut SecureCluster, name: &str, settings: &str) {
-    drop(cluster.setup_command(name, &[]));
-    let (address, directory) = (cluster.node(name).address, cluster.path(name));
+    cluster.add_host(name);
+    let (address, directory) = (cluster.address(name), cluster.path(name));
     let data = directory.join("data");
     let common = "insecure = true\ngossip_encryption = \"off\"";
     let text =
@@ -75,7 +75,7 @@ fn frameworks_continue_with_tokens(cluster: &SecureCluster) {
         ("named", Some("spark"), &other, "token:other"),
         ("unnamed", None, &other, "SUBSCRIBED"),
     ] {
-        let event = subscribe(cluster.first_address, id, principal, Some(token));
+        let event = subscribe(cluster.address(FIRST), id, principal, Some(token));
         assert!(event.contains(expected), "{id}: {event}");
     }
 }
@@ -83,7 +83,7 @@ fn frameworks_continue_with_tokens(cluster: &SecureCluster) {
 #[test]
 fn a_running_cluster_moves_to_tls_and_keeps_its_task() {
     let mut cluster = SecureCluster::empty();
-    let first = cluster.first_address;
+    let first = cluster.address(FIRST);
     start_insecure(
         &mut cluster,
         FIRST,

@@ -62,7 +62,7 @@ fn copy_scheduled_backup(cluster: &mut SecureCluster) -> String {
     .unwrap();
     cluster.stop(FIRST, Signal::TERM);
     cluster.restart(FIRST);
-    let address = format!("--addr=https://{}:5050", cluster.first_address);
+    let address = format!("--addr=https://{}:5050", cluster.address(FIRST));
     let copy = cluster.path("copy.backup");
     until("a backup is taken", SOON, || {
         let listing = cluster.json(&[&address, "cluster", "backups"])?;

@@ -22,14 +22,13 @@ fn unpacked() -> SecureCluster {
 #[test]
 fn a_master_that_a_dark_site_halted_starts_without_manual_steps() {
     let mut cluster = unpacked();
-    let (data, host) = (cluster.path("old/m1"), cluster.first_address);
+    let (data, host) = (cluster.path("old/m1"), cluster.address(FIRST));
     assert!(data.join("halted").exists());
     let mut node = cluster.command(&["node", "--name=m1", "--roles=master", "--tls=true"]);
     for (flag, port) in [("http", 5050), ("gossip", 7946), ("peer", 7947)] {
         node.arg(format!("--{flag}={host}:{port}"));
     }
     node.arg("--data").arg(&data);
-    cluster.setup_command("halted", &[]);
     cluster.spawn("halted", node);
     until("the halt marker is removed", SOON, || {
         check(!data.join("halted").exists(), || cluster.log("halted"))
@@ -39,7 +38,6 @@ fn a_master_that_a_dark_site_halted_starts_without_manual_steps() {
     let output = inspect.arg(&data).output().unwrap();
     assert!(output.status.success(), "{}", said(&output));
     assert!(!data.join("halted").exists());
-    cluster.end_without_quorum();
 }
 
 #[test]
@@ -65,7 +63,7 @@ fn a_backup_with_a_dark_site_is_restored_with_its_secrets_and_tokens() {
         assert_eq!(cluster.run(&["kv", "get", "/shop/mode"]).trim(), "live");
         assert!(cluster.run(&["site", "status", "depot"]).contains("dark"));
         for (token, is_valid) in [("team", true), ("revoked", false)] {
-            let address = format!("--addr=https://{}:5050", cluster.first_address);
+            let address = format!("--addr=https://{}:5050", cluster.address(FIRST));
             let mut whoami = cluster.command(&["token", "whoami", &address]);
             whoami.env("SHOAL_CONTEXT", cluster.path(&format!("old/{token}.toml")));
             let output = whoami.output().unwrap();

@@ -1,16 +1,15 @@
 //! Checks that the built `shoal` binary still has everything in `releases/*/interfaces/*.txt`.
 
 mod cli;
-mod cluster;
 mod script;
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use shoal_catalogue::{CATALOGUE, Kind};
+use shoal_fixture::cluster::Cluster;
 
 use crate::lists::{self, Release};
-use cluster::Cluster;
 
 /// The items of one list, one per line.
 type Items = BTreeSet<String>;
@@ -48,7 +47,9 @@ fn released_commands_flags_and_keys_exist() {
 fn released_routes_fields_and_metrics_exist() {
     for release in lists::releases() {
         let directory = release.directory.join("interfaces");
-        let cluster = Cluster::start();
+        // The script ends by stopping the node, so there is no final backup.
+        let mut cluster = Cluster::stopped();
+        cluster.launch(cli::shoal(), &[]);
         let seen = script::run(&cluster, &directory);
         let has_field = |item: &str| script::has_field(&seen.fields, item);
         // `7` and `7.0` are the same JSON number.

@@ -3,15 +3,17 @@
 //! The header of that file describes its steps.
 
 use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::{fs, io};
 
 use serde_json::Value;
+use shoal_fixture::cluster::Cluster;
+use shoal_fixture::wait::{SOON, check, until};
 
 use super::Items;
 use super::cli::shoal;
-use super::cluster::{Cluster, TIMEOUT};
-use crate::wait::{check, until};
 
 /// What one run of a script observed.
 #[derive(Default)]
@@ -25,7 +27,7 @@ pub struct Observed {
 }
 
 pub fn run(cluster: &Cluster, directory: &Path) -> Observed {
-    let scratch = cluster.directory.path().display().to_string();
+    let scratch = cluster.path(".").display().to_string();
     let mut variables = BTreeMap::from([("scratch", scratch)]);
     let mut seen = Observed::default();
     let script = fs::read_to_string(directory.join("script")).unwrap();
@@ -43,7 +45,7 @@ pub fn run(cluster: &Cluster, directory: &Path) -> Observed {
         let words: Vec<&str> = step.split(' ').collect();
         match words[..] {
             ["let", _, condition, path] => {
-                let value = until(line, TIMEOUT, || poll(cluster, condition, path));
+                let value = until(line, SOON, || poll(cluster, condition, path));
                 variables.insert(line.split(' ').nth(1).unwrap(), value);
             }
             ["keys", file, pointer, path] => {
@@ -54,7 +56,7 @@ pub fn run(cluster: &Cluster, directory: &Path) -> Observed {
             }
             ["shoal", ..] => {
                 let mut command = shoal();
-                command.env("SHOAL_ADDR", cluster.api.to_string());
+                command.env("SHOAL_ADDR", cluster.api());
                 let output = command
                     .current_dir(directory)
                     .args(&words[1..])
@@ -68,7 +70,7 @@ pub fn run(cluster: &Cluster, directory: &Path) -> Observed {
             }
             _ => {
                 let route = line.splitn(3, ' ').take(2).collect::<Vec<_>>().join(" ");
-                let (status, body) = cluster.request(&step).expect(line);
+                let (status, body) = request(cluster, &step).expect(line);
                 seen.routes.insert(format!("{route} -> {status}"));
                 if has_fields {
                     let body = io::read_to_string(body).expect(line);
@@ -83,8 +85,37 @@ pub fn run(cluster: &Cluster, directory: &Path) -> Observed {
     seen
 }
 
+/// Sends `METHOD PATH [BODY]` and returns the status and a reader of the body. A path that starts with
+/// `agent:` goes to the agent's port. A body that is not JSON is sent as a form.
+fn request(cluster: &Cluster, request: &str) -> io::Result<(u16, impl Read + use<>)> {
+    let api: SocketAddr = cluster.api().parse().unwrap();
+    let (method, rest) = request.split_once(' ').expect("a method and a path");
+    let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
+    let (port, path) = match path.strip_prefix("agent:") {
+        Some(path) => (api.port() + 1, path),
+        None => (api.port(), path),
+    };
+    let kind = match body.is_empty() || body.starts_with(['{', '[']) {
+        true => "json",
+        false => "x-www-form-urlencoded",
+    };
+    let mut stream = TcpStream::connect((api.ip(), port))?;
+    stream.set_read_timeout(Some(SOON))?;
+    // HTTP/1.0 keeps the server from chunking the response.
+    let (host, length) = (api, body.len());
+    let message = format!(
+        "{method} {path} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/{kind}\r\n\
+         Accept: */*, text/event-stream\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    stream.write_all(message.as_bytes())?;
+    let (mut reader, mut head) = (BufReader::new(stream), String::new());
+    while reader.read_line(&mut head)? > 2 {}
+    let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
+    Ok((status.ok_or(io::ErrorKind::InvalidData)?, reader))
+}
+
 fn get(cluster: &Cluster, path: &str) -> Result<Value, String> {
-    let response = cluster.request(&format!("GET {path}"));
+    let response = request(cluster, &format!("GET {path}"));
     let (_, body) = response.map_err(|why| why.to_string())?;
     serde_json::from_reader(body).map_err(|why| why.to_string())
 }
@@ -140,9 +171,9 @@ fn walk(path: &str, value: &Value, items: &mut Items) {
 /// some values are known only on some machines.
 pub fn has_field(observed: &Items, released: &str) -> bool {
     let (path, kind) = released.rsplit_once(' ').unwrap();
-    let mut same_path = observed
-        .iter()
-        .filter_map(|item| item.strip_prefix(path)?.strip_prefix(' '));
+    let prefix = format!("{path} ");
+    let later = observed.range(prefix.clone()..);
+    let mut same_path = later.map_while(|item| item.strip_prefix(&prefix));
     same_path.any(|other| other == kind || other == "null" || kind == "null")
 }
 
