@@ -18,7 +18,7 @@ impl Disk {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=128m,mode=755", "disk"]);
         let output = mount.arg(&directory).output().ok()?;
-        output.status.success().then_some(Disk(directory))
+        output.status.success().then(|| Disk(directory))
     }
 
     /// Takes all free space with a file that is not Shoal's.

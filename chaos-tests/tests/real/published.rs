@@ -20,6 +20,9 @@ impl Drop for Done<'_> {
 
 #[test]
 fn a_rolling_update_drops_no_request() {
+    if !shoal_testkit::require_tool("python3") {
+        return;
+    }
     let cluster = Cluster::start(1, 2);
     let port = machine::free_api_port(3);
     let deploy = |version: &str| {

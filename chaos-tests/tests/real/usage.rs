@@ -38,6 +38,11 @@ fn the_last_update_of_a_task_says_what_it_used() {
     let (busy, idle) = (used("busy", WORK), used("idle", "true"));
     assert!(busy.0 > 0.02 && busy.0 > idle.0, "{busy:?} {idle:?}");
     let large = f64::from(16 << 20);
-    assert!(busy.1 > large && idle.1 < large, "{busy:?} {idle:?}");
+    assert!(busy.1 > large, "{busy:?}");
+    // Without a cgroup the peak is `ru_maxrss`, which includes the memory of the process before `exec`.
+    match rustix::process::getuid().is_root() {
+        true => assert!(idle.1 < large, "{idle:?}"),
+        false => shoal_testkit::skip("the peak memory of a small task needs root for cgroups"),
+    }
     nodes.end();
 }

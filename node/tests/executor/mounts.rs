@@ -18,24 +18,23 @@ fn mounted(at: &str, read_only: bool, what: Mount) -> Mounted {
 }
 
 /// An agent that lets tasks have a folder of this test, and another one to read.
-fn generous(isolators: &[Isolator], machine: &Path) -> Option<Home> {
-    let home = isolated(isolators)?;
+fn generous(isolators: &[Isolator]) -> Option<(Home, tempfile::TempDir)> {
+    let mut home = isolated(isolators)?;
+    let machine = tempfile::tempdir_in("/var").unwrap();
     let all = [("open", false), ("read", true), ("closed", true)];
     for (name, _) in all {
-        let folder = machine.join(name);
+        let folder = machine.path().join(name);
         fs::create_dir(&folder).unwrap();
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
         fs::write(folder.join("file"), name).unwrap();
     }
     let allowed = all[..2].iter().map(|(name, read_only)| HostPath {
-        path: machine.join(name),
+        path: machine.path().join(name),
         read_only: *read_only,
     });
     let isolation = Isolation::clone(&home.isolation).allowing(allowed.collect());
-    Some(Home {
-        isolation: Arc::new(isolation),
-        ..home
-    })
+    home.isolation = Arc::new(isolation);
+    Some((home, machine))
 }
 
 /// Runs a line with these as nobody, and says how it ended.
@@ -67,8 +66,7 @@ fn a_task_finds_its_volumes_and_can_do_with_them_what_it_may() {
         &[Isolator::Posix][..],
         &[Isolator::Namespaces, Isolator::Landlock, Isolator::Seccomp],
     ] {
-        let machine = tempfile::tempdir_in("/var").unwrap();
-        let Some(home) = generous(isolators, machine.path()) else {
+        let Some((home, machine)) = generous(isolators) else {
             return;
         };
         let host = |name: &str| Mount::Host(machine.path().join(name).display().to_string().into());
@@ -113,8 +111,7 @@ fn a_task_finds_its_volumes_and_can_do_with_them_what_it_may() {
 
 #[test]
 fn what_the_operator_does_not_allow_fails_the_task() {
-    let machine = tempfile::tempdir_in("/var").unwrap();
-    let Some(home) = generous(&[Isolator::Posix], machine.path()) else {
+    let Some((home, machine)) = generous(&[Isolator::Posix]) else {
         return;
     };
     let host = |name: &str| Mount::Host(machine.path().join(name).display().to_string().into());

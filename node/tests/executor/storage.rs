@@ -148,6 +148,9 @@ fn what_is_fetched_beyond_the_quota_fails_its_task_and_goes() {
 
 #[test]
 fn who_listens_on_a_port_of_others_fails_and_says_so() {
+    if !shoal_testkit::require_tool("python3") {
+        return;
+    }
     let mut home = Home::new();
     home.isolation = Arc::new(Isolation::of(Some(&[Isolator::Ports])).unwrap());
     let mut life = Life::with(&home, 1, "cpus:4;mem:1024;ports:[1024-65535]").unwrap();

@@ -270,6 +270,9 @@ fn orphans_are_reaped() {
 
 #[test]
 fn a_task_that_wants_to_be_traced_goes_on() {
+    if !shoal_testkit::require_tool("python3") {
+        return;
+    }
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let script = "exec python3 -c 'import ctypes, os, signal
