@@ -48,6 +48,32 @@ fn write_files(folder: &Path) {
     assert!(output.status.success(), "{}", said(&output));
 }
 
+/// Writes each alert's rule and test cases to files of their own, and returns the names of the test files.
+///
+/// promtool evaluates every loaded rule in every case, so its time grows with the square of the number of alerts.
+fn split_by_alert(directory: &Path) -> Vec<String> {
+    const RULE: &str = "\n      - alert: ";
+    const ITEM: &str = "\n  - name: ";
+    let [rules, tests] = ["shoal.rules.yml", "shoal.rules.test.yml"]
+        .map(|name| fs::read_to_string(directory.join(name)).unwrap());
+    let mut cases: Vec<&str> = tests.split(ITEM).collect();
+    let header = cases.remove(0);
+    let mut files = Vec::new();
+    for rule in rules.split(ITEM).flat_map(|it| it.split(RULE).skip(1)) {
+        let alert = rule.lines().next().unwrap();
+        let (rule_file, test_file) = (format!("{alert}.yml"), format!("{alert}.test.yml"));
+        let mut test = header.replace("shoal.rules.yml", &rule_file);
+        let own = cases.extract_if(.., |case| case.starts_with(&format!("{alert} ")));
+        test.extend(own.flat_map(|case| [ITEM, case]));
+        let group = format!("groups:{ITEM}one\n    rules:{RULE}{rule}");
+        fs::write(directory.join(rule_file), group).unwrap();
+        fs::write(directory.join(&test_file), test).unwrap();
+        files.push(test_file);
+    }
+    assert!(cases.is_empty(), "cases without a rule: {cases:?}");
+    files
+}
+
 #[test]
 fn promtool_accepts_and_proves_the_rules() {
     if !machine::has("promtool") {
@@ -63,21 +89,24 @@ fn promtool_accepts_and_proves_the_rules() {
             .output();
         output.expect("promtool can be run")
     };
+    let split = split_by_alert(&folder.path().join("prometheus"));
+    let split = split.iter().map(String::as_str).collect();
+    let tests = shoal_testkit::scaled(split, vec!["shoal.rules.test.yml"]);
     for arguments in [
-        ["check", "config", "prometheus.yml"],
-        ["check", "rules", "shoal.rules.yml"],
-        ["test", "rules", "shoal.rules.test.yml"],
+        vec!["check", "config", "prometheus.yml"],
+        vec!["check", "rules", "shoal.rules.yml"],
+        [vec!["test", "rules"], tests].concat(),
     ] {
         let output = promtool(&arguments);
         assert!(output.status.success(), "{arguments:?}: {}", said(&output));
     }
     // The proof can fail: rules that fire at nothing do not pass.
-    let rules = folder.path().join("prometheus/shoal.rules.yml");
+    let rules = folder.path().join("prometheus/ShoalNoLeader.yml");
     let text = fs::read_to_string(&rules).expect("the rules can be read");
     let broken = text.replace("(shoal_raft_leading) == 0", "(shoal_raft_leading) == 9");
     assert_ne!(broken, text);
     fs::write(&rules, broken).expect("the rules can be written");
-    let output = promtool(&["test", "rules", "shoal.rules.test.yml"]);
+    let output = promtool(&["test", "rules", "ShoalNoLeader.test.yml"]);
     assert!(!output.status.success(), "{}", said(&output));
 }
 

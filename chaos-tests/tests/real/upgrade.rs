@@ -279,16 +279,19 @@ fn a_released_snapshot_upgrades_and_unchanged_specs_restart_nothing() {
 
 #[test]
 fn a_released_backup_is_restored() {
+    // A restore waits for the next full minute, so all of them run at once.
+    let mut restores = Vec::new();
     for release in releases() {
         let mut cluster = Upgraded::unpack(release, recording::ARCHIVES[1]);
         cluster.master = "restored".to_string();
         let mut restore = Command::new(machine::shoal());
         restore.args(["restore", "backup", "--data", &cluster.master]);
         restore.env_remove("SHOAL_ADDR").stdin(Stdio::null());
-        let output = restore
-            .current_dir(cluster.nodes.path(""))
-            .output()
-            .unwrap();
+        restore.current_dir(cluster.nodes.path(""));
+        restores.push((cluster, std::thread::spawn(move || restore.output())));
+    }
+    for (mut cluster, restore) in restores {
+        let output = restore.join().unwrap().unwrap();
         assert!(output.status.success(), "{}", crate::cluster::said(&output));
         cluster.nodes.start(&cluster.master, &["--roles=master"]);
         cluster.assert_definitions_kept(&[]);

@@ -8,7 +8,6 @@ use shoal_api::Generation;
 use shoal_membership::{Input, MemberStatus, Output, Profile};
 
 const NODES: u8 = 8;
-const SEEDS: u64 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
@@ -116,7 +115,7 @@ impl Chaos {
 
 #[test]
 fn it_settles_after_any_chaos() {
-    for seed in 0..SEEDS {
+    for seed in 0..shoal_testkit::scaled(10, 40) {
         let mut chaos = Chaos::new(seed);
         for _ in 0..40 {
             chaos.act();

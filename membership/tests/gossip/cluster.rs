@@ -61,7 +61,7 @@ fn a_crash_is_seen_by_all_within_its_bound() {
         // Once in twenty times nobody draws it for a probe within three periods.
         (Profile::Lan, 50, Duration::from_millis(8_000)),
     ] {
-        for seed in 0..3 {
+        for seed in 0..shoal_testkit::scaled(1, 3) {
             let mut network = joined(seed, profile, count);
             network.run(5 * SECOND);
             network.crash(3);
@@ -237,7 +237,7 @@ fn a_partition_heals() {
         (Profile::Local, 30, 10, 60, 30),
         (Profile::Lan, 6, 2, 60, 60),
     ] {
-        for seed in 0..3 {
+        for seed in 0..shoal_testkit::scaled(1, 3) {
             let mut network = joined(seed, profile, count);
             network.run(5 * SECOND);
             network.cut(&numbers(cut));

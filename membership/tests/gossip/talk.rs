@@ -53,7 +53,7 @@ fn an_event_is_heard_once_by_all() {
         (CALM, 50, Duration::from_millis(600)),
         (STORM, 15, 5 * SECOND),
     ] {
-        for seed in 0..3 {
+        for seed in 0..shoal_testkit::scaled(1, 3) {
             let mut network = joined(seed, Profile::Lan, count);
             network.weather = weather;
             let largest = Bytes::from(vec![7; 1_024 - "deploy".len()]);

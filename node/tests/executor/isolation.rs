@@ -299,12 +299,13 @@ fn a_thousand_tasks_leave_nothing() {
     let Some(home) = isolated(&all) else {
         return;
     };
+    if !shoal_testkit::in_own_mount_namespace() {
+        return;
+    }
     let mounts = || {
         fs::read_to_string("/proc/self/mountinfo")
             .unwrap()
             .lines()
-            // Tests beside this one make networks, which are held there.
-            .filter(|line| !line.contains(" /run/netns"))
             .count()
     };
     let mut life = Life::with(&home, 1, "cpus:100;mem:10240").unwrap();
@@ -331,7 +332,6 @@ fn a_thousand_tasks_leave_nothing() {
         }
     }
     until("all groups are gone", || groups(&home).is_empty());
-    // Tests beside this one may have some of their own for a moment.
     until("all mounts are gone", || mounts() <= before);
 }
 

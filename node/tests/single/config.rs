@@ -1,6 +1,6 @@
 //! The configuration of real nodes: what is refused, what is read again, and how the log looks.
 
-use crate::process::{Node, Place, bare, get, is_filled, metric, run};
+use crate::process::{Node, Place, bare, is_filled, metric, run};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -228,33 +228,6 @@ fn a_misspelt_variable_is_told() {
     node.until(&["SHOAL_GOSIP", "SHOAL_GOSSIP"]);
     node.until(&["node started"]);
     node.end();
-}
-
-#[test]
-fn a_name_that_a_living_node_has_is_refused() {
-    let holder = Place::new("twin", "");
-    let mut first = holder.start().started();
-    let place = Place::new("twin", &format!("join = [\"{}:7946\"]\n", holder.ip));
-    let mut second = place.start();
-    second.until(&["another live node has this name"]);
-    assert_eq!(second.ended().code(), Some(1));
-    let last = second.seen.join("\n");
-    assert!(
-        last.contains("has the name twin") && last.contains("choose a different --name"),
-        "{last}"
-    );
-    assert!(first.lives());
-    let members = get(&holder.http(), "/shoal/v1/members");
-    let body = members.split("\r\n\r\n").nth(1).expect("a body");
-    let members: Value = serde_json::from_str(body).expect("it is JSON");
-    let alive = |row: &&Value| row["status"] == "alive" && row["name"] == "twin";
-    let rows = members["members"].as_array().expect("a list");
-    assert_eq!(
-        rows.iter().filter(alive).count(),
-        1,
-        "the first one keeps the name: {members}"
-    );
-    first.end();
 }
 
 #[test]

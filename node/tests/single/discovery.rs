@@ -53,7 +53,7 @@ fn nodes_of_one_network_find_those_of_their_cluster() {
 #[test]
 fn a_second_node_of_a_name_is_refused() {
     let one = Member::new("one", "");
-    let _one = one.place.start().started();
+    let mut holder = one.place.start().started();
     let twin = Member::new("one", &format!("join = [\"{}\"]\n", one.gossip()));
     let mut process = twin.place.start();
     process.until(&["another live node has this name"]);
@@ -64,7 +64,7 @@ fn a_second_node_of_a_name_is_refused() {
         let counted = metric(&one.place.http(), "shoal_gossip_name_conflicts_total ");
         (counted != "0").then_some(())
     });
-    assert!(!process.ended().success());
+    assert_eq!(process.ended().code(), Some(1));
     let answered = |line: &String| !line.contains("no join address answers");
     assert!(process.seen.iter().all(answered), "{:#?}", process.seen);
     for words in ["has the name one", "choose a different --name"] {
@@ -74,6 +74,8 @@ fn a_second_node_of_a_name_is_refused() {
     let list = one.shoal(&["members", "-o", "json"]);
     let list: Value = serde_json::from_str(&list).expect("JSON");
     assert_eq!(list["members"].as_array().map(Vec::len), Some(1), "{list}");
+    one.sees("one", "alive");
+    holder.end();
 }
 
 /// A `shoal monitor`, whose lines are read as they come.

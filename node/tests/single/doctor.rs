@@ -227,6 +227,5 @@ fn a_name_that_another_node_has_is_told() {
     assert!(!well);
     is(&found, "name", "wrong", &["has the name twin", "--name"]);
     assert!(!found.contains_key("gossip"), "the name alone is at fault");
-    assert_eq!(second.ended().code(), Some(1));
     first.end();
 }

@@ -8,7 +8,7 @@ const FAULTY: Duration = Duration::from_secs(60);
 
 #[test]
 fn promises_hold_under_all_faults() {
-    for seed in 1..=10 {
+    for seed in 1..=shoal_testkit::scaled(4, 10) {
         let report = World::Cluster.run(seed, FAULTY, None);
         assert_eq!(report.violation, None, "seed {seed}");
         let processes = report.counts.iter().find(|(name, _)| *name == "processes");
@@ -22,7 +22,7 @@ fn promises_hold_under_all_faults() {
 
 #[test]
 fn one_seed_is_one_run() {
-    for seed in [3, 4] {
+    for seed in 3..=shoal_testkit::scaled(3, 4) {
         let first = World::Cluster.run(seed, FAULTY, None);
         assert_eq!(first.trace, World::Cluster.run(seed, FAULTY, None).trace);
         assert_ne!(

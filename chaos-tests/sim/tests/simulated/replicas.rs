@@ -8,7 +8,7 @@ const FAULTY: Duration = Duration::from_secs(60);
 
 #[test]
 fn promises_hold_under_all_faults() {
-    for seed in 1..=12 {
+    for seed in 1..=shoal_testkit::scaled(3, 12) {
         let report = World::Replicas.run(seed, FAULTY, None);
         assert_eq!(report.violation, None, "seed {seed}");
         let writes = report.counts.iter().find(|(name, _)| *name == "writes");
@@ -22,7 +22,7 @@ fn promises_hold_under_all_faults() {
 
 #[test]
 fn one_seed_is_one_run() {
-    for seed in [3, 4] {
+    for seed in 3..=shoal_testkit::scaled(3, 4) {
         let (first, again) = (
             World::Replicas.run(seed, FAULTY, None),
             World::Replicas.run(seed, FAULTY, None),

@@ -3,10 +3,11 @@
 // Usage: node node/serve/console/tests/run.js [NAME]...
 //   Runs NAME.test.js, or all test files in alphabetical order. `.ci/tools console` installs the packages.
 //
-//   SHOAL_BIN            the binary; by default ci/shoal in the target directory
+//   SHOAL_BIN            the binary; by default debug/shoal in the target directory
 //   CARGO_TARGET_DIR     the target directory, which has tools/console
 //   SHOAL_CONSOLE_TREE   if set, the console's files come from the source tree and not from the binary
 //   SHOAL_CONSOLE_PORTS  the API ports of the two clusters, separated by a comma
+//   SHOAL_TEST_LONG      if 1, axe checks each view in both themes; otherwise the themes alternate
 //   SHOAL_TASK_PORTS     the `ports` resource of the agents
 //
 // A test file looks like this:
@@ -22,7 +23,7 @@
 //   });
 //
 // `page` is a Playwright page, and harness/cluster.js describes `cluster`. `open` waits until a view has loaded.
-// `checkViews` opens each URL and runs axe in both themes; without a URL it checks what is shown, such as a dialog.
+// `checkViews` opens each URL and runs axe; without a URL it checks what is shown, such as a dialog.
 //
 // All files share one browser and one cluster, with the master `master1`, the agents `agent1` and `agent2`, and the
 // site `site-1`. Use names of your own, and undo what would disturb other tests, such as a drain. Wait with

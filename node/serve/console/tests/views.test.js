@@ -12,7 +12,7 @@ async function routesOf(page) {
   return (await Promise.all(areas.map((area) => page.evaluate(pathsOf, area)))).flat();
 }
 
-browserTest("every view is accessible in both themes", async ({ page, cluster, checkViews }) => {
+browserTest("every view is accessible", async ({ page, cluster, checkViews }) => {
   const { task } = await workloads();
   const samples = {
     services: "sample/broken",

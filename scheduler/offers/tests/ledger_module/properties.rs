@@ -738,7 +738,8 @@ fn round_trip(offers: &Offers) -> Offers {
 #[test]
 fn never_and_eventually_under_random_commands() {
     let mut ended = 0;
-    for seed in 0..20 {
+    let seeds = shoal_testkit::scaled(5, 20);
+    for seed in 0..seeds {
         let mut run = Run::new(seed);
         let mut image = None;
         for step in 0..900 {
@@ -773,12 +774,12 @@ fn never_and_eventually_under_random_commands() {
         }
         ended += run.ended.len();
     }
-    assert!(ended > 400, "{ended} tasks ran and ended");
+    assert!(ended as u64 > 20 * seeds, "{ended} tasks ran and ended");
 }
 
 #[test]
 fn a_restored_state_goes_on_as_the_other_one() {
-    for seed in 100..110 {
+    for seed in 100..shoal_testkit::scaled(103, 110) {
         let mut run = Run::new(seed);
         for _ in 0..400 {
             run.step();
@@ -794,7 +795,7 @@ fn a_restored_state_goes_on_as_the_other_one() {
 /// A backup is restored: what happened since is forgotten by the ledger, not by agents.
 #[test]
 fn a_restore_from_backup_starts_nothing_twice_and_settles() {
-    for seed in 200..215 {
+    for seed in 200..shoal_testkit::scaled(204, 215) {
         let mut run = Run::new(seed);
         for _ in 0..300 {
             run.step();

@@ -176,10 +176,10 @@ fn storms(seeds: std::ops::Range<u64>, size: u64) {
 
 #[test]
 fn three_replicas_agree_after_any_storm() {
-    storms(0..25, 3);
+    storms(0..shoal_testkit::scaled(8, 25), 3);
 }
 
 #[test]
 fn five_replicas_agree_after_any_storm() {
-    storms(100..110, 5);
+    storms(100..shoal_testkit::scaled(104, 110), 5);
 }

@@ -190,7 +190,7 @@ fn one_grows_to_three() {
 /// Masters are wiped one after another in bad weather, with crashes in between.
 #[test]
 fn replacements_in_a_storm_keep_agreement() {
-    for seed in 0..15 {
+    for seed in 0..shoal_testkit::scaled(4, 15) {
         let mut cluster = Cluster::founded(seed, 3);
         cluster.snapshot_after = 40;
         cluster.weather = FOUL;

@@ -121,7 +121,7 @@ fn carried(wire: &[v1::Resource], codec: Codec) -> Vec<v1::Resource> {
 #[test]
 fn every_format_is_read_as_it_was_written() {
     let mut dice = Dice::new(43);
-    for _ in 0..3_000 {
+    for _ in 0..shoal_testkit::scaled(300, 3_000) {
         // The old form has room for one reservation, and who reads no other is offered no other.
         for (reservations, most) in [(true, 3), (false, 1)] {
             let resources = one(&mut dice, most);

@@ -1,7 +1,7 @@
 // Runs a test in a new tab of the shared Chromium, and fails it on anything that the console must never do.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { plainCluster, secureCluster } from "./cluster.js";
@@ -26,6 +26,7 @@ const COLOR_RULES = ["color-contrast", "link-in-text-block"];
 /** The URLs that have passed axe. */
 export const checkedViews = new Set();
 let browser;
+let checks = 0;
 
 function launch() {
   const executablePath = execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
@@ -125,9 +126,12 @@ async function loaded(page) {
 }
 
 async function checkAccessibility(page) {
-  if (await page.evaluate(() => window.axe === undefined)) await page.evaluate(load("axe-core").source);
+  if (await page.evaluate(() => window.axe === undefined)) await page.evaluate(readFileSync(load.resolve("axe-core/axe.min.js"), "utf8"));
   const found = [];
-  for (const [colorScheme, runOnly] of [["dark", COLOR_RULES], ["light", WCAG_AA]]) {
+  const [theme, other] = checks++ % 2 === 0 ? ["light", "dark"] : ["dark", "light"];
+  const passes = [[theme, WCAG_AA]];
+  if (process.env.SHOAL_TEST_LONG === "1") passes.push([other, COLOR_RULES]);
+  for (const [colorScheme, runOnly] of passes) {
     await page.emulateMedia({ colorScheme });
     await page.locator(`html[data-theme=${colorScheme}]`).waitFor({ state: "attached" });
     const violations = await page.evaluate(async (runOnly) => {

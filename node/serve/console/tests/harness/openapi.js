@@ -14,7 +14,7 @@ function documentsOf(type, text) {
 }
 
 export class OpenApi {
-  #ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true, inlineRefs: false });
+  #ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true, inlineRefs: false, code: { optimize: false } });
   #validators = new Map();
   #schemas;
   /** Each operation, with a `name` such as `GET tasks/{task}`. */
