@@ -10,7 +10,8 @@ use shoal_master::{CharterCommand, LedgerCommand, State};
 use shoal_offers::OffersCommand;
 
 /// The commands that are not variants of a serde enum.
-const OTHER_COMMANDS: [&str; 13] = [
+const OTHER_COMMANDS: [&str; 14] = [
+    "Batch",
     "Drains::Start",
     "Drains::Refresh",
     "Drains::Finish",
@@ -106,6 +107,7 @@ fn name(command: &LedgerCommand) -> String {
         LedgerCommand::Drains(inner) => inner,
         LedgerCommand::Kv(inner) => inner,
         LedgerCommand::LevelRaised(_)
+        | LedgerCommand::Batch(_)
         | LedgerCommand::Records(_)
         | LedgerCommand::PinsWanted(_) => {
             return variant(command);

@@ -142,6 +142,7 @@ async fn piece(
         | Answer::State(_)
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::Explained(_) => unreachable!("a file has no such answer"),
     }
 }

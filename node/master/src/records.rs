@@ -55,6 +55,7 @@ fn refusal(answer: Answer) -> Refused {
         | Answer::State(_)
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => Refused::Unanswered,
     }

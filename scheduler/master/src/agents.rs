@@ -192,6 +192,7 @@ impl Master {
             Outcome::Offers(Ok(_))
             | Outcome::RunCreated(_)
             | Outcome::Deployed(_)
+            | Outcome::Batch(_)
             | Outcome::JobsChanged(_)
             | Outcome::RecordsChanged(_)
             | Outcome::Kv(_)

@@ -122,8 +122,12 @@ pub enum Request {
     ReadStale,
     /// Create a run.
     CreateRun(Box<RunSpec>),
-    /// Create a run whose tasks receive these secrets.
-    CreateRunWithSecrets(Box<RunSpec>, Vec<shoal_api::secret::Secret>),
+    /// Create a run with secrets, a role or constraints.
+    CreateRunWith(
+        Box<RunSpec>,
+        Vec<shoal_api::secret::Secret>,
+        Vec<shoal_api::task::Demand>,
+    ),
     /// Change services, or what is under way for them.
     ChangeServices(ServicesCommand),
     /// Change jobs, or run them.
@@ -192,6 +196,8 @@ pub enum Request {
     PromoteMaster(RaftId),
     /// Raise the ledger to the newest format level. Only the leader does this.
     FinalizeUpgrade,
+    /// Commit changes together or not at all.
+    Batch(Vec<crate::batch::Step>),
 }
 
 /// A request to the coordination store.
@@ -216,6 +222,8 @@ pub enum Answer {
     RunCreated(RunId),
     /// Services are changed, or will be soon.
     Deployed(Deployed),
+    /// A batch is committed, and has started these deployments.
+    Batch(Vec<Deployed>),
     /// A piece of a file.
     File(Result<FilePiece, FileError>),
     /// Why a framework is offered what it is offered.

@@ -9,6 +9,7 @@
 
 mod agents;
 mod aside;
+pub mod batch;
 mod built_in;
 pub mod charter;
 mod compaction;

@@ -420,6 +420,7 @@ fn answer_of(outcome: Outcome) -> Answer {
         Outcome::Deployed(Ok(None)) | Outcome::JobsChanged(Ok(())) => Answer::Done,
         Outcome::JobsChanged(Err(refusal)) => Answer::Refused(Refused::Job(refusal)),
         Outcome::Deployed(Err(refusal)) => Answer::Refused(Refused::Service(refusal)),
+        Outcome::Batch(result) => result.map_or_else(Answer::Refused, Answer::Batch),
         Outcome::RecordsChanged(true) => Answer::Done,
         Outcome::RecordsChanged(false) => Answer::Refused(Refused::Conflict),
         Outcome::SlotsTaken | Outcome::Malformed | Outcome::Kv(_) => {

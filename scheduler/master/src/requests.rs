@@ -35,12 +35,13 @@ impl Master {
                 Ok(()) => self.founded(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
                 Err(refusal) => self.answer(ask, Answer::Refused(Refused::Run(refusal))),
             },
-            Request::CreateRunWithSecrets(spec, secrets) => {
-                let command = RunsCommand::CreateWithSecrets(spec, secrets);
+            Request::CreateRunWith(spec, secrets, demands) => {
+                let command = RunsCommand::create_with(spec, secrets, demands);
                 self.founded(ask, LedgerCommand::Runs(command));
             }
             Request::ChangeServices(command) => self.founded(ask, LedgerCommand::Services(command)),
             Request::ChangeJobs(command) => self.founded(ask, LedgerCommand::Jobs(command)),
+            Request::Batch(steps) => self.founded(ask, LedgerCommand::Batch(steps)),
             Request::KillRun(run) => {
                 let command = LedgerCommand::Runs(RunsCommand::Kill(run));
                 self.submit(command, Waiter::Ask(ask));

@@ -6,11 +6,13 @@
 use shoal_api::FormatLevel;
 use shoal_api::job::{JobSpec, Step, Trigger};
 use shoal_api::service::Verdict;
+use shoal_api::task::Demand;
 use shoal_builtin::jobs::arguments;
 use shoal_builtin::services::ServiceChange;
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
 use shoal_offers::{AgentOrder, OffersCommand};
 
+use crate::batch;
 use crate::charter::CharterCommand;
 use crate::peer::LedgerMessage;
 use crate::state::LedgerCommand;
@@ -27,11 +29,26 @@ impl LedgerCommand {
             LedgerCommand::Services(command) => of_services(command),
             LedgerCommand::Jobs(command) => of_jobs(command),
             LedgerCommand::Charter(command) => of_charter(command),
+            LedgerCommand::Batch(steps) => steps
+                .iter()
+                .map(batch::Step::required_level)
+                .fold(FormatLevel(3), Ord::max),
             LedgerCommand::LevelRaised(level) => *level,
             LedgerCommand::Drains(_)
             | LedgerCommand::Kv(_)
             | LedgerCommand::Records(_)
             | LedgerCommand::PinsWanted(_) => FormatLevel(2),
+        }
+    }
+}
+
+impl batch::Step {
+    /// The level that this step requires as a command of its own.
+    pub fn required_level(&self) -> FormatLevel {
+        match self {
+            Self::Services(command) => of_services(command),
+            Self::Jobs(command) => of_jobs(command),
+            Self::Records(_) => FormatLevel(2),
         }
     }
 }
@@ -103,6 +120,7 @@ fn of_runs(command: &RunsCommand) -> FormatLevel {
     match command {
         RunsCommand::Create(..) | RunsCommand::Kill(..) => FormatLevel::FIRST,
         RunsCommand::CreateWithSecrets(..) => FormatLevel(2),
+        RunsCommand::CreateWithDemands(..) => FormatLevel(3),
     }
 }
 
@@ -142,7 +160,10 @@ fn of_jobs(command: &JobsCommand) -> FormatLevel {
     };
     match command {
         JobsCommand::Rewind(_) => FormatLevel(3),
-        JobsCommand::Write(..) => FormatLevel(2),
+        JobsCommand::Write(write) => {
+            let levels = write.demands.iter().map(Demand::required_level);
+            levels.fold(FormatLevel(2), FormatLevel::max)
+        }
         JobsCommand::Set { spec, .. } if starts_in_gap(spec) => FormatLevel(2),
         JobsCommand::Start {
             arguments: Some(stored),

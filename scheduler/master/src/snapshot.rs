@@ -14,6 +14,7 @@ use shoal_ledger::{
 };
 use shoal_offers::Offers;
 
+use crate::batch::BATCH_MODULE;
 use crate::charter::Charter;
 use crate::drains::Drains;
 use crate::edge::PINS_MODULE;
@@ -21,7 +22,7 @@ use crate::format::Format;
 use crate::state::State;
 
 /// The number and the name of every module.
-pub const MODULES: [(ModuleNumber, &str); 11] = [
+pub const MODULES: [(ModuleNumber, &str); 12] = [
     (Outcomes::NUMBER, "outcomes"),
     (Offers::NUMBER, "offers"),
     (Runs::NUMBER, "runs"),
@@ -33,6 +34,7 @@ pub const MODULES: [(ModuleNumber, &str); 11] = [
     (Records::NUMBER, "records"),
     (PINS_MODULE, "pins"),
     (Kv::NUMBER, "kv"),
+    (BATCH_MODULE, "batch"),
 ];
 
 const _: () = {

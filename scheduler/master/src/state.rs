@@ -28,12 +28,14 @@ use shoal_ledger::{
 };
 use shoal_offers::{AgentOrder, Context, DisconnectCause, Effect, Offers, OffersCommand, Refusal};
 
+use crate::batch::{BATCH_MODULE, Step};
 use crate::built_in::{Claims, RUNS_STREAM, of_built_in, runs_framework};
 use crate::charter::{Charter, CharterChange, CharterCommand};
 use crate::drains::{DrainCommand, Drains};
 use crate::edge::PINS_MODULE;
 use crate::event::{Event, What};
 use crate::format::Format;
+use crate::input::Refused;
 use crate::narrate::{Cue, Story};
 use crate::{level1, life};
 
@@ -67,6 +69,8 @@ pub enum LedgerCommand {
     PinsWanted(std::collections::BTreeSet<shoal_api::Role>),
     /// The coordination store.
     Kv(shoal_kv::Action),
+    /// Changes that take effect together or not at all.
+    Batch(Vec<Step>),
 }
 
 impl LedgerCommand {
@@ -94,6 +98,7 @@ impl LedgerCommand {
                 .ok()?
                 .action
                 .map(LedgerCommand::Kv),
+            BATCH_MODULE => decoded(level, body).map(LedgerCommand::Batch),
             ModuleNumber(_) => None,
         };
         // The release of that level cannot decode a newer command, and all replicas must agree.
@@ -136,6 +141,7 @@ impl LedgerCommand {
             LedgerCommand::Records(writes) => (Records::NUMBER, writes.encode_to_vec().into()),
             LedgerCommand::PinsWanted(roles) => (PINS_MODULE, encoded(&roles)),
             LedgerCommand::Kv(action) => (Kv::NUMBER, action.into_bytes()),
+            LedgerCommand::Batch(steps) => (BATCH_MODULE, encoded(&steps)),
         }
     }
 }
@@ -179,6 +185,8 @@ pub enum Outcome {
     RecordsChanged(bool),
     /// Of the coordination store.
     Kv(shoal_ledger::Proto<shoal_kv::Outcome>),
+    /// The deployments that a batch started, or why it changed nothing.
+    Batch(Result<Vec<Deployed>, Refused>),
 }
 
 /// One applied command.
@@ -243,6 +251,8 @@ struct Queued {
     /// The newest instance: one may take the place of another that waited.
     services: u64,
     jobs: usize,
+    /// Absent before an accept, which cannot add a role to those that wait.
+    job_queue: Option<StateHash>,
 }
 
 impl State {
@@ -265,6 +275,7 @@ impl State {
             runs: self.runs.queued(),
             services: self.services.newest(),
             jobs: self.jobs.queued(),
+            job_queue: Some(self.jobs.queue_hash()),
         }
     }
 
@@ -483,7 +494,10 @@ pub(crate) struct Join<'a> {
 
 impl Join<'_> {
     fn apply(&mut self, command: Option<LedgerCommand>) -> Outcome {
-        let before = self.state.queued();
+        let mut before = self.state.queued();
+        if let Some(LedgerCommand::Offers(OffersCommand::Accepted { .. })) = command {
+            before.job_queue = None;
+        }
         let mut ticks = false;
         let outcome = match command {
             Some(LedgerCommand::Offers(command)) => self.apply_offers_command(command),
@@ -499,6 +513,7 @@ impl Join<'_> {
                 self.apply_services(command)
             }
             Some(LedgerCommand::Jobs(command)) => self.apply_jobs(command),
+            Some(LedgerCommand::Batch(steps)) => self.apply_batch(steps),
             Some(LedgerCommand::Drains(command)) => self.apply_drains(command),
             Some(LedgerCommand::Records(writes)) => {
                 Outcome::RecordsChanged(self.state.records.apply(writes))
@@ -534,7 +549,7 @@ impl Join<'_> {
         self.follow_runs(before.runs);
         // A service whose delay is over waits as if it were new.
         self.follow_services(before.services, ticks);
-        self.follow_jobs(before.jobs);
+        self.follow_jobs(before.jobs, before.job_queue);
     }
 
     pub(crate) fn tell(&mut self, what: What) {
@@ -648,6 +663,14 @@ impl Join<'_> {
                 let outcome = self.apply_runs(RunsCommand::Create(spec));
                 if let Outcome::RunCreated(Ok(run)) = outcome {
                     self.state.runs.set_secrets(run, secrets);
+                }
+                outcome
+            }
+            RunsCommand::CreateWithDemands(spec, secrets, demands) => {
+                let outcome = self.apply_runs(RunsCommand::CreateWithSecrets(spec, secrets));
+                if let Outcome::RunCreated(Ok(run)) = outcome {
+                    self.state.runs.set_demands(run, demands);
+                    self.enable_regions();
                 }
                 outcome
             }

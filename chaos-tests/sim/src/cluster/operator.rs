@@ -27,6 +27,8 @@ pub(super) enum Order {
     Services(ServicesCommand),
     Jobs(JobsCommand),
     Drains(Box<Request>),
+    /// The name of a file, and its changes.
+    File(String, Vec<shoal_master::batch::Step>),
 }
 
 /// The operator.
@@ -197,6 +199,7 @@ impl Cluster {
             Order::Maintain(order) => Request::Maintain(order.clone()),
             Order::Services(command) => Request::ChangeServices(command.clone()),
             Order::Jobs(command) => Request::ChangeJobs(command.clone()),
+            Order::File(_, steps) => Request::Batch(steps.clone()),
             Order::Drains(request) => Request::clone(request),
         };
         self.operator.asked.insert(ask, order);
@@ -220,6 +223,7 @@ impl Cluster {
             (Order::Create(spec), Answer::RunCreated(id)) => {
                 runs.run(*id).is_none_or(|row| row.spec.name != spec.name)
             }
+            (Order::File(file, _), _) => super::whole::is_torn(machine.state(), file, answer),
             (Order::Kill(id), Answer::Done) => runs
                 .run(*id)
                 .is_some_and(|row| row.unfinished > 0 && !row.killed),

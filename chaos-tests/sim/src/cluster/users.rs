@@ -205,6 +205,7 @@ impl Cluster {
 
     /// A master answers: what it says is done must be in its ledger.
     pub(super) fn answered(&mut self, host: Host, ask: Ask, answer: &Answer) {
+        self.controller_answered(ask, answer);
         if self.operator_answered(host, ask, answer) {
             return;
         }
@@ -216,6 +217,7 @@ impl Cluster {
             Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_)
             | Answer::Explained(_)
             | Answer::Refused(_) => false,

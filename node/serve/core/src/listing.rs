@@ -108,6 +108,7 @@ pub async fn read(master: &Mailbox, no_leader: &str) -> Result<View, String> {
         | Answer::Done
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => Err(no_leader.to_owned()),
     }

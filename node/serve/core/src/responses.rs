@@ -20,6 +20,7 @@ pub fn changed(answer: Answer, done: StatusCode) -> Reply {
         Answer::State(_)
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => unreachable!("a change has no such answer"),
     }

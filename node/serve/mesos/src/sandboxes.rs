@@ -267,6 +267,7 @@ impl<'a> Reader<'a> {
             | Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::Explained(_) => {
                 unreachable!("a file has no such answer")
             }

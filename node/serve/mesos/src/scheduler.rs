@@ -209,6 +209,7 @@ async fn ask(
         | Answer::State(_)
         | Answer::RunCreated(_)
         | Answer::Deployed(_)
+        | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => {
             note(api, &framework, deed);

@@ -6,6 +6,7 @@
 mod admin;
 mod clock;
 mod features;
+mod files;
 mod lanes;
 mod mesos;
 
@@ -32,6 +33,7 @@ use crate::network::{Host, Weather, between};
 use crate::plant::Plant;
 pub(super) use admin::secret;
 pub(super) use features::{Feature, Features};
+pub(super) use files::is_torn;
 pub(super) use lanes::LaneClients;
 pub(super) use mesos::{any_host, reserve_and_unreserve};
 
@@ -267,6 +269,7 @@ impl Cluster {
                 features.has(Feature::Frameworks) && may_run(features, &self.newest.1)
             }
             Order::Kill(_) => true,
+            Order::File(..) => features.has(Feature::Services) && features.has(Feature::Jobs),
             Order::Maintain(_) | Order::Drains(_) => features.has(Feature::Drains),
             Order::Services(_) if !features.has(Feature::Services) => false,
             Order::Services(ServicesCommand::Change { changes, .. }) => {

@@ -8,7 +8,8 @@ use shoal_auth::authorize::{Action, List, Object};
 use shoal_auth::prefix::Prefix;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::limits::SERVICE_VERSIONS;
-use shoal_builtin::services::{Cancel, Obstacle, PORTS, Scale, ServiceRow, obstacles};
+use shoal_builtin::placement::Cause;
+use shoal_builtin::services::{Cancel, PORTS, Scale, ServiceRow, obstacles};
 use shoal_host::clock;
 use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, Reply};
@@ -261,6 +262,7 @@ impl Call<'_> {
             Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_)
             | Answer::Explained(_) => unreachable!("an order to the quorum has no such answer"),
         }
@@ -384,19 +386,19 @@ const UNUSED_OFFERS: usize = 100;
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The stages of Marathon in its order, with what of ours each stands for.
-const STAGES: [(&str, Option<Obstacle>); 10] = [
+const STAGES: [(&str, Option<Cause>); 10] = [
     ("UnfulfilledRole", None),
-    ("UnfulfilledConstraint", Some(Obstacle::Constraint)),
+    ("UnfulfilledConstraint", Some(Cause::Constraint)),
     (
         "NoCorrespondingReservationFound",
-        Some(Obstacle::Scarce("volumes")),
+        Some(Cause::Scarce("volumes")),
     ),
     ("AgentMaintenance", None),
-    ("InsufficientCpus", Some(Obstacle::Scarce("cpus"))),
-    ("InsufficientMemory", Some(Obstacle::Scarce("mem"))),
-    ("InsufficientDisk", Some(Obstacle::Scarce("disk"))),
-    ("InsufficientGpus", Some(Obstacle::Scarce("gpus"))),
-    ("InsufficientPorts", Some(Obstacle::Scarce("ports"))),
+    ("InsufficientCpus", Some(Cause::Scarce("cpus"))),
+    ("InsufficientMemory", Some(Cause::Scarce("mem"))),
+    ("InsufficientDisk", Some(Cause::Scarce("disk"))),
+    ("InsufficientGpus", Some(Cause::Scarce("gpus"))),
+    ("InsufficientPorts", Some(Cause::Scarce("ports"))),
     ("DeclinedScarceResources", None),
 ];
 
@@ -439,7 +441,7 @@ fn summary(view: &View, id: &ServiceId, row: &ServiceRow) -> Value {
     let unused = found.iter().flatten().count();
     let mut left = found.len();
     let stages = STAGES.iter().map(|(reason, obstacle)| {
-        let is_it = |found: &&Option<Obstacle>| obstacle.is_some() && *found == obstacle;
+        let is_it = |found: &&Option<Cause>| obstacle.is_some() && *found == obstacle;
         let declined = found.iter().filter(is_it).count();
         let processed = left;
         left -= declined;

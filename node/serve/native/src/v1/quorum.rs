@@ -220,6 +220,7 @@ impl Call<'_> {
             Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_)
             | Answer::Explained(_) => Err(Box::new(unexpected())),
         }

@@ -211,6 +211,7 @@ impl Call<'_> {
             | Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::Explained(_) => Err(Box::new(unexpected())),
         }
     }
