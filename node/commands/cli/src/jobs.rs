@@ -6,18 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Map, Value, json};
-use shoal_api::Timestamp;
 use shoal_api::job::{JobName, JobSpec, Schedule, Switch, Trigger};
+use shoal_api::{FormatLevel, Timestamp};
 use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
 use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_spec::apply::Outcome;
 use shoal_v1::jobs::{
     BackfillJob, JobHistory, JobInfo, JobList, JobRun, JobSchedule, Ordered, RerunJob,
 };
 use shoal_v1::responses::Empty;
 
+use crate::definitions::Definition;
 use crate::job_run::{self, RunJobFlags};
 use crate::job_show;
 use crate::list::confirm;
@@ -394,25 +396,26 @@ fn is_unchanged(
 }
 
 /// What `shoal apply` would make of a job, and when it would be due from now on.
-///
-/// # Errors
-/// What is wrong with its definition, or what the API says.
-pub fn planned(client: &Client, document: &Value) -> Result<Value, Failure> {
-    let name = text_at(document, "/name");
-    let given = document.as_object().cloned().unwrap_or_default();
-    let now = shoal_host::clock::calendar();
-    let read = shoal_chronos::read(&given, Dialect::Three, now);
-    let job = read.map_err(|why| Failure::new(Exit::Usage, format!("{name}: {why}"), ""))?;
-    let old = known(client, &name)?;
-    let changes = match &old {
-        Some(old) => {
-            let listed = client.get(&format!("/v1/scheduler/job/{}", encode(&name)))?;
-            match is_unchanged(&given, &listed, old, now) {
-                true => "none",
-                false => "written anew",
-            }
+/// `outcome` is known for a native job.
+pub(crate) fn planned(
+    client: &Client,
+    one: &Definition,
+    outcome: Option<Outcome>,
+) -> Result<Value, Failure> {
+    let (name, now) = (&one.name, shoal_host::clock::calendar());
+    let given = one.document.as_object().cloned().unwrap_or_default();
+    let (job, old) = (one.job(FormatLevel::NEWEST, now)?, known(client, name)?);
+    let outcome = match (outcome, &old) {
+        (None, Some(old)) => {
+            let listed = client.get(&format!("/v1/scheduler/job/{}", encode(name)))?;
+            Outcome::of(Some(is_unchanged(&given, &listed, old, now)))
         }
-        None => "new",
+        (outcome, _) => outcome.unwrap_or(Outcome::Created),
+    };
+    let changes = match outcome {
+        Outcome::Created => "new",
+        Outcome::Updated => "written anew",
+        Outcome::Unchanged => "none",
     };
     let (upcoming, parents) = match &job.spec.trigger {
         Trigger::Schedule(schedule) => {

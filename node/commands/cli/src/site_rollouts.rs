@@ -105,16 +105,24 @@ fn report(wanted: &MultiSite, applied: &AppliedSites, changes: Option<&str>) -> 
 }
 
 /// `shoal apply` of one definition.
-pub(crate) fn apply(
+pub(crate) fn start(
+    client: &Client,
+    wanted: &MultiSite,
+    force: bool,
+) -> Result<AppliedSites, Failure> {
+    submit(client, wanted, force, false)
+}
+
+/// Reports a rollout that [`start`] began, after waiting for it if asked to.
+pub(crate) fn finish(
     client: &Client,
     form: OutputForm,
     wanted: &MultiSite,
-    force: bool,
+    applied: &AppliedSites,
     wait: Wait,
 ) -> Result<(), Failure> {
-    let applied = submit(client, wanted, force, false)?;
     let (name, version) = (&wanted.name, applied.version);
-    let document = report(wanted, &applied, None);
+    let document = report(wanted, applied, None);
     let sites = applied.create.len() + applied.update.len() + applied.keep.len();
     if sites == 0 && !applied.unchanged {
         say(format!(
@@ -128,15 +136,19 @@ pub(crate) fn apply(
         (None, true) => format!("{name} is unchanged\n"),
         (None, false) => format!(
             "{name}: rollout of version {version} started ({})\n",
-            effects(&applied)
+            effects(applied)
         ),
     };
     confirm(form, &document, &line)
 }
 
 /// `shoal plan` of one definition: its JSON and its line.
-pub(crate) fn plan(client: &Client, wanted: &MultiSite) -> Result<(Value, String), Failure> {
-    let applied = submit(client, wanted, false, true)?;
+pub(crate) fn plan(
+    client: &Client,
+    wanted: &MultiSite,
+    force: bool,
+) -> Result<(Value, String), Failure> {
+    let applied = submit(client, wanted, force, true)?;
     let changes = match find_exact(client, wanted.kind, &wanted.name)? {
         None => "new".to_owned(),
         Some(_) if applied.unchanged => "none".to_owned(),

@@ -1,32 +1,50 @@
 //! The route that creates and updates services and jobs, and its documents.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use shoal_marathon::absolute;
+use shoal_workload::Workload;
 
 use crate::model::{Job, Lane, Service};
 
 /// `POST` of an [`Apply`] returns [`Applied`]. A master of release 0.1.0 answers 404.
 pub const PATH: &str = "/shoal/v1/apply";
 
-/// Services and jobs to create or update. Variables and the `source` of templates are already resolved.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+/// Services, jobs and lanes to create or update: from format level 3, all or none.
+/// Variables and the `source` of templates are already resolved.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "ApplyRequest")]
 pub struct Apply {
     /// The services, by name. Those that change share one deployment, which follows their `depends_on`.
     pub service: BTreeMap<String, Service>,
-    /// The jobs, by name. They are saved after the services, one at a time.
+    /// The jobs, by name.
     pub job: BTreeMap<String, Job>,
-    /// The lanes, by name. They are saved last, in one transaction.
+    /// The lanes, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lane: BTreeMap<String, Lane>,
     /// Whether to cancel even a deployment that changes other services, removes one, or has the same definitions.
     pub force: bool,
     /// The instance indexes, such as `0-2,5`, to which the update of a single service is limited.
     pub indexes: Option<String>,
+    /// Whether only services that depend on each other share a deployment. `indexes` then applies to each service.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub separate_deployments: bool,
+}
+
+impl Apply {
+    /// Adds a definition of a file, in which unrelated services roll back alone.
+    pub fn add(&mut self, name: String, workload: Workload) {
+        match workload {
+            Workload::Service(service) => _ = self.service.insert(name, *service),
+            Workload::Job(job) => _ = self.job.insert(name, *job),
+            Workload::Lane(lane) => _ = self.lane.insert(name, *lane),
+        }
+        self.separate_deployments = self.service.len() > 1;
+    }
 }
 
 /// What a request to apply definitions has changed.
@@ -40,10 +58,22 @@ pub struct Applied {
     /// What happened to each lane, by its name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lanes: BTreeMap<String, Outcome>,
-    /// The deployment of the services. If none of them changed, it is an earlier one: in progress, ended or pruned.
+    /// The first deployment of the services. If none of them changed, it is an earlier one: in progress, ended or pruned.
     pub deployment: Option<String>,
     /// The version that this deployment created.
     pub version: Option<String>,
+    /// The deployment of each service, by its id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deployments: BTreeMap<String, AppliedDeployment>,
+}
+
+/// The deployment that rolls out a service. It is an earlier one if the request did not need a new one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AppliedDeployment {
+    /// Its id.
+    pub deployment: String,
+    /// The version that it created.
+    pub version: String,
 }
 
 /// What happened to a service or a job.
@@ -59,9 +89,26 @@ pub enum Outcome {
     Unchanged,
 }
 
-/// Splits definitions into requests. Only one deployment can order services, so services that depend on each other
-/// share a request. Every other definition has its own, and fails or rolls back alone. `service` returns the absolute
-/// id and the definition of a service.
+impl Outcome {
+    /// `is_same` is `None` if the object does not exist.
+    pub fn of(is_same: Option<bool>) -> Outcome {
+        match is_same {
+            None => Outcome::Created,
+            Some(true) => Outcome::Unchanged,
+            Some(false) => Outcome::Updated,
+        }
+    }
+}
+
+/// The top-level keys in which two definitions differ, sorted.
+pub fn differing_keys(old: &Value, new: &Value) -> Vec<String> {
+    let all = [old, new].into_iter().filter_map(Value::as_object);
+    let all: BTreeSet<String> = all.flat_map(|table| table.keys().cloned()).collect();
+    all.into_iter().filter(|key| old[key] != new[key]).collect()
+}
+
+/// Groups the services that depend on each other, because only one deployment can order them. Every other definition is
+/// alone. `service` returns the absolute id and the definition of a service.
 pub fn batches<T>(
     definitions: &[T],
     service: impl Fn(&T) -> Option<(&str, &Service)>,
@@ -89,7 +136,7 @@ fn depends_on(service: &Service, other: &str) -> bool {
     })
 }
 
-/// Refuses an update that adds the first sidecar or removes the last. It would turn an app into a pod or the reverse.
+/// Refuses an update that adds the first sidecar or removes the last. Call it only below format level 3.
 ///
 /// # Errors
 /// The problem, and a hint with the fix.
@@ -100,8 +147,8 @@ pub fn check_sidecars(id: &str, was_pod: bool, is_pod: bool) -> Result<(), (Stri
         (false, false) | (true, true) => return Ok(()),
     };
     let hint = format!(
-        "deploy it under another name, or run `shoal stop --wait {id}` and apply the file again; \
-         that moves its persistent volumes to the trash"
+        "upgrade the cluster and run `shoal upgrade finalize`, or run `shoal stop --wait {id}` and apply the \
+         file again, which moves its persistent volumes to the trash"
     );
     Err((error, hint))
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// `POST` of a [`PlanRequest`] returns a [`Forecast`] and changes nothing. A master of release 0.1.0 answers 404.
+/// `POST` of a [`PlanRequest`] returns a [`Plan`] and changes nothing. A master of release 0.1.0 answers 404.
 pub const PLAN_PATH: &str = "/shoal/v1/plan";
 
 /// Where the next task of a service, a job or a run can start, and why it cannot start elsewhere.
@@ -46,6 +46,20 @@ pub struct PlanRequest {
     pub removed: Vec<String>,
     /// Jobs in Chronos' format. One run of each is tried after the services.
     pub jobs: Vec<Map<String, Value>>,
+    /// Native definitions. With this field the request is a dry run: it is refused if applying it would be.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub apply: Option<shoal_spec::apply::Apply>,
+}
+
+/// What applying definitions would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Plan {
+    /// Whether they would fit.
+    #[serde(flatten)]
+    pub forecast: Forecast,
+    /// One element for each definition in `apply`.
+    #[serde(default)]
+    pub changes: Vec<crate::services::PlannedChange>,
 }
 
 /// An app or a pod whose placement is tried.

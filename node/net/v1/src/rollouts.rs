@@ -21,6 +21,9 @@ pub struct StoredDefinition {
     pub instances: u32,
     /// Its service ports, in order, including those that were assigned.
     pub ports: Vec<u16>,
+    /// In the native format. `definition` omits what Marathon's format cannot express.
+    #[serde(default)]
+    pub native: Option<shoal_spec::model::Service>,
 }
 
 /// How the newest definitions of services are doing.

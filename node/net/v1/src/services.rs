@@ -124,7 +124,7 @@ pub struct TomlPlan {
     pub changes: Vec<PlannedChange>,
     /// What would not fit. Definitions with `sites` and lanes are not tried.
     pub forecast: Forecast,
-    /// The bodies to send to `apply`, in order. Services share one only if they depend on each other.
+    /// The body to send to `apply`, unless all definitions have `sites`.
     pub requests: Vec<Apply>,
     /// The definitions to send to `apply-sites`.
     pub multi_site: Vec<MultiSite>,
@@ -154,6 +154,8 @@ pub struct PlannedChange {
     pub before: String,
     /// Its new definition in the same form.
     pub after: String,
+    /// The top-level keys that differ. Empty for a definition with `sites`.
+    pub keys: Vec<String>,
     /// For a service without `sites`, what happens to its instances.
     pub instances: Option<PlannedInstances>,
     /// For a definition with `sites`, what happens to each site.

@@ -1,6 +1,5 @@
 //! Authorizes the use of lanes, and changes their records in the ledger.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -13,21 +12,9 @@ use shoal_lanes::LaneRecord;
 use shoal_master::Refused;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records;
-use shoal_spec::apply::Outcome;
 
 use crate::state::Api;
 use crate::{authorization, limits, responses};
-
-/// A lane to save.
-#[derive(Debug)]
-pub struct Definition {
-    /// Its name.
-    pub name: String,
-    /// Its translation.
-    pub spec: LaneSpec,
-    /// Its native definition, as JSON.
-    pub native: String,
-}
 
 /// Checks that a lane is within the prefix of the caller's token.
 ///
@@ -54,7 +41,11 @@ pub fn may_use(
     caller.may_run(task)
 }
 
-fn may_manage(api: &Api, caller: &Caller, lane: &str, spec: &LaneSpec) -> Result<(), Box<Reply>> {
+/// Checks that a caller may write or delete a lane with this definition.
+///
+/// # Errors
+/// [`Denied`].
+pub fn may_manage(api: &Api, caller: &Caller, lane: &str, spec: &LaneSpec) -> Result<(), Denied> {
     let task = Workload::of_template(&spec.task, &spec.demands);
     let lists: &[List] = match spec.role == shoal_api::Role::any() {
         true => &[],
@@ -62,7 +53,6 @@ fn may_manage(api: &Api, caller: &Caller, lane: &str, spec: &LaneSpec) -> Result
     };
     may_use(&api.policy, caller, lane, &task)
         .and_then(|()| authorization::use_role(&api.policy, caller, lists, spec.role.as_str()))
-        .map_err(|denied| Box::new(reply::forbidden(&denied)))
 }
 
 impl Api {
@@ -74,49 +64,6 @@ impl Api {
             acls: self.policy.acls.is_some(),
         }
     }
-}
-
-/// Saves the lanes that differ from their records, in one transaction.
-///
-/// # Errors
-/// The response to the caller.
-pub async fn save(
-    api: &Api,
-    caller: &Caller,
-    master: &Mailbox,
-    lanes: &[Definition],
-) -> Result<BTreeMap<String, Outcome>, Box<Reply>> {
-    let saved = records::update(master, |records, transaction| {
-        let mut outcomes = BTreeMap::new();
-        let mut count = records.list::<LaneRecord>().count();
-        for Definition { name, spec, native } in lanes {
-            let old = records.get::<LaneRecord>(name);
-            let old_spec = old.as_ref().and_then(LaneRecord::spec);
-            for spec in old_spec.iter().chain([spec]) {
-                may_manage(api, caller, name, spec)?;
-            }
-            let mut new = LaneRecord::new(records.revision() + 1, spec, native.clone());
-            new.set_guard(api.lane_guard());
-            let outcome = match &old {
-                None => Outcome::Created,
-                Some(_) if old_spec.as_ref() == Some(spec) => Outcome::Unchanged,
-                Some(_) => Outcome::Updated,
-            };
-            count += usize::from(outcome == Outcome::Created);
-            if outcome == Outcome::Created && count > limits::LANES {
-                let error = format!("a cluster has at most {} lanes", limits::LANES);
-                let hint = "remove one with `shoal lane delete`";
-                let refusal = reply::problem(StatusCode::CONFLICT, error, "", hint);
-                return Err(Box::new(refusal));
-            }
-            if outcome != Outcome::Unchanged {
-                transaction.put(name, &new);
-            }
-            outcomes.insert(name.clone(), outcome);
-        }
-        Ok(outcomes)
-    });
-    saved.await.map_err(|why| refused(&why))?
 }
 
 /// Deletes a lane. Its running tasks continue until they end.
@@ -133,7 +80,7 @@ pub async fn delete(
     let deleted = records::update(master, |records, transaction| {
         let record = records.get::<LaneRecord>(name);
         if let Some(spec) = record.ok_or_else(|| unknown(name))?.spec() {
-            may_manage(api, caller, name, &spec)?;
+            may_manage(api, caller, name, &spec).map_err(|denied| reply::forbidden(&denied))?;
         }
         transaction.delete::<LaneRecord>(name);
         Ok(())

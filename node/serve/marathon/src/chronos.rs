@@ -3,8 +3,6 @@
 //! What deliberately does not live here: Chronos' JSON (`shoal-chronos`), and what becomes of a job (the ledger).
 //! Source: facts of Chronos.
 
-pub(crate) mod native;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,9 +10,8 @@ use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use shoal_api::Timestamp;
-use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, Trigger};
+use shoal_api::job::{JobName, JobRefusal, JobRunId};
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
-use shoal_auth::prefix::Prefix;
 use shoal_builtin::extension::parameters;
 use shoal_builtin::jobs::{JobRow, RunOrder, WriteMode};
 use shoal_builtin::{Jobs, JobsCommand};
@@ -30,7 +27,7 @@ use shoal_serve_core::responses::not_allowed;
 use shoal_serve_core::route::chronos::Chronos;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::sees;
-use shoal_serve_core::{audit, authorization, listing};
+use shoal_serve_core::{audit, authorization, changes, listing};
 
 /// Runs that are dropped by one entry. Ours.
 const DROPPED_AT_ONCE: usize = 10_000;
@@ -54,6 +51,7 @@ pub async fn answer(
     caller: &Caller,
     master: &Mailbox,
     (dialect, which): (Dialect, Chronos),
+    methods: &[&str],
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
@@ -61,8 +59,8 @@ pub async fn answer(
         Method::HEAD => Method::GET,
         method => method,
     };
-    if !which.methods().contains(&method.as_str()) {
-        return not_allowed(which.methods(), &method);
+    if !methods.contains(&method.as_str()) {
+        return not_allowed(methods, &method);
     }
     // Who may run nothing as anybody changes nothing, whatever is sent.
     if method != Method::GET {
@@ -162,20 +160,6 @@ impl Call<'_> {
             job,
             demands,
         ))
-    }
-
-    /// Whether the parents that a job gains are within the caller's prefix.
-    fn may_follow(&self, spec: &JobSpec, old: Option<&JobRow>) -> Result<(), Box<Reply>> {
-        let Trigger::Parents(parents) = &spec.trigger else {
-            return Ok(());
-        };
-        let known = old.map_or(&[][..], JobRow::parents);
-        allowed(parents.iter().try_for_each(|parent| {
-            let action = format_args!("depend on the job '{parent}'");
-            let is_covered =
-                |it: &Prefix| it.covers_name(parent.as_str()) || known.contains(parent);
-            self.caller.check_prefix(action, is_covered)
-        }))
     }
 
     async fn remove(&self, job: &str) -> Outcome {
@@ -323,22 +307,16 @@ impl Call<'_> {
             Some(_) => return Err(self.bad("`apply` must be true or false")),
         };
         let view = self.view().await?;
-        self.may_write(&view, &job)?;
+        let (policy, jobs) = (&self.api.policy, &view.state.jobs);
+        allowed(changes::may_write_job(policy, self.caller, jobs, &job))?;
         if let Some(old) = view.state.jobs.job(&job.name) {
             shoal_chronos::keep_extension(given, Some(&old.spec));
             job = shoal_chronos::read(given, self.dialect, now).map_err(|why| self.bad(&why))?;
             job.keep_listed_schedule(given, old);
+            shoal_spec::store::chronos_update(&old.spec, &mut job, now)
+                .map_err(|why| self.bad(&why))?;
         }
         self.commit(&view, job, mode, now).await
-    }
-
-    /// Whether the caller may write a job, and replace the job of that name.
-    fn may_write(&self, view: &View, job: &Job) -> Result<(), Box<Reply>> {
-        let (policy, named) = (&self.api.policy, (&job.name, &job.spec));
-        allowed(authorization::job(policy, self.caller, named, &job.demands))?;
-        let (jobs, old) = (&view.state.jobs, view.state.jobs.job(&job.name));
-        self.may_follow(&job.spec, old)?;
-        old.map_or(Ok(()), |old| self.may(jobs, &job.name, old))
     }
 
     async fn commit(&self, view: &View, job: Job, mode: WriteMode, now: Timestamp) -> Outcome {
@@ -465,6 +443,7 @@ impl Call<'_> {
             Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_)
             | Answer::Explained(_) => unreachable!("a change of jobs has no such answer"),
         }

@@ -3,7 +3,6 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
-pub mod apply;
 pub mod chronos;
 pub mod limits;
 pub mod marathon;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Deserialize;
 use shoal_auth::authorize::Caller;
@@ -12,12 +12,12 @@ use shoal_http::body;
 use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::changes::LOCKED_HINT;
 use shoal_serve_core::page;
 use shoal_serve_core::route::services::ServiceVerb;
 use shoal_serve_core::state::Api;
 
 use crate::marathon::actions;
-use crate::marathon::native::LOCKED_HINT;
 
 /// Answers a request.
 pub async fn answer(
@@ -28,9 +28,6 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    if parts.method != Method::POST {
-        return reply::method_not_allowed("POST");
-    }
     let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
@@ -46,10 +43,12 @@ pub async fn answer(
     }
 }
 
-/// The parts of Marathon's errors that say more than their `message`.
+/// An error in Marathon's form.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Refusal {
+    message: String,
+    unchanged: bool,
     deployments: Vec<Lock>,
     details: Vec<Invalid>,
 }
@@ -74,7 +73,9 @@ fn in_native_form(refusal: Box<Reply>, name: &str) -> Box<Reply> {
     let (error, hint) = match body.deployments.first() {
         Some(Lock { id }) => (format!("is locked by deployment {id}"), LOCKED_HINT),
         None if !detail.is_empty() => ("would be invalid".to_owned(), ""),
-        None => return crate::apply::in_native_form(refusal),
+        None if body.message.is_empty() => return refusal,
+        None if body.unchanged => return Box::new(reply::unchanged(body.message, "")),
+        None => return Box::new(reply::problem(refusal.status(), body.message, "", "")),
     };
     let error = format!("service {name:.200} {error}");
     Box::new(reply::problem(refusal.status(), error, detail, hint))

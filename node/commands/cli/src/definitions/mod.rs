@@ -1,7 +1,7 @@
 //! Reads and checks the files of `shoal apply`, `plan`, `diff` and `validate`, without a cluster.
 //!
-//! A native definition is translated to Marathon's or Chronos' format. In a file of those formats, a value is either
-//! converted to the type that the API expects, or refused with its position.
+//! In a file of Marathon's or Chronos' format, a value is either converted to the type that the API expects, or
+//! refused with its position.
 
 mod job;
 mod native;
@@ -17,12 +17,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
-use shoal_api::ServiceId;
+use shoal_api::{FormatLevel, ServiceId, Timestamp};
 use shoal_document::{Diagnostic, Format, Node};
-use shoal_host::failure::Failure;
+use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, Problem};
-use shoal_spec::model::Lane;
-use shoal_spec::read::{MultiSite, Spec, Variables, is_native};
+use shoal_spec::model::{Lane, Service};
+use shoal_spec::read::{MultiSite, Variables, is_native};
+use shoal_spec::store;
+use shoal_workload::{KeyError, Workload};
 
 use crate::jobs::parents_first;
 use crate::output::text_at;
@@ -82,12 +84,12 @@ pub struct Definition {
     pub kind: Kind,
     /// The absolute id of a service or group, or the name of a job.
     pub name: String,
-    /// The definition in Marathon's or Chronos' format.
+    /// The definition in Marathon's or Chronos' format. For a native definition it can lack keys.
     pub document: Value,
     /// Its file and position.
     pub origin: String,
-    /// What `document` was translated from, if the file is in the native format.
-    pub native: Option<Spec>,
+    /// The definition itself, if the file is in the native format.
+    pub native: Option<Workload>,
     /// The definition as written, if it has `sites`. `document` and `native` are then those of a sample site.
     pub sites: Option<MultiSite>,
     rolls_back: bool,
@@ -99,9 +101,36 @@ impl Definition {
         self.rolls_back
     }
 
+    /// Its service, if it defines one in the native format.
+    pub(crate) fn service(&self) -> Option<&Service> {
+        let Some(Workload::Service(service)) = &self.native else {
+            return None;
+        };
+        Some(service)
+    }
+
+    /// Its job, as a ledger of this level stores it.
+    pub(crate) fn job(
+        &self,
+        level: FormatLevel,
+        now: Timestamp,
+    ) -> Result<shoal_chronos::Job, Failure> {
+        if let Some(Workload::Job(job)) = &self.native {
+            let job = store::job(&self.name, job, level, now);
+            return job.map_err(|errors| self.invalid(&KeyError::join(&errors)));
+        }
+        let given = self.document.as_object().cloned().unwrap_or_default();
+        let job = shoal_chronos::read(&given, shoal_chronos::Dialect::Three, now);
+        job.map_err(|why| self.invalid(&why))
+    }
+
+    pub(crate) fn invalid(&self, why: &str) -> Failure {
+        Failure::new(Exit::Usage, format!("{}: {why}", self.name), "")
+    }
+
     /// Its lane, if it defines one.
     pub(crate) fn lane(&self) -> Option<&Lane> {
-        let Some(Spec::Lane(lane)) = &self.native else {
+        let Some(Workload::Lane(lane)) = &self.native else {
             return None;
         };
         Some(lane)
@@ -257,7 +286,9 @@ fn without_repeats(all: Vec<Definition>, report: &mut Report) -> Vec<Definition>
         let key = (one.kind == Kind::Lane, one.name.clone());
         let index = *indexes.entry(key).or_insert(kept.len());
         match kept.get(index) {
-            Some(first) if first.document == one.document && first.sites == one.sites => {}
+            Some(first)
+                if (&first.document, &first.native, &first.sites)
+                    == (&one.document, &one.native, &one.sites) => {}
             // Each file of a group can give one of its lists.
             Some(first) if first.kind != Kind::Group || one.kind != Kind::Group => {
                 let (origin, name) = (&one.origin, &one.name);

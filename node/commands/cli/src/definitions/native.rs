@@ -5,7 +5,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 use shoal_document::Node;
 use shoal_host::text;
-use shoal_spec::read::{self, Spec, Variables};
+use shoal_spec::read::{self, Variables};
+use shoal_workload::Workload;
 
 use super::report::Findings;
 use super::{Definition, Kind};
@@ -26,15 +27,30 @@ pub(super) fn read(
     };
     let objects = read::read(documents, variables, &source, &mut findings.errors);
     let definitions = objects.into_iter().map(|object| {
-        let mut document = Value::Object(object.translated.definition);
-        let (kind, key) = match &object.spec {
-            Spec::Lane(lane) => {
-                document = json!({ "lane": object.name, "definition": lane });
-                (Kind::Lane, "/lane")
+        let name = object.sites.as_ref().map_or(&object.name, |it| &it.name);
+        let (kind, key, document) = match &object.spec {
+            Workload::Lane(lane) => (
+                Kind::Lane,
+                "/lane",
+                json!({ "lane": name, "definition": lane }),
+            ),
+            Workload::Job(job) => (
+                Kind::Job,
+                "/name",
+                Value::Object(shoal_chronos::render(name, job)),
+            ),
+            Workload::Service(service) => {
+                let kind = if service.is_pod() {
+                    Kind::Pod
+                } else {
+                    Kind::App
+                };
+                (
+                    kind,
+                    "/id",
+                    Value::Object(shoal_marathon::render(name, service)),
+                )
             }
-            Spec::Job(_) => (Kind::Job, "/name"),
-            Spec::Service(_) if object.translated.is_pod => (Kind::Pod, "/id"),
-            Spec::Service(_) => (Kind::App, "/id"),
         };
         Definition {
             kind,

@@ -12,12 +12,7 @@ use shoal_client::client::Client;
 use shoal_client::lanes::{LaneRow, Lanes, PATH};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_spec::apply::{Applied, Outcome};
-use shoal_spec::export::{self, Specs};
-use shoal_spec::model::Lane;
-use shoal_spec::translate;
 
-use crate::definitions::Definition;
 use crate::limits::LANE_POLL;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, print_rows, printable, say, text_at};
@@ -113,27 +108,18 @@ fn too_old(failure: Failure) -> Failure {
     }
 }
 
-/// Reports the lanes that `shoal apply` saved. With `wait`, it first waits that long for agents to announce them.
-pub(crate) fn report(
+/// With `wait`, waits that long for agents to announce a saved lane, and describes its slots.
+pub(crate) fn readiness(
     client: &Client,
-    form: OutputForm,
-    applied: &Applied,
+    name: &str,
     wait: Option<Duration>,
-) -> Result<(), Failure> {
-    for (name, outcome) in &applied.lanes {
-        let unchanged = *outcome == Outcome::Unchanged;
-        let state = match wait {
-            Some(timeout) => format!("ready: {}", await_slots(client, name, timeout)?),
-            None => {
-                // This only learns the agents that can be asked when the masters are down.
-                let _optional = fetch(client);
-                (if unchanged { "unchanged" } else { "saved" }).to_owned()
-            }
-        };
-        let document = json!({ "lane": name, "unchanged": unchanged });
-        confirm(form, &document, &format!("lane {name} is {state}\n"))?;
-    }
-    Ok(())
+) -> Result<Option<String>, Failure> {
+    let Some(timeout) = wait else {
+        // This only learns the agents that can be asked when the masters are down.
+        let _optional = fetch(client);
+        return Ok(None);
+    };
+    await_slots(client, name, timeout).map(|slots| Some(format!("ready: {slots}")))
 }
 
 /// Waits until some agents have the current definition, none has an earlier one, and their number has settled.
@@ -164,59 +150,12 @@ fn await_slots(client: &Client, name: &str, timeout: Duration) -> Result<String,
     }
 }
 
-/// The deployed definition of a lane.
-pub(crate) fn deployed(client: &Client, name: &str) -> Result<Option<Lane>, Failure> {
-    match client.get(&format!("{}/{}", export::PATH, encode(name))) {
-        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
-        response => Ok(parse::<Specs>(response?)?.document.lane.remove(name)),
-    }
-}
-
-/// What applying each lane would change: `new`, `none`, or the keys that differ.
-pub(crate) fn plan(client: &Client, definitions: &[Definition]) -> Result<Vec<Value>, Failure> {
-    let lanes = (definitions.iter()).filter_map(|one| Some((&one.name, one.lane()?)));
-    let rows = lanes.map(|(name, new)| {
-        let old = deployed(client, name)?;
-        let changes = old.map_or("new".to_owned(), |old| changes(name, &old, new));
-        Ok(json!({ "lane": name, "changes": changes }))
-    });
-    rows.collect()
-}
-
-/// A row of [`plan`] as a line.
+/// A lane of a plan as a line.
 pub(crate) fn describe(row: &Value) -> String {
     let name = text_at(row, "/lane");
     match text_at(row, "/changes").as_str() {
         "new" => format!("lane {name} is new\n"),
         "none" => format!("lane {name} is unchanged\n"),
         keys => format!("lane {name} is changed: {keys}\n"),
-    }
-}
-
-fn changes(name: &str, old: &Lane, new: &Lane) -> String {
-    if translate::lane(name, old) == translate::lane(name, new) {
-        return "none".to_owned();
-    }
-    let (old, new) = (to_json(old), to_json(new));
-    let tables = [&old, &new].into_iter().filter_map(Value::as_object);
-    let keys = tables.flat_map(|table| table.keys().map(String::as_str));
-    let keys = std::collections::BTreeSet::from_iter(keys.filter(|key| old[*key] != new[*key]));
-    Vec::from_iter(keys).join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_plan_names_the_changed_keys_and_ignores_written_defaults() {
-        let lane = |value| serde_json::from_value::<Lane>(value).unwrap();
-        let old = lane(json!({ "slots": 4, "user": "thumbs" }));
-        let same = lane(json!({ "slots": 4, "user": "thumbs", "cpus": 0.1 }));
-        assert_eq!(changes("a", &old, &same), "none");
-        assert_eq!(
-            changes("a", &old, &lane(json!({ "slots": 2 }))),
-            "slots user"
-        );
     }
 }

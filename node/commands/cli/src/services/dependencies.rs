@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::Value;
-use shoal_api::{ServiceId, ServiceSpec};
+use serde_json::{Value, json};
+use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
 use shoal_builtin::Services;
 use shoal_builtin::services::{GroupChange, GroupWanted, ServiceChange, Wanted};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, Unparsed, absolute, read_group};
 
-use super::plan::apps_in;
+use super::plan::stored_apps;
 use crate::definitions::Definition;
 use crate::output::text_at;
 use crate::services::is_group;
@@ -24,9 +24,13 @@ pub struct Outlook {
 }
 
 impl Outlook {
-    /// Before the first document, by what `/v2/apps` answers. An app that this build cannot read is left out.
+    /// Before the first document, by what `/v2/apps` answers.
     pub fn of(listed: &Value) -> Outlook {
         let apps = listed["apps"].as_array().into_iter().flatten();
+        // A listing can omit keys that make an app valid, and only its dependencies matter here.
+        let apps = apps.map(
+            |app| json!({ "id": app["id"], "cmd": "true", "dependencies": app["dependencies"] }),
+        );
         let apps = apps.filter_map(|app| App::read_named(app.as_object()?).ok());
         Outlook {
             services: apps.map(|app| (app.id, app.spec)).collect(),
@@ -41,8 +45,13 @@ impl Outlook {
     pub fn check_all<'a>(self, all: impl Iterator<Item = &'a Definition>) -> Result<(), Failure> {
         let all: Vec<&Definition> = all.collect();
         // A definition that only names an earlier version has no apps of its own.
-        let read =
-            |one: &&'a Definition| (&one.document, apps_in(&one.document).unwrap_or_default());
+        let read = |one: &&'a Definition| {
+            let document = one.native.as_ref().map_or(&one.document, |_| &Value::Null);
+            (
+                document,
+                stored_apps(one, FormatLevel::NEWEST).unwrap_or_default(),
+            )
+        };
         let documents: Vec<_> = all.iter().map(read).collect();
         self.first_problem(&documents)
             .map_or(Ok(()), |(position, failure)| {
@@ -80,14 +89,15 @@ impl Outlook {
         None
     }
 
-    /// Whether a document may remove a service, a group or a dependency.
+    /// Whether a document may remove a service, a group or a dependency after those before it are saved. A native
+    /// definition has no document, and is saved together with the others.
     fn may_remove(&self, document: &Value, apps: &[App]) -> bool {
         let drops_dependency = |app: &App| {
             let old = self.services.get(&app.id).into_iter();
             let mut old = old.flat_map(|spec| &spec.dependencies);
             old.any(|need| !app.spec.dependencies.contains(need))
         };
-        is_group(document) || apps.iter().any(drops_dependency)
+        is_group(document) || !document.is_null() && apps.iter().any(drops_dependency)
     }
 
     /// Adds a document, which has these apps and pods.
@@ -134,7 +144,6 @@ impl Outlook {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
     use shoal_api::Timestamp;
     use shoal_marathon::show;
 

@@ -1,26 +1,29 @@
 //! `shoal diff`: compares two versions of a service, or a file with the deployed services.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
+use shoal_api::FormatLevel;
 use shoal_api::extension::Extension;
-use shoal_chronos::Dialect;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{stored, with_defaults};
+use shoal_spec::apply::{Outcome, differing_keys};
 use shoal_spec::export::{self, Specs};
+use shoal_spec::model::Service;
+use shoal_spec::store;
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
+use shoal_workload::compile;
 
 use super::history::timestamp;
-use super::plan::{apps_of, removed_by};
+use super::plan::{apps_of, removed_by, stored_apps};
 use super::stored::found;
 use super::{older, pods};
 use crate::definitions::{Definition, Kind, VariableFlags, Warnings, load};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
-use crate::response::parse;
+use crate::response::{parse, to_json};
 
 /// `shoal diff`.
 #[derive(Args, Clone, Debug)]
@@ -71,7 +74,8 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
         let (native, foreign): (Vec<_>, Vec<_>) =
             definitions.iter().partition(|one| one.native.is_some());
         for one in native {
-            rows.extend(native_rows(client, one)?);
+            let (old, new) = native_pair(client, one)?;
+            compare(&one.name, "", &old.unwrap_or(json!({})), &new, &mut rows);
         }
         for one in foreign.iter().filter(|one| one.kind != Kind::Job) {
             for (app, now) in apps_of(client, one)? {
@@ -112,7 +116,8 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
     print_list(form, &json!({ "diff": rows }), "diff", &columns)
 }
 
-/// The differences between two versions: Marathon's fields, then the keys that only the native format has.
+/// The differences between two versions: Marathon's fields, then the keys that only the native format has. If
+/// those cannot show every difference, all keys are native.
 fn version_rows(client: &Client, flags: &DiffFlags) -> Result<Vec<Value>, Failure> {
     let name = &flags.name;
     let from = match &flags.from {
@@ -120,7 +125,7 @@ fn version_rows(client: &Client, flags: &DiffFlags) -> Result<Vec<Value>, Failur
         None => older(client, name)?,
     };
     let to = flags.to.as_ref().map(|to| timestamp(client, name, to));
-    let fetch = |version: Option<&str>| -> Result<(Value, Value), Failure> {
+    let fetch = |version: Option<&str>| -> Result<(Value, Value, Option<Service>), Failure> {
         let shown = definition(&pods::version(client, name, version)?);
         let query = version.map(|version| format!("?version={}", encode(version)));
         let path = format!(
@@ -132,11 +137,20 @@ fn version_rows(client: &Client, flags: &DiffFlags) -> Result<Vec<Value>, Failur
         let stored = found(client.get(&path))?
             .map(parse::<StoredDefinition>)
             .transpose()?;
+        let native = stored.as_ref().and_then(|stored| stored.native.clone());
         let extension = stored.and_then(|mut stored| stored.definition.remove(Extension::KEY));
-        Ok((Value::Object(shown), native_only(extension)?))
+        Ok((Value::Object(shown), native_only(extension)?, native))
     };
     let (old, new) = (fetch(Some(&from))?, fetch(to.transpose()?.as_deref())?);
     let mut rows = Vec::new();
+    let is_stored_at = |it, level| store::service("a", it, level).is_ok();
+    let is_lossy = |it| is_stored_at(it, FormatLevel::NEWEST) && !is_stored_at(it, FormatLevel(2));
+    if let (Some(old), Some(new)) = (&old.2, &new.2)
+        && (old.is_pod() != new.is_pod() || is_lossy(old) || is_lossy(new))
+    {
+        compare(name, "", &json!(old), &json!(new), &mut rows);
+        return Ok(rows);
+    }
     compare(name, "", &old.0, &new.0, &mut rows);
     compare(name, "", &old.1, &new.1, &mut rows);
     Ok(rows)
@@ -148,72 +162,41 @@ fn native_only(extension: Option<Value>) -> Result<Value, Failure> {
     Ok(json!(export::native_only(&extension.unwrap_or_default())))
 }
 
-/// The differences between a native definition and what is deployed, by native key. Both sides are exported, so
-/// spelling and written-out defaults do not count.
-fn native_rows(client: &Client, one: &Definition) -> Result<Vec<Value>, Failure> {
+/// What is deployed under the name of a native definition, and that definition. Both are exported, so spelling and
+/// written-out defaults do not count.
+fn native_pair(client: &Client, one: &Definition) -> Result<(Option<Value>, Value), Failure> {
     if let Some(new) = &one.sites {
         let old = crate::site_rollouts::find_exact(client, new.kind, &new.name)?;
-        let (old, mut rows) = (old.map(|it| it.wanted.definition), Vec::new());
-        compare(
-            &one.name,
-            "",
-            &json!(old.unwrap_or_default()),
-            &json!(new.definition),
-            &mut rows,
-        );
-        return Ok(rows);
-    }
-    if let Some(new) = one.lane() {
-        let (old, mut rows) = (crate::lanes::deployed(client, &one.name)?, Vec::new());
-        compare(
-            &one.name,
-            "",
-            &json!(old.unwrap_or_default()),
-            &json!(new),
-            &mut rows,
-        );
-        return Ok(rows);
+        let old = old.map(|it| json!(it.wanted.definition));
+        return Ok((old, json!(new.definition)));
     }
     let name = one.name.trim_start_matches('/');
     let specs = found(client.get(&format!("{}/{}", export::PATH, encode(name))))?;
-    let deployed = specs
-        .map(parse::<Specs>)
-        .transpose()?
-        .unwrap_or_default()
-        .document;
-    let (old, new) = match one.document.as_object().filter(|_| one.kind == Kind::Job) {
-        Some(job) => {
-            let job = shoal_chronos::read(job, Dialect::Three, shoal_host::clock::calendar());
-            let job = job.map_err(|why| Failure::new(Exit::Usage, why, ""))?;
-            let old = deployed.job.get(name).cloned().unwrap_or_default();
-            (json!(old), json!(export::job(&job.spec).native))
-        }
-        None => {
-            let (app, _) = apps_of(client, one)?.remove(0);
-            let old = deployed.service.get(name).cloned().unwrap_or_default();
-            (json!(old), json!(export::service(&app.spec).native))
-        }
-    };
-    let mut rows = Vec::new();
-    compare(&one.name, "", &old, &new, &mut rows);
-    Ok(rows)
+    let specs = specs.map(parse::<Specs>).transpose()?;
+    let deployed = specs.unwrap_or_default().document;
+    if let Some(new) = one.lane() {
+        let old = deployed.lane.get(name);
+        let same = old.filter(|old| compile::lane(name, old) == compile::lane(name, new));
+        return Ok((old.map(to_json), json!(same.unwrap_or(new))));
+    }
+    if one.kind == Kind::Job {
+        let job = one.job(FormatLevel::NEWEST, shoal_host::clock::calendar())?;
+        let new = export::job(&job.spec).native;
+        return Ok((deployed.job.get(name).map(to_json), json!(new)));
+    }
+    let new = export::service(&stored_apps(one, FormatLevel::NEWEST)?[0].spec).native;
+    Ok((deployed.service.get(name).map(to_json), json!(new)))
 }
 
-/// Restates the `changes` in the plan of an existing service or job in the terms of its native definition.
-pub(super) fn restate(client: &Client, one: &Definition, plan: &mut Value) -> Result<(), Failure> {
-    if one.native.is_none() || plan["changes"] == "new" {
-        return Ok(());
-    }
-    let rows = native_rows(client, one)?;
-    let fields = rows.iter().filter_map(|row| row["field"].as_str());
-    let keys: BTreeSet<&str> = fields.filter_map(|field| field.split('.').next()).collect();
-    match (one.kind == Kind::Job, keys.is_empty()) {
-        (true, true) => plan["changes"] = json!("none"),
-        (true, false) => plan["changes"] = json!("written anew"),
-        (false, true) => {}
-        (false, false) => plan["changes"] = json!(Vec::from_iter(keys).join(" ")),
-    }
-    Ok(())
+/// Whether a native definition differs from what is deployed, and in which top-level keys.
+pub(super) fn changed_keys(
+    client: &Client,
+    one: &Definition,
+) -> Result<(Outcome, Vec<String>), Failure> {
+    let (Some(old), new) = native_pair(client, one)? else {
+        return Ok((Outcome::Created, Vec::new()));
+    };
+    Ok((Outcome::of(Some(old == new)), differing_keys(&old, &new)))
 }
 
 pub(super) fn definition(app: &Value) -> Map<String, Value> {

@@ -3,7 +3,9 @@
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, stored};
-use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, PlannedService, Shortfall, Unplaced};
+use shoal_v1::placement::{
+    Forecast, PLAN_PATH, Plan, PlanRequest, PlannedService, Shortfall, Unplaced,
+};
 
 use super::stored::found;
 use crate::output::printable;
@@ -19,10 +21,7 @@ pub(super) fn planned(app: &App) -> PlannedService {
 }
 
 /// `None` from a master of release 0.1.0.
-pub(super) fn forecast(
-    client: &Client,
-    request: &PlanRequest,
-) -> Result<Option<Forecast>, Failure> {
+pub(super) fn ask(client: &Client, request: &PlanRequest) -> Result<Option<Plan>, Failure> {
     found(client.post(PLAN_PATH, &to_json(request)))?
         .map(parse)
         .transpose()

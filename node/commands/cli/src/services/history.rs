@@ -1,12 +1,13 @@
 //! `shoal history` and `shoal rollback`: the numbered versions of a service.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_marathon::{AUTO_ROLLBACK, absolute};
+use shoal_marathon::absolute;
 use shoal_v1::rollouts::{HISTORY_PATH, History, Version};
 
+use super::stored::found;
 use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, say};
 use crate::response::{parse, to_json};
@@ -100,25 +101,21 @@ pub(super) fn rollback(
     form: OutputForm,
     flags: &RollbackFlags,
 ) -> Result<(), Failure> {
-    let (service, path) = (&absolute("", &flags.service), path_of(&flags.service));
+    let service = &absolute("", &flags.service);
     let history = fetch(client, service)?;
     let target = select(&history, service, flags.earlier.as_deref())?;
     let (number, version) = (target.number, &target.version);
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
     }
-    let current = pods::version(client, service, None)?;
-    let (path, body) = match pods::is_pod(&current) {
-        true => {
-            let old = client.get(&format!("/v2/pods/{path}::versions/{version}"))?;
-            (format!("/v2/pods/{path}"), old)
+    let body = json!({ "version": number, "force": flags.change.force });
+    let path = format!("/shoal/v1/services/{}/rollback", encode(service));
+    let made = match found(client.post(&path, &body))? {
+        Some(it) => {
+            json!({ "deploymentId": it["deployment"], "version": it["version"], "unchanged": it["unchanged"] })
         }
-        false => (format!("/v2/apps/{path}"), json!({ "version": version })),
+        None => through_marathon(client, flags, version)?,
     };
-    // The target may be older than the service's automatic rollback.
-    let guarded = current["labels"][AUTO_ROLLBACK] == "true";
-    let path = format!("{path}?skipUnchanged=true&supersede=true&autoRollback={guarded}");
-    let made = change(client, "PUT", &path, Some(&body), flags.change)?;
     let started = format!("{service}: rollback to version {number} started");
     let done = match made["unchanged"] == true {
         true => format!(
@@ -129,6 +126,24 @@ pub(super) fn rollback(
     };
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, Lines { started, done })
+}
+
+/// A master of release 0.1 has no native route for a rollback.
+fn through_marathon(
+    client: &Client,
+    flags: &RollbackFlags,
+    version: &str,
+) -> Result<Value, Failure> {
+    let (service, path) = (&flags.service, path_of(&flags.service));
+    let current = pods::version(client, service, None)?;
+    let (path, body) = match pods::is_pod(&current) {
+        true => {
+            let old = client.get(&format!("/v2/pods/{path}::versions/{version}"))?;
+            (format!("/v2/pods/{path}"), old)
+        }
+        false => (format!("/v2/apps/{path}"), json!({ "version": version })),
+    };
+    change(client, "PUT", &path, Some(&body), flags.change)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::definitions::{Definition, Kind};
 use crate::output::OutputForm;
 use crate::site_rollouts::{self, Wait};
 
-fn wait(flags: ChangeFlags) -> Wait {
+pub(super) fn wait(flags: ChangeFlags) -> Wait {
     flags.wait.then_some(flags.timeout)
 }
 
@@ -24,20 +24,17 @@ pub(super) fn split(definitions: &mut Vec<Definition>) -> Vec<MultiSite> {
 pub(super) fn plan(
     client: &Client,
     definitions: &mut Vec<Definition>,
+    force: bool,
 ) -> Result<(Vec<Value>, String), Failure> {
     let many = split(definitions);
+    check(client, definitions)?;
     many.iter()
-        .map(|one| site_rollouts::plan(client, one))
+        .map(|one| site_rollouts::plan(client, one, force))
         .collect()
 }
 
-/// Refuses what `shoal apply` cannot do with or to such definitions, before anything is sent.
-pub(super) fn check(
-    client: &Client,
-    flags: &ApplyFlags,
-    ordinary: &[Definition],
-    many: &[MultiSite],
-) -> Result<(), Failure> {
+/// Refuses the flags that do not apply to such definitions.
+pub(super) fn check_flags(flags: &ApplyFlags, many: &[MultiSite]) -> Result<(), Failure> {
     if let Some(one) = many
         .first()
         .filter(|_| flags.stops.is_some() || flags.indexes.is_some())
@@ -52,6 +49,11 @@ pub(super) fn check(
             "set `sites.canaries` in its file",
         ));
     }
+    Ok(())
+}
+
+/// Refuses to replace such a definition with an ordinary one.
+pub(super) fn check(client: &Client, ordinary: &[Definition]) -> Result<(), Failure> {
     if ordinary.iter().all(|one| one.native.is_none()) {
         return Ok(());
     }
@@ -75,16 +77,6 @@ pub(super) fn check(
         }
     }
     Ok(())
-}
-
-pub(super) fn apply(
-    client: &Client,
-    form: OutputForm,
-    flags: ChangeFlags,
-    many: &[MultiSite],
-) -> Result<(), Failure> {
-    let apply = |one| site_rollouts::apply(client, form, one, flags.force, wait(flags));
-    many.iter().try_for_each(apply)
 }
 
 /// Runs a command that found no service, if it names a definition for many sites. Otherwise it returns `failure`.

@@ -1,6 +1,7 @@
 //! The commands that list and change services: `shoal apply`, `services`, `scale` and others.
 
 mod addresses;
+mod apply;
 mod crash_loop;
 pub mod dependencies;
 pub mod deployments;
@@ -40,8 +41,8 @@ use pods::or_pod;
 pub enum ServicesCommand {
     /// Create or update the services and jobs that files define.
     Apply(ApplyFlags),
-    /// Show what `shoal apply` would change.
-    Plan(FileFlags),
+    /// Show what `shoal apply` would change, or why it would be refused.
+    Plan(PlanFlags),
     /// List services.
     Services,
     /// Change the number of instances of a service.
@@ -86,7 +87,7 @@ fn run_ordinary(
     command: &ServicesCommand,
 ) -> Result<(), Failure> {
     match command {
-        ServicesCommand::Apply(flags) => apply(client, form, flags),
+        ServicesCommand::Apply(flags) => apply::apply(client, form, flags),
         ServicesCommand::Plan(flags) => plan::plan(client, form, flags),
         ServicesCommand::Services => services(client, form),
         ServicesCommand::Scale(flags) => scale(client, form, flags),
@@ -129,6 +130,17 @@ pub struct ApplyFlags {
     #[arg(long, value_name = "RANGES", value_parser = indexes)]
     pub indexes: Option<String>,
     /// What to apply.
+    #[command(flatten)]
+    pub input: FileFlags,
+}
+
+/// `shoal plan`.
+#[derive(Args, Clone, Debug)]
+pub struct PlanFlags {
+    /// Plan `shoal apply --force`, which cancels the deployments in progress for the same services.
+    #[arg(long)]
+    pub force: bool,
+    /// What to plan.
     #[command(flatten)]
     pub input: FileFlags,
 }
@@ -240,63 +252,6 @@ pub fn path_of(id: &str) -> String {
 pub(crate) fn check_offline(definitions: &[Definition]) -> Result<(), Failure> {
     let services = (definitions.iter()).filter(|one| !matches!(one.kind, Kind::Job | Kind::Lane));
     dependencies::Outlook::of(&Value::Null).check_all(services)
-}
-
-/// `shoal apply`.
-fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
-    let mut definitions = flags.input.load()?;
-    let many = many_sites::split(&mut definitions);
-    many_sites::check(client, flags, &definitions, &many)?;
-    if flags.indexes.is_some() {
-        check_indexes(client, &definitions)?;
-    }
-    // The master checks each request on its own, which is too late for the requests before it.
-    if definitions.len() > 1 {
-        plan::check_together(client, &definitions)?;
-    }
-    let batches = match flags.indexes {
-        Some(_) => definitions.iter().map(|one| vec![one]).collect(),
-        None => native::batches(&definitions),
-    };
-    for batch in batches {
-        let definition = batch[0];
-        if definition.native.is_some() {
-            native::submit(client, form, flags, &batch)?;
-            continue;
-        }
-        let (guarded, mut document) = (definition.rolls_back(), definition.document.clone());
-        let id = text_at(&document, "/id");
-        let route = match definition.kind {
-            Kind::Job => {
-                client.post("/v1/scheduler/iso8601?apply=true", &document)?;
-                let line = format!("job {} is saved\n", definition.name);
-                confirm(form, &json!({}), &line)?;
-                continue;
-            }
-            Kind::Lane => unreachable!("a lane has a native definition"),
-            Kind::Group => "/v2/groups?".to_owned(),
-            Kind::Pod => format!("/v2/pods/{}?", path_of(&id)),
-            Kind::App => format!("/v2/apps/{}?partialUpdate=false&", path_of(&id)),
-        };
-        let mut path =
-            format!("{route}skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
-        if let Some(indexes) = &flags.indexes {
-            path += &format!("&indexes={}", encode(indexes));
-        }
-        if let Some(stops) = &flags.stops {
-            stop_at(&mut document, stops);
-        }
-        let made = change(client, "PUT", &path, Some(&document), flags.change)?;
-        let service = (definition.kind != Kind::Group).then_some(&*definition.name);
-        await_deployment(client, flags.change, &made, service)?;
-        report(
-            form,
-            flags.change,
-            &made,
-            Lines::of_apply(&id, &made, flags),
-        )?;
-    }
-    many_sites::apply(client, form, flags.change, &many)
 }
 
 /// Replaces the canary steps of all services in a document.

@@ -1,89 +1,93 @@
 //! Submits native definitions through the typed route of `shoal apply`.
 
-use serde_json::json;
-use shoal_api::extension::Extension;
+use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::apply::{Applied, Apply, Outcome, PATH};
 use shoal_spec::model::{Percent, Share};
-use shoal_spec::read::Spec;
 use shoal_v1::published::{self, Published, PublishedPort};
 
-use super::{ApplyFlags, Lines, await_deployment, report};
-use crate::definitions::Definition;
+use super::ApplyFlags;
+use crate::definitions::{Definition, Kind};
 use crate::limits::LISTED_ADDRESSES;
-use crate::list::confirm;
-use crate::output::{OutputForm, print_text, printable, say};
+use crate::output::{print_text, printable, say};
 use crate::response::{parse, to_json};
 
-/// Splits definitions into requests. Native services that depend on each other share one.
+/// Groups the native services that depend on each other.
 pub(super) fn batches(definitions: &[Definition]) -> Vec<Vec<&Definition>> {
-    shoal_spec::apply::batches(definitions, |one| match &one.native {
-        Some(Spec::Service(service)) => Some((&one.name, service)),
-        Some(Spec::Job(_) | Spec::Lane(_)) | None => None,
-    })
+    shoal_spec::apply::batches(definitions, |one| Some((&one.name, one.service()?)))
 }
 
-/// Submits one batch, waits for its deployment if `--wait` is given, and reports each definition.
+/// Splits a request into parts with at most one deployment each.
+pub(super) fn separate<'a>(flags: &ApplyFlags, all: &[&'a Definition]) -> Vec<Vec<&'a Definition>> {
+    let parts = shoal_spec::apply::batches(all, |one| {
+        Some((
+            &one.name,
+            one.service().filter(|_| flags.indexes.is_none())?,
+        ))
+    });
+    Vec::from_iter(
+        parts
+            .into_iter()
+            .map(|part| part.into_iter().copied().collect()),
+    )
+}
+
+/// Submits definitions in one request, and returns the JSON output of each. `None` if the master is too old to give
+/// them separate deployments.
 pub(super) fn submit(
     client: &Client,
-    form: OutputForm,
     flags: &ApplyFlags,
     batch: &[&Definition],
-) -> Result<(), Failure> {
-    let response = client.post(PATH, &to_json(&request(flags, batch)));
-    let applied: Applied = parse(response.map_err(|failure| refused(batch, failure))?)?;
-    for (name, outcome) in &applied.jobs {
-        let unchanged = *outcome == Outcome::Unchanged;
-        let state = if unchanged { "unchanged" } else { "saved" };
-        let line = format!("job {name} is {state}\n");
-        confirm(form, &json!({ "job": name, "unchanged": unchanged }), &line)?;
-    }
-    let wait = flags.change.wait.then_some(flags.change.timeout);
-    crate::lanes::report(client, form, &applied, wait)?;
-    let Some(deployment) = &applied.deployment else {
-        return Ok(());
-    };
-    let made = |unchanged: bool| json!({ "deploymentId": deployment, "version": applied.version, "unchanged": unchanged });
-    let unchanged = applied
-        .services
-        .values()
-        .all(|it| *it == Outcome::Unchanged);
-    let subject = (batch.len() == 1).then(|| batch[0].name.as_str());
-    await_deployment(client, flags.change, &made(unchanged), subject)?;
-    for one in batch {
-        let mut made = made(applied.services.get(&one.name) == Some(&Outcome::Unchanged));
-        made["service"] = json!(one.name);
-        let lines = Lines::of_apply(&one.name, &made, flags);
-        report(form, flags.change, &made, lines)?;
-        let has_ports = one.document[Extension::KEY]["ports"].is_object();
-        if flags.change.wait && has_ports && form == OutputForm::Table {
-            show_addresses(client, &one.name)?;
+) -> Result<Option<Vec<Value>>, Failure> {
+    let mut request = request(batch.iter().copied());
+    (request.force, request.indexes) = (flags.change.force, flags.indexes.clone());
+    request.separate_deployments &= separate(flags, batch).len() > 1;
+    if let Some(steps) = &flags.stops {
+        for service in request.service.values_mut() {
+            service.update.canaries = steps.split(',').filter_map(share).collect();
         }
     }
-    Ok(())
+    let applied: Applied = match client.post(PATH, &to_json(&request)) {
+        Err(failure)
+            if request.separate_deployments && lacks_field(&failure, "separate_deployments") =>
+        {
+            return Ok(None);
+        }
+        response => parse(response.map_err(|failure| refused(batch, failure))?)?,
+    };
+    let output = |Definition { kind, name, .. }: &Definition| {
+        let (key, outcomes) = match kind {
+            Kind::Job => ("job", &applied.jobs),
+            Kind::Lane => ("lane", &applied.lanes),
+            Kind::App | Kind::Pod | Kind::Group => ("service", &applied.services),
+        };
+        let mut output = json!({});
+        if key == "service" {
+            output = match applied.deployments.get(name) {
+                Some(own) => json!({ "deploymentId": own.deployment, "version": own.version }),
+                None => json!({ "deploymentId": applied.deployment, "version": applied.version }),
+            };
+        }
+        output[key] = json!(name);
+        output["unchanged"] = json!(outcomes.get(name) == Some(&Outcome::Unchanged));
+        output
+    };
+    Ok(Some(batch.iter().copied().map(output).collect()))
 }
 
-fn request(flags: &ApplyFlags, batch: &[&Definition]) -> Apply {
-    let mut request = Apply {
-        force: flags.change.force,
-        indexes: flags.indexes.clone(),
-        ..Apply::default()
-    };
-    for one in batch {
-        match one.native.clone() {
-            Some(Spec::Service(mut service)) => {
-                if let Some(steps) = &flags.stops {
-                    service.update.canaries = steps.split(',').filter_map(share).collect();
-                }
-                request.service.insert(one.name.clone(), *service);
-            }
-            Some(Spec::Job(job)) => _ = request.job.insert(one.name.clone(), *job),
-            Some(Spec::Lane(lane)) => _ = request.lane.insert(one.name.clone(), *lane),
-            None => unreachable!("a batch with a native definition has no other"),
-        }
+/// The request for those definitions that are native.
+pub(super) fn request<'a>(definitions: impl Iterator<Item = &'a Definition>) -> Apply {
+    let mut request = Apply::default();
+    for (name, native) in definitions.filter_map(|one| Some((&one.name, one.native.clone()?))) {
+        request.add(name.clone(), native);
     }
     request
+}
+
+/// Whether an older master refused a request because it does not know a field.
+pub(super) fn lacks_field(failure: &Failure, field: &str) -> bool {
+    failure.exit == Exit::Usage && failure.error.contains(&format!("unknown field `{field}`"))
 }
 
 /// One step of `--canaries`.
@@ -104,14 +108,17 @@ fn refused(batch: &[&Definition], failure: Failure) -> Failure {
         let hint = "upgrade the cluster, or use a Marathon or Chronos definition";
         return Failure::new(Exit::Failed, error, hint);
     }
-    let names: Vec<&str> = batch.iter().map(|one| one.name.as_str()).collect();
-    let error = format!("cannot apply {}: {}", names.join(", "), failure.error);
+    let names = match batch {
+        [first, _, _, _, ..] => format!("{} and {} more", first.name, batch.len() - 1),
+        few => Vec::from_iter(few.iter().map(|one| one.name.as_str())).join(", "),
+    };
+    let error = format!("cannot apply {names}: {}", failure.error);
     Failure { error, ..failure }
 }
 
 /// Prints where the published ports of a service accept connections. The deployment has succeeded, so a failed
 /// request is only a warning.
-fn show_addresses(client: &Client, service: &str) -> Result<(), Failure> {
+pub(super) fn show_addresses(client: &Client, service: &str) -> Result<(), Failure> {
     let published = client.get(published::PATH).and_then(parse::<Published>);
     let published = published.unwrap_or_else(|failure| {
         say(format!(
@@ -147,13 +154,11 @@ fn addresses(port: &PublishedPort) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
     use crate::definitions::{VariableFlags, Warnings, load};
 
     #[test]
-    fn only_services_that_depend_on_each_other_share_a_request() {
+    fn only_services_that_depend_on_each_other_share_a_deployment() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "[service]\n\
                     web = { command = 'x', depends_on = ['data', 'cache'] }\n\

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
-use shoal_api::ServiceId;
 use shoal_api::service::ServiceKind;
+use shoal_api::{FormatLevel, ServiceId};
 use shoal_client::client::{Client, of_marathon};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -13,46 +13,151 @@ use shoal_marathon::{
     AUTO_ROLLBACK, App, GroupApp, GroupUpdate, Problem, Unparsed, default_to_auto_rollback,
     read_group, replaces_instances, stored, with_defaults,
 };
-use shoal_v1::placement::PlanRequest;
+use shoal_spec::apply::Outcome;
+use shoal_v1::placement::{Forecast, Plan, PlanRequest};
+use shoal_v1::services::{PlannedChange, PlannedInstances};
 use shoal_v1::why::{self, Diagnosis};
+use shoal_workload::KeyError;
 
 use super::dependencies::Outlook;
+use super::diff::changed_keys;
 use super::pods::{self, is_pod};
 use super::stored::{current, found};
-use super::{FileFlags, fit, is_group, path_of};
+use super::{PlanFlags, fit, is_group, native, path_of};
 use crate::definitions::{Definition, Kind};
 use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
 use crate::response::parse;
 use crate::{jobs, lanes};
 
-pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Result<(), Failure> {
-    let mut definitions = flags.load()?;
-    let (many, lines) = super::many_sites::plan(client, &mut definitions)?;
-    check_together(client, &definitions)?;
-    let (mut rows, mut jobs, lanes) = (Vec::new(), Vec::new(), lanes::plan(client, &definitions)?);
-    let mut request = PlanRequest::default();
-    for definition in &definitions {
-        match definition.kind {
-            Kind::Lane => continue,
-            Kind::Job => {
-                jobs.push(jobs::planned(client, &definition.document)?);
-                request
-                    .jobs
-                    .extend(definition.document.as_object().cloned());
-            }
-            Kind::App | Kind::Pod | Kind::Group => {
-                gather(client, definition, &mut rows, &mut request)?;
-            }
-        }
-        let list = match definition.kind == Kind::Job {
-            true => &mut jobs,
-            false => &mut rows,
+/// The newest format level of a master that cannot plan native definitions.
+const LEGACY: FormatLevel = FormatLevel(2);
+
+/// The JSON output of a plan.
+#[derive(Default)]
+struct Rows {
+    services: Vec<Value>,
+    jobs: Vec<Value>,
+    lanes: Vec<Value>,
+}
+
+impl Rows {
+    /// Plans definitions. The master plans the native ones, and checks all.
+    fn of(
+        client: &Client,
+        all: &[Definition],
+        flags: &PlanFlags,
+    ) -> Result<(Rows, Option<Forecast>), Failure> {
+        let (mut rows, mut request) = (Rows::default(), PlanRequest::default());
+        let (own, foreign): (Vec<_>, Vec<_>) = all.iter().partition(|one| one.native.is_some());
+        (foreign.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
+        request.apply.insert(native::request(all.iter())).force = flags.force;
+        let plan = match fit::ask(client, &request) {
+            Err(failure) if native::lacks_field(&failure, "apply") => None,
+            response => response?,
         };
-        if let Some(row) = list.last_mut() {
-            super::diff::restate(client, definition, row)?;
+        let Some(Plan { forecast, changes }) = plan else {
+            request.apply = None;
+            (own.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
+            return Ok((rows, fit::ask(client, &request)?.map(|it| it.forecast)));
+        };
+        let changes =
+            BTreeMap::from_iter(changes.iter().map(|it| ((it.kind == "lane", &it.name), it)));
+        for one in own {
+            let change = changes.get(&(one.kind == Kind::Lane, &one.name));
+            let change = change.ok_or_else(|| one.invalid("the master's plan omits it"))?;
+            match change.instances {
+                Some(instances) => rows.services.push(service_row(change, instances)),
+                None => rows.add(client, one, change.outcome, &change.keys)?,
+            }
         }
+        Ok((rows, Some(forecast)))
     }
-    let forecast = fit::forecast(client, &request)?;
+
+    /// Adds a native job or lane.
+    fn add(
+        &mut self,
+        client: &Client,
+        one: &Definition,
+        outcome: Outcome,
+        keys: &[String],
+    ) -> Result<(), Failure> {
+        match one.kind == Kind::Job {
+            true => self.jobs.push(jobs::planned(client, one, Some(outcome))?),
+            false => {
+                (self.lanes).push(json!({ "lane": one.name, "changes": summary(outcome, keys) }))
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a definition in the client: one in Marathon's or Chronos' format, or any for an older master.
+    fn compare(
+        &mut self,
+        client: &Client,
+        one: &Definition,
+        request: &mut PlanRequest,
+    ) -> Result<(), Failure> {
+        if one.kind == Kind::Job {
+            one.job(LEGACY, shoal_host::clock::calendar())?;
+            request.jobs.extend(one.document.as_object().cloned());
+        }
+        let native = one.native.as_ref().map(|_| changed_keys(client, one));
+        match (one.kind, native.transpose()?) {
+            (Kind::Job | Kind::Lane, Some((outcome, keys))) => {
+                self.add(client, one, outcome, &keys)?
+            }
+            (Kind::Job | Kind::Lane, None) => self.jobs.push(jobs::planned(client, one, None)?),
+            (Kind::App | Kind::Pod | Kind::Group, native) => {
+                gather(client, one, &mut self.services, request)?;
+                if let (Some((Outcome::Updated, keys)), Some(row)) =
+                    (native, self.services.last_mut())
+                {
+                    row["changes"] = json!(keys.join(" "));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn summary(outcome: Outcome, keys: &[String]) -> String {
+    match outcome {
+        Outcome::Created => "new".to_owned(),
+        Outcome::Unchanged => "none".to_owned(),
+        Outcome::Updated => keys.join(" "),
+    }
+}
+
+fn service_row(change: &PlannedChange, counts: PlannedInstances) -> Value {
+    let after = counts.after.unwrap_or(counts.before.max(1));
+    let instances = match change.outcome {
+        Outcome::Created => format!("{after} started"),
+        Outcome::Unchanged => String::new(),
+        Outcome::Updated => effect(counts.replaced.into(), (counts.before.into(), after.into())),
+    };
+    let changes = match summary(change.outcome, &change.keys) {
+        none if none.is_empty() && counts.replaced > 0 => "rest of an update".to_owned(),
+        changes => changes,
+    };
+    json!({ "service": change.name, "changes": changes, "instances": instances })
+}
+
+/// What an update does to the instances of a service.
+fn effect(replaced: u64, (had, count): (u64, u64)) -> String {
+    match (replaced.min(count), had == count) {
+        (0, true) => String::new(),
+        (0, false) => format!("from {had} to {count}"),
+        (replaced, true) => format!("{replaced} replaced"),
+        (replaced, false) => format!("{replaced} replaced, from {had} to {count}"),
+    }
+}
+
+pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Failure> {
+    let mut definitions = flags.input.load()?;
+    let (many, lines) = super::many_sites::plan(client, &mut definitions, flags.force)?;
+    check_together(client, &definitions)?;
+    let (all, forecast) = Rows::of(client, &definitions, flags)?;
+    let (rows, jobs, lanes) = (all.services, all.jobs, all.lanes);
     let columns = [
         Column {
             heading: "SERVICE",
@@ -85,7 +190,7 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &FileFlags) -> Resu
         }
     }
     match forecast {
-        Some(forecast) if flags.strict => fit::require_fit(&forecast),
+        Some(forecast) if flags.input.strict => fit::require_fit(&forecast),
         Some(_) => Ok(()),
         None => {
             say("shoal: placement was not checked, because the master is too old");
@@ -222,7 +327,7 @@ pub(super) fn apps_of(
     definition: &Definition,
 ) -> Result<Vec<(App, Option<Value>)>, Failure> {
     let mut all = Vec::new();
-    for mut app in apps_in(&definition.document)? {
+    for mut app in stored_apps(definition, LEGACY)? {
         let now = current(client, &mut app, definition)?;
         keep_count(&mut app, now.as_ref());
         // A service that has yet to gain the default is not shown as changed.
@@ -235,7 +340,16 @@ pub(super) fn apps_of(
     Ok(all)
 }
 
-pub(super) fn apps_in(document: &Value) -> Result<Vec<App>, Failure> {
+/// The services of a definition, as a ledger of this level stores them.
+pub(super) fn stored_apps(one: &Definition, level: FormatLevel) -> Result<Vec<App>, Failure> {
+    let Some(service) = one.service() else {
+        return apps_in(&one.document);
+    };
+    let app = shoal_spec::store::service(&one.name, service, level);
+    Ok(vec![app.map_err(|it| one.invalid(&KeyError::join(&it)))?])
+}
+
+fn apps_in(document: &Value) -> Result<Vec<App>, Failure> {
     if !is_group(document) {
         let given = document.as_object().cloned().unwrap_or_default();
         let read = match is_pod(document) {
@@ -340,12 +454,7 @@ fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
         true => kept.old.min(had),
         false => had,
     };
-    let instances = match (replaced.min(count), had == count) {
-        (0, true) => String::new(),
-        (0, false) => format!("from {had} to {count}"),
-        (replaced, true) => format!("{replaced} replaced"),
-        (replaced, false) => format!("{replaced} replaced, from {had} to {count}"),
-    };
+    let instances = effect(replaced, (had, count));
     let changes = match (others.is_empty(), replaced, had == count) {
         (true, 0, true) => "none".to_owned(),
         (true, 0, false) => String::new(),

@@ -6,7 +6,7 @@ use shoal_spec::export::Specs;
 
 use super::Operation;
 use crate::deployments::{Deployment, DeploymentList};
-use crate::placement::{Forecast, PlanRequest};
+use crate::placement::{Plan, PlanRequest};
 use crate::published::Published;
 use crate::responses::{Empty, SlowResult};
 use crate::rollouts::{History, Rollouts, StoredDefinition};
@@ -29,7 +29,7 @@ fn definitions() -> Vec<Operation> {
             .returns::<Applied>(),
         Operation::post("plan", "Check whether definitions would fit")
             .takes::<PlanRequest>()
-            .returns::<Forecast>(),
+            .returns::<Plan>(),
         Operation::get("specs", "List definitions in the native format")
             .paged()
             .returns::<Specs>(),

@@ -1,4 +1,4 @@
-//! Reads the text of a file with the reader of `shoal apply`, and turns it into requests.
+//! Reads the text of a file with the reader of `shoal apply`.
 //!
 //! The text is the only input: it cannot refer to the master's files or environment.
 
@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use shoal_document::{Diagnostic, Format, Position};
 use shoal_marathon::absolute;
-use shoal_spec::apply::{Apply, batches};
-use shoal_spec::read::{self, Object, Spec, Variables};
+use shoal_spec::read::{self, Object, Variables};
+use shoal_workload::Workload;
 
 use crate::limits::EDITOR_DEFINITIONS;
 
@@ -24,7 +24,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Object>, Vec<Diagnostic>> {
     );
     let mut lines = BTreeMap::new();
     for object in &mut objects {
-        if matches!(object.spec, Spec::Service(_)) {
+        if matches!(object.spec, Workload::Service(_)) {
             object.name = absolute("", &object.name);
         }
         let (kind, name) = (kind(object), &object.name);
@@ -49,30 +49,10 @@ pub(super) fn read(text: &str) -> Result<Vec<Object>, Vec<Diagnostic>> {
 /// The table that a definition is in.
 pub(super) fn kind(object: &Object) -> &'static str {
     match object.spec {
-        Spec::Service(_) => "service",
-        Spec::Job(_) => "job",
-        Spec::Lane(_) => "lane",
+        Workload::Service(_) => "service",
+        Workload::Job(_) => "job",
+        Workload::Lane(_) => "lane",
     }
-}
-
-/// The requests for the definitions without `sites`. Jobs and lanes share the last one.
-pub(super) fn requests(objects: &[Object]) -> Vec<Apply> {
-    let (mut services, mut rest) = (Vec::new(), Apply::default());
-    for object in objects.iter().filter(|object| object.sites.is_none()) {
-        let name = object.name.clone();
-        match object.spec.clone() {
-            Spec::Service(service) => services.push((name, *service)),
-            Spec::Job(job) => _ = rest.job.insert(name, *job),
-            Spec::Lane(lane) => _ = rest.lane.insert(name, *lane),
-        }
-    }
-    let batches = batches(&services, |(name, service)| Some((name, service)));
-    let requests = batches.into_iter().map(|batch| Apply {
-        service: batch.into_iter().cloned().collect(),
-        ..Apply::default()
-    });
-    let has_rest = !rest.job.is_empty() || !rest.lane.is_empty();
-    requests.chain(has_rest.then_some(rest)).collect()
 }
 
 #[cfg(test)]
@@ -101,23 +81,5 @@ mod tests {
             assert_eq!(error.position.line, line, "{text}: {error}");
             assert!(error.message.contains(expected), "{text}: {error}");
         }
-    }
-
-    #[test]
-    fn unrelated_services_get_their_own_requests() {
-        let text = "[service]\n\
-                    web = { command = 'x', depends_on = ['db'] }\n\
-                    cache = { command = 'x' }\n\
-                    db = { command = 'x' }\n\
-                    [job]\n\
-                    a = { command = 'x' }\n\
-                    b = { command = 'x' }";
-        let names = |it: &Apply| {
-            let names = it.service.keys().chain(it.job.keys());
-            names.cloned().collect::<Vec<_>>().join(" ")
-        };
-        let requests = requests(&read(text).unwrap());
-        let names: Vec<String> = requests.iter().map(names).collect();
-        assert_eq!(names, ["/cache", "/db /web", "a b"]);
     }
 }

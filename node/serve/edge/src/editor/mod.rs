@@ -8,9 +8,8 @@ mod plan;
 
 use std::sync::Arc;
 
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use serde::Serialize;
 use shoal_auth::authorize::Caller;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -21,6 +20,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::services::EditorRoute;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{listing, page};
+use shoal_serve_native::v1::apply::aside;
 use shoal_v1::services::TomlPlanRequest;
 
 type Outcome = Result<Reply, Box<Reply>>;
@@ -47,9 +47,6 @@ async fn export(
     name: String,
     request: Request<Incoming>,
 ) -> Outcome {
-    if request.method() != Method::GET && request.method() != Method::HEAD {
-        return Ok(reply::method_not_allowed("GET"));
-    }
     let parameters = request.uri().query();
     let selection = export::Selection::of(name, parameters)?;
     let is_stale = query(parameters, "stale").as_deref() == Some("ok");
@@ -64,9 +61,6 @@ async fn plan(
     request: Request<Incoming>,
 ) -> Outcome {
     let (parts, incoming) = request.into_parts();
-    if parts.method != Method::POST {
-        return Ok(reply::method_not_allowed("POST"));
-    }
     page::refuse_form(&parts.headers)?;
     let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
     let bytes = bytes.map_err(|error| reply::problem(error.status(), error.to_string(), "", ""))?;
@@ -88,19 +82,4 @@ async fn view(master: &Mailbox, is_stale: bool) -> Result<View, Box<Reply>> {
     }
     let view = listing::read(master, "no leader can be reached").await;
     view.map_err(|why| Box::new(reply::unchanged(why, "")))
-}
-
-/// Computes a response off the threads that serve Raft. It counts as one of the listings in progress.
-async fn aside<T: Serialize>(
-    api: &Api,
-    work: impl FnOnce() -> Result<T, Box<Reply>> + Send + 'static,
-) -> Outcome {
-    let busy = |_| reply::unchanged("too many requests are in progress", "retry in a moment");
-    let held = listing::room(api).await.map_err(busy)?;
-    let respond = move || {
-        let _held = held;
-        work().map(|document| reply::json(StatusCode::OK, &document))
-    };
-    let responded = tokio::task::spawn_blocking(respond).await;
-    responded.map_err(|error| reply::unchanged(error.to_string(), ""))?
 }

@@ -14,14 +14,14 @@ use shoal_http::reply::{self, Reply};
 use shoal_marathon::{AUTO_ROLLBACK, resolve, stored};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_serve_core::authorization;
 use shoal_serve_core::route::services::ServiceVerb;
 use shoal_serve_core::state::Api;
+use shoal_serve_core::{authorization, changes};
 use shoal_v1::services::{AlterService, RollBackService, ScaleService, ServiceChanged};
 
 use super::change::Change;
 use super::options::{self, SKIP_UNCHANGED, SUPERSEDE};
-use super::{Call, Flag, allowed, locks, pods, sees};
+use super::{Call, Flag, allowed, pods, sees};
 
 type Changed = Result<ServiceChanged, Box<Reply>>;
 
@@ -41,6 +41,7 @@ pub(crate) async fn act(
         headers: &HeaderMap::new(),
         accepts_events: false,
         accepts_text: false,
+        is_native: true,
         body: if body.is_empty() { b"{}" } else { body },
     };
     call.act(verb, name).await
@@ -146,7 +147,7 @@ impl Call<'_> {
         let view = self.view().await?;
         self.visible(&view, id)?;
         let (policy, services) = (&self.api.policy, &view.state.services);
-        let (deployment, row) = locks::locking(services, id).next().ok_or_else(|| {
+        let (deployment, row) = changes::locking(services, id).next().ok_or_else(|| {
             let error = format!("service {id} has no deployment in progress");
             reply::problem(StatusCode::CONFLICT, error, "", "")
         })?;

@@ -16,6 +16,7 @@ use shoal_marathon::{
     App, Detail, Problem, Selector, Unparsed, keep_extension, merge, resolve, stored,
 };
 use shoal_master::View;
+use shoal_spec::store::marathon_update;
 
 use super::change::Change;
 use super::options::noting_unchanged;
@@ -144,10 +145,16 @@ impl Call<'_> {
         let made = match self.order(command).await {
             Ok(made) => made.ok_or_else(|| no_app(app.id.as_str()))?,
             Err(Unchanged::Ledger(ServiceRefusal::Changed(id))) => {
+                self.check_kind(&id, |spec| !spec.is_pod()).await?;
                 let why = format!("An app with id [{id}] already exists.");
                 return Err(Box::new(told(StatusCode::CONFLICT, &why)));
             }
-            Err(refusal) => return Err(refusal.into()),
+            Err(refusal) => {
+                if let Unchanged::Ledger(ServiceRefusal::Resident(id)) = &refusal {
+                    self.check_kind(id, |spec| !spec.is_pod()).await?;
+                }
+                return Err(refusal.into());
+            }
         };
         let view = self.view().await?;
         let services = &view.state.services;
@@ -269,7 +276,9 @@ impl Call<'_> {
             None => given.clone(),
         };
         keep_extension(&mut whole, row.map(|row| &*row.spec));
-        let app = App::read(id.clone(), &whole, "").map_err(|problem| refused(&problem))?;
+        let merged = marathon_update(id, row.map(|row| &*row.spec), &whole);
+        let app = merged.unwrap_or_else(|| App::read(id.clone(), &whole, ""));
+        let app = app.map_err(|problem| refused(&problem))?;
         let spec = Box::new(app.spec);
         // A file says a number each time that it is applied, and who sends nothing else means it.
         let scales = part.is_some() && given.get("instances").is_some_and(|count| !count.is_null());

@@ -2,12 +2,13 @@
 //! else was faster.
 
 use shoal_api::service::Deployed;
+use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
 use shoal_marathon::{Problem, keep_equivalent};
 use shoal_master::{Answer, Request, View};
-use shoal_serve_core::{audit, authorization, publishing};
+use shoal_serve_core::{audit, authorization, changes, publishing};
 
 use super::{Call, Unchanged, allowed, refused};
 
@@ -108,17 +109,30 @@ impl Call<'_> {
         Err(last.expect("there was an attempt").into())
     }
 
+    /// Refuses to create a service whose id belongs to one of the other kind.
+    pub(super) async fn check_kind(
+        &self,
+        id: &ServiceId,
+        is_same_kind: fn(&ServiceSpec) -> bool,
+    ) -> Result<(), Box<Reply>> {
+        match self.view().await?.state.services.service(id) {
+            Some(row) if !is_same_kind(&row.spec) => {
+                Err(Unchanged::Ledger(ServiceRefusal::OtherKind(id.clone())).into())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Whether the caller may run all that a change is about, as it is and as it is to be.
     pub(super) fn may_change(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
         let services = &view.state.services;
         for one in &change.services {
-            let old = services.service(&one.service).map(|row| &*row.spec);
-            if let Some(old) = old {
-                self.may(&one.service, old)?;
-            }
-            if let Some(spec) = one.wanted.spec() {
-                self.may_define(&one.service, spec, old)?;
-            }
+            allowed(changes::may_change_service(
+                &self.api.policy,
+                self.caller,
+                services,
+                one,
+            ))?;
         }
         for GroupChange { group, wanted } in &change.groups {
             self.check_scope(group.as_str())?;
@@ -134,6 +148,10 @@ impl Call<'_> {
                 let mut below = services.services_below(group.as_str());
                 below.try_for_each(|(id, row)| self.may(id, &row.spec))?;
             }
+        }
+        let mut all = change.services.iter();
+        if let Some(one) = all.find(|one| !self.is_native && changes::changes_kind(services, one)) {
+            return Err(Unchanged::Ledger(ServiceRefusal::OtherKind(one.service.clone())).into());
         }
         let checked = publishing::check(self.api, self.caller, &view.state, &change.services);
         checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))

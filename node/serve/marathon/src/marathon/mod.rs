@@ -8,8 +8,6 @@ mod apps;
 mod change;
 mod events;
 mod groups;
-mod locks;
-pub(crate) mod native;
 mod news;
 mod options;
 pub mod pods;
@@ -43,8 +41,6 @@ use shoal_serve_core::route::marathon::Marathon;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, authorization, listing, responses};
 
-pub use native::preview;
-
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;
 
@@ -61,6 +57,8 @@ struct Call<'a> {
     accepts_events: bool,
     /// And not JSON.
     accepts_text: bool,
+    /// Whether a native route made the call. Only those can turn an app into a pod, or the reverse.
+    is_native: bool,
     body: &'a [u8],
 }
 
@@ -70,9 +68,10 @@ pub async fn answer(
     caller: &Caller,
     master: &Mailbox,
     which: Marathon,
+    methods: &[&str],
     request: Request<Incoming>,
 ) -> Reply {
-    let mut reply = serve(api, caller, master, which, request).await;
+    let mut reply = serve(api, caller, master, which, methods, request).await;
     let headers = reply.headers_mut();
     // Source: 1.
     for (name, value) in [
@@ -96,6 +95,7 @@ async fn serve(
     caller: &Caller,
     master: &Mailbox,
     which: Marathon,
+    methods: &[&str],
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
@@ -103,12 +103,12 @@ async fn serve(
         Method::HEAD => Method::GET,
         method => method,
     };
-    if !which.methods().contains(&method.as_str()) {
+    if !methods.contains(&method.as_str()) {
         let mut reply = told(
             StatusCode::METHOD_NOT_ALLOWED,
             "HTTP 405 Method Not Allowed",
         );
-        if let Ok(allow) = HeaderValue::from_str(&which.methods().join(", ")) {
+        if let Ok(allow) = HeaderValue::from_str(&methods.join(", ")) {
             reply.headers_mut().insert(ALLOW, allow);
         }
         return reply;
@@ -146,6 +146,7 @@ async fn serve(
         accepts_events: accepts.is_some_and(|kinds| kinds.contains("text/event-stream")),
         accepts_text: accepts
             .is_some_and(|kinds| kinds.contains("text/plain") && !kinds.contains("json")),
+        is_native: false,
         body: &bytes,
     };
     let outcome = call.serve(which, &method).await;
@@ -284,7 +285,11 @@ impl Call<'_> {
                 let reply = told(status, &refused.to_string());
                 Err(Unchanged::Other(Box::new(reply)))
             }
-            Answer::State(_) | Answer::RunCreated(_) | Answer::File(_) | Answer::Explained(_) => {
+            Answer::State(_)
+            | Answer::RunCreated(_)
+            | Answer::Batch(_)
+            | Answer::File(_)
+            | Answer::Explained(_) => {
                 unreachable!("a change of services has no such answer")
             }
         }

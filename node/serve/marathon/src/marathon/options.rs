@@ -2,16 +2,17 @@
 
 use http::{HeaderValue, StatusCode};
 use shoal_api::FormatLevel;
-use shoal_api::service::{Deployed, DeploymentId};
+use shoal_api::service::Deployed;
 use shoal_builtin::Services;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange, Wanted};
 use shoal_http::query::query;
 use shoal_http::reply::Reply;
 use shoal_marathon::{Subscription, default_to_auto_rollback, parse_indexes};
 use shoal_master::{Refused, View};
+use shoal_serve_core::changes;
 
 use super::change::Change;
-use super::{Call, Flag, locks, told};
+use super::{Call, Flag, told};
 
 /// Turns on `update.autoRollback` where a definition has no policy of its own.
 pub(super) const AUTO_ROLLBACK: &str = "autoRollback";
@@ -22,7 +23,7 @@ const REPLACE_FAILING: &str = "replaceFailing";
 /// Acts as `force` if the deployments that lock the services have no work left for other services.
 pub(super) const SUPERSEDE: &str = "supersede";
 /// Limits the update of one service to these instance indexes.
-pub(super) const INDEXES: &str = "indexes";
+const INDEXES: &str = "indexes";
 
 impl Call<'_> {
     fn has(&self, option: &str) -> bool {
@@ -75,25 +76,11 @@ impl Call<'_> {
             ))
         };
         let ranges = parse_indexes(&text).map_err(|why| invalid(&why))?;
-        let services = &view.state.services;
-        let one = match (&change.services[..], &change.groups[..]) {
-            ([one], []) => services.service(&one.service).zip(one.wanted.spec()),
-            _ => None,
+        let limited = match change.groups.is_empty() {
+            true => &change.services[..],
+            false => &[],
         };
-        let (row, spec) =
-            one.ok_or_else(|| invalid("only an update of one existing app or pod can be limited"))?;
-        let instances = services.instances_of(row.number);
-        let mut used = instances
-            .filter_map(|(id, _)| services.index_of(id))
-            .peekable();
-        let is_selected = |index| {
-            ranges
-                .iter()
-                .any(|(first, last)| (*first..=*last).contains(&index))
-        };
-        if spec.instances <= row.spec.instances && used.peek().is_some() && !used.any(is_selected) {
-            return Err(invalid("no instance of the service has one of them"));
-        }
+        changes::check_indexes(&view.state.services, limited, &ranges).map_err(invalid)?;
         Ok(Some(ranges))
     }
 
@@ -102,7 +89,7 @@ impl Call<'_> {
         let services = &view.state.services;
         let is_failing = || services.only_failing_deployments_lock(&change.services);
         match (self.has(REPLACE_FAILING) && is_failing())
-            || (self.has(SUPERSEDE) && locks::can_supersede(services, &change.services))
+            || (self.has(SUPERSEDE) && changes::can_supersede(services, &change.services))
         {
             true => Others::Cancel,
             false => others,
@@ -121,25 +108,14 @@ impl Call<'_> {
         let cancels = || self.others_for(view, change, self.others(Flag::No)) == Others::Cancel;
         let is_made = |one: &ServiceChange| {
             services.are_current(std::slice::from_ref(one))
-                || locks::is_in_progress(services, one, indexes)
+                || changes::is_in_progress(services, one, indexes)
         };
         let is_unchanged = self.has(SKIP_UNCHANGED)
             && change.groups.iter().all(|one| is_current(services, one))
             && (services.are_current(&change.services)
                 || change.services.iter().all(is_made) && !cancels());
-        let rows = change.services.iter().filter(|_| is_unchanged);
-        let rows = rows.filter_map(|one| services.service(&one.service));
-        let version = rows.map(|row| row.version).max()?;
-        let mut running =
-            (change.services.iter()).flat_map(|one| locks::locking(services, &one.service));
-        let mut deployments = services.all_deployments();
-        let made = running
-            .next()
-            .or_else(|| deployments.find(|(_, row)| row.version == version));
-        Some(Deployed {
-            deployment: made.map_or(DeploymentId(0), |(id, _)| id),
-            version,
-        })
+        let ids = change.services.iter().map(|one| &one.service);
+        is_unchanged.then(|| changes::last_deployed(services, ids))?
     }
 }
 

@@ -14,6 +14,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_marathon::{App, Detail, Problem, keep_extension, resolve, show_pods};
 use shoal_master::View;
 use shoal_serve_core::route::marathon::Pods;
+use shoal_spec::store::marathon_update;
 
 use super::change::Change;
 use super::options::noting_unchanged;
@@ -125,10 +126,16 @@ impl Call<'_> {
         let made = match self.order(command).await {
             Ok(made) => made.ok_or_else(|| no_pod(pod.id.as_str()))?,
             Err(Unchanged::Ledger(ServiceRefusal::Changed(id))) => {
+                self.check_kind(&id, ServiceSpec::is_pod).await?;
                 let why = format!("A pod with id [{id}] already exists.");
                 return Err(Box::new(told(StatusCode::CONFLICT, &why)));
             }
-            Err(refusal) => return Err(refusal.into()),
+            Err(refusal) => {
+                if let Unchanged::Ledger(ServiceRefusal::Resident(id)) = &refusal {
+                    self.check_kind(id, ServiceSpec::is_pod).await?;
+                }
+                return Err(refusal.into());
+            }
         };
         let reply = self.pod_written(StatusCode::CREATED, &pod.id, made).await?;
         Ok(with_location(reply, pod.id.as_str()))
@@ -280,7 +287,12 @@ pub(super) fn scaled(
 /// Reads a client's pod, which gets the native-only fields of `old`.
 fn read_pod(mut given: Map<String, Value>, old: Option<&ServiceSpec>) -> Result<App, Box<Reply>> {
     keep_extension(&mut given, old);
-    App::read_named_pod(&given).map_err(|problem| refused(&problem))
+    let id = given.get("id").and_then(Value::as_str);
+    let merged =
+        id.and_then(|id| marathon_update(&shoal_marathon::resolve("", id).ok()?, old, &given));
+    merged
+        .unwrap_or_else(|| App::read_named_pod(&given))
+        .map_err(|problem| refused(&problem))
 }
 
 /// The definition whose native-only fields an update keeps. A client rolls a pod back by sending a past version
@@ -308,31 +320,4 @@ fn no_pod(path: &str) -> Box<Reply> {
     let path: String = path.chars().take(200).collect();
     let document = json!({ "message": format!("Pod '{path}' does not exist") });
     Box::new(reply::json(StatusCode::NOT_FOUND, &document))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn two_colons_end_the_id_of_a_pod() {
-        let (id, last) = ("/shop/web".to_owned(), "x".to_owned());
-        for (path, expected) in [
-            ("", Some(Pods::All)),
-            ("::status", Some(Pods::Statuses)),
-            ("shop/web", Some(Pods::One(id.clone()))),
-            ("shop/web::status", Some(Pods::Status(id.clone()))),
-            ("shop/web::versions", Some(Pods::Versions(id.clone()))),
-            (
-                "shop/web::versions/x",
-                Some(Pods::Version(id.clone(), last.clone())),
-            ),
-            ("shop/web::instances/x", Some(Pods::Instance(id, last))),
-            ("::versions", None),
-            ("shop/web::other", None),
-            ("shop/web::other/x", None),
-        ] {
-            assert_eq!(Pods::of(path), expected, "{path}");
-        }
-    }
 }

@@ -59,6 +59,7 @@ impl Call<'_> {
         };
         let stored = StoredDefinition {
             definition: shoal_marathon::stored(spec),
+            native: Some(shoal_spec::export::service(spec).native),
             instances: spec.instances,
             ports: spec.ports.iter().map(|port| port.port).collect(),
         };

@@ -1,64 +1,48 @@
-//! `POST /shoal/v1/plan`: parses the definitions whose placement is to be tried.
+//! `POST /shoal/v1/plan`: parses the definitions of a dry run.
 
 use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_chronos::Dialect;
 use shoal_http::reply::{self, Reply};
-use shoal_marathon::{App, keep_equivalent};
-use shoal_v1::placement::{PlanRequest, PlannedService};
+use shoal_marathon::App;
+use shoal_v1::placement::{Plan, PlanRequest, PlannedService};
 
-use super::super::{Call, Outcome, allowed};
-use super::Inspector;
-use crate::placement::plan::{Change, Changes, forecast};
+use super::super::apply::{Foreign, Planner, aside};
+use super::super::{Call, Outcome, allowed, put_age};
 
 impl Call<'_> {
     pub(super) async fn plan(&self) -> Outcome {
         let request: PlanRequest = self.json()?;
-        let apps = request.services.into_iter().map(read_service);
-        let apps = apps.collect::<Result<Vec<App>, _>>()?;
+        let services = request.services.into_iter().map(read_service);
         let removed = request.removed.iter().map(|id| read_id(id));
-        let removed = removed.collect::<Result<Vec<ServiceId>, _>>()?;
         let now = shoal_host::clock::calendar();
         let jobs = request.jobs.iter().map(|job| {
-            let job = shoal_chronos::read(job, Dialect::Three, now);
-            job.map(|job| (job.name, job.spec.task))
-                .map_err(|why| invalid("a job", why))
+            shoal_chronos::read(job, Dialect::Three, now).map_err(|why| invalid("a job", why))
         });
-        let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
-        allowed(
-            self.caller
-                .check_prefix("plan these definitions", |prefix| {
-                    let mut ids = apps.iter().map(|app| &app.id).chain(&removed);
-                    ids.all(|id| prefix.covers(id.as_str()))
-                        && jobs
-                            .iter()
-                            .all(|(name, _)| prefix.covers_name(name.as_str()))
-                }),
-        )?;
-        let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| {
-            let inspector = Inspector::new(view, &sight);
-            let existing = |id: &ServiceId| {
-                view.state
-                    .services
-                    .service(id)
-                    .filter(|_| inspector.seen.service(id))
-            };
-            let services = apps.into_iter().map(|App { id, mut spec }| {
-                let old = existing(&id);
-                if let Some(old) = old {
-                    keep_equivalent(&old.spec, &mut spec);
-                }
-                Change { id, spec, old }
-            });
-            let changes = Changes {
-                services: services.collect(),
-                removed: removed.iter().filter_map(existing).collect(),
-                jobs,
-            };
-            forecast(&view.state, inspector.new_cluster(), changes)
-        })
-        .await
+        let all = Foreign {
+            services: services.collect::<Result<_, _>>()?,
+            removed: removed.collect::<Result<_, _>>()?,
+            jobs: jobs.collect::<Result<_, _>>()?,
+        };
+        let action = "plan these definitions";
+        allowed(self.caller.check_prefix(action, |prefix| {
+            let mut ids = all.services.iter().map(|app| &app.id).chain(&all.removed);
+            ids.all(|id| prefix.covers(id.as_str()))
+                && (all.jobs.iter()).all(|job| prefix.covers_name(job.name.as_str()))
+        }))?;
+        let view = self.view().await?;
+        let age = (view.index, view.age);
+        let planner = Planner::new(self.api, self.caller, view);
+        let plan = move || match request.apply {
+            Some(native) => Ok(planner.plan(&native, all)?),
+            None => Ok(Plan {
+                forecast: planner.forecast(all),
+                changes: Vec::new(),
+            }),
+        };
+        let mut reply = aside(self.api, plan).await?;
+        put_age(&mut reply, age);
+        Ok(reply)
     }
 }
 

@@ -1,0 +1,215 @@
+//! `shoal apply`: saves all definitions, and only then waits for them.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+use shoal_builtin::limits::DEPLOYMENTS;
+use shoal_client::client::Client;
+use shoal_host::failure::Failure;
+use shoal_http::query::encode;
+
+use super::{
+    ApplyFlags, ChangeFlags, Lines, await_deployment, change, check_indexes, many_sites, native,
+    path_of, plan, report, stop_at,
+};
+use crate::definitions::{Definition, Kind};
+use crate::list::confirm;
+use crate::output::{OutputForm, say, text_at};
+use crate::site_rollouts;
+
+pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
+    let mut definitions = flags.input.load()?;
+    let many = many_sites::split(&mut definitions);
+    many_sites::check_flags(flags, &many)?;
+    many_sites::check(client, &definitions)?;
+    if flags.indexes.is_some() {
+        check_indexes(client, &definitions)?;
+    }
+    // The master checks each request on its own, which is too late for the requests before it.
+    if definitions.len() > 1 {
+        plan::check_together(client, &definitions)?;
+    }
+    for one in many.iter().filter(|_| definitions.len() + many.len() > 1) {
+        site_rollouts::plan(client, one, flags.change.force)?;
+    }
+    let mut run = Run {
+        client,
+        flags,
+        saved: Vec::new(),
+        waited: BTreeMap::new(),
+    };
+    let mut saved = (requests(&definitions).iter()).try_for_each(|request| run.save(request));
+    let mut rollouts = Vec::new();
+    for one in &many {
+        saved = saved
+            .and_then(|()| site_rollouts::start(client, one, flags.change.force))
+            .map(|applied| rollouts.push((one, applied)));
+    }
+    // After a refusal, what was saved before it is reported without waiting.
+    let change = ChangeFlags {
+        wait: flags.change.wait && saved.is_ok(),
+        ..flags.change
+    };
+    let mut failures = Vec::from_iter(saved.err());
+    for position in 0..run.saved.len() {
+        failures.extend(run.report(form, change, position).err());
+    }
+    for (one, applied) in rollouts {
+        let wait = many_sites::wait(change);
+        failures.extend(site_rollouts::finish(client, form, one, &applied, wait).err());
+    }
+    failures.dedup();
+    for other in failures.iter().skip(1) {
+        say(format!("shoal: {}", other.error));
+    }
+    failures.into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Splits definitions, which list parent jobs first, into requests. The native ones share a request, unless one of
+/// them descends from another through a Chronos job.
+fn requests(definitions: &[Definition]) -> Vec<Vec<&Definition>> {
+    // Even rounds are for Marathon's and Chronos' formats, and odd ones for the native format.
+    let (mut rounds, mut of_job) = (BTreeMap::<usize, Vec<_>>::new(), BTreeMap::new());
+    for one in native::batches(definitions).into_iter().flatten() {
+        let parents = one.document["parents"].as_array().into_iter().flatten();
+        let earliest = parents.filter_map(|it| of_job.get(it.as_str()?)).max();
+        let earliest: usize = earliest.copied().unwrap_or(0);
+        let round = earliest + usize::from(earliest.is_multiple_of(2) == one.native.is_some());
+        of_job.extend((one.kind == Kind::Job).then_some((one.name.as_str(), round)));
+        rounds.entry(round).or_default().push(one);
+    }
+    let requests = rounds
+        .values()
+        .flat_map(|all| all.chunk_by(|one, _| one.native.is_some()));
+    requests.map(<[_]>::to_vec).collect()
+}
+
+struct Run<'a> {
+    client: &'a Client,
+    flags: &'a ApplyFlags,
+    /// Each saved definition, with its JSON output and the time at which it was saved.
+    saved: Vec<(&'a Definition, Value, Instant)>,
+    /// The result of waiting, by deployment id.
+    waited: BTreeMap<String, Result<(), Failure>>,
+}
+
+impl<'a> Run<'a> {
+    fn save(&mut self, request: &[&'a Definition]) -> Result<(), Failure> {
+        // The number of deployments in progress is limited. A failure of this wait is reported later.
+        if let Some(earlier) = self.saved.len().checked_sub(DEPLOYMENTS / 2) {
+            let _kept = self.wait(self.flags.change, earlier);
+        }
+        let outputs = match request[0].native {
+            Some(_) => native::submit(self.client, self.flags, request)?,
+            None => Some(vec![self.submit_foreign(request[0])?]),
+        };
+        let Some(outputs) = outputs else {
+            return self.save_separately(request);
+        };
+        let saved = request.iter().zip(outputs);
+        (self.saved).extend(saved.map(|(one, output)| (*one, output, Instant::now())));
+        Ok(())
+    }
+
+    /// A master of release 0.2.0 starts one deployment for each request.
+    fn save_separately(&mut self, request: &[&'a Definition]) -> Result<(), Failure> {
+        let batches = native::separate(self.flags, request);
+        batches.iter().try_for_each(|batch| self.save(batch))
+    }
+
+    fn submit_foreign(&self, one: &Definition) -> Result<Value, Failure> {
+        let (client, flags, mut document) = (self.client, self.flags, one.document.clone());
+        let route = match one.kind {
+            Kind::Job => {
+                client.post("/v1/scheduler/iso8601?apply=true", &document)?;
+                return Ok(json!({}));
+            }
+            Kind::Lane => unreachable!("a lane has a native definition"),
+            Kind::Group => "/v2/groups?".to_owned(),
+            Kind::Pod => format!("/v2/pods/{}?", path_of(&one.name)),
+            Kind::App => format!("/v2/apps/{}?partialUpdate=false&", path_of(&one.name)),
+        };
+        let guarded = one.rolls_back();
+        let mut path =
+            format!("{route}skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
+        if let Some(indexes) = &flags.indexes {
+            path += &format!("&indexes={}", encode(indexes));
+        }
+        if let Some(stops) = &flags.stops {
+            stop_at(&mut document, stops);
+        }
+        change(client, "PUT", &path, Some(&document), flags.change)
+    }
+
+    /// Waits for the deployment of a saved definition, if it has one and `flags` say so.
+    fn wait(&mut self, mut flags: ChangeFlags, position: usize) -> Result<(), Failure> {
+        let (one, made, since) = &self.saved[position];
+        let Some(id) = made["deploymentId"].as_str() else {
+            return Ok(());
+        };
+        let wait = || {
+            let sharing = self.saved.iter().filter(|it| it.1["deploymentId"] == id);
+            let service = (sharing.count() == 1 && one.kind != Kind::Group).then_some(&*one.name);
+            flags.timeout = flags.timeout.saturating_sub(since.elapsed());
+            await_deployment(self.client, flags, made, service)
+        };
+        (self.waited.entry(id.to_owned()).or_insert_with(wait)).clone()
+    }
+
+    fn report(
+        &mut self,
+        form: OutputForm,
+        flags: ChangeFlags,
+        position: usize,
+    ) -> Result<(), Failure> {
+        self.wait(flags, position)?;
+        let (one, made, _) = &self.saved[position];
+        let state = if made["unchanged"] == true {
+            "unchanged"
+        } else {
+            "saved"
+        };
+        match one.kind {
+            Kind::Job => confirm(form, made, &format!("job {} is {state}\n", one.name)),
+            Kind::Lane => {
+                let ready =
+                    crate::lanes::readiness(self.client, &one.name, many_sites::wait(flags))?;
+                let state = ready.as_deref().unwrap_or(state);
+                confirm(form, made, &format!("lane {} is {state}\n", one.name))
+            }
+            Kind::App | Kind::Pod | Kind::Group => {
+                let id = text_at(&one.document, "/id");
+                report(form, flags, made, Lines::of_apply(&id, made, self.flags))?;
+                let has_ports = one
+                    .service()
+                    .is_some_and(|it| !it.extension().ports.is_empty());
+                if flags.wait && has_ports && form == OutputForm::Table {
+                    native::show_addresses(self.client, &one.name)?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definitions::{VariableFlags, Warnings, load};
+
+    #[test]
+    fn native_definitions_share_a_request_between_their_chronos_parents_and_children() {
+        let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
+        let text = "{ service: { web: { command: x } }, job: { b: { command: x, depends_on: [a] } } }\n---\n\
+                    [{ name: c, command: x, parents: [b] }, { name: a, command: x }, { id: app, cmd: x }]";
+        std::fs::write(&file, text).unwrap();
+        let paths = [file.path().to_owned()];
+        let definitions = load(&paths, &VariableFlags::default(), Warnings::Refuse).unwrap();
+        let names = |all: &Vec<&Definition>| Value::from_iter(all.iter().map(|it| &*it.name));
+        assert_eq!(
+            Value::from_iter(requests(&definitions).iter().map(names)),
+            json!([["a"], ["/app"], ["/web", "b"], ["c"]])
+        );
+    }
+}

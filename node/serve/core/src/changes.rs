@@ -1,0 +1,146 @@
+//! The rules for changing services and jobs that the native, Marathon and Chronos routes share.
+
+use std::collections::BTreeSet;
+
+use shoal_api::ServiceId;
+use shoal_api::job::Trigger;
+use shoal_api::service::{Deployed, DeploymentId};
+use shoal_auth::authorize::{Caller, Denied, Policy};
+use shoal_builtin::jobs::JobRow;
+use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceChange};
+use shoal_builtin::{Jobs, Services};
+
+use crate::authorization;
+
+/// The hint of a native route for a service that a deployment locks.
+pub const LOCKED_HINT: &str =
+    "wait until it ends, or cancel it with --force (`\"force\": true` in the request)";
+
+/// Checks that the caller may manage a service before and after a change.
+///
+/// # Errors
+/// [`Denied`].
+pub fn may_change_service(
+    policy: &Policy,
+    caller: &Caller,
+    services: &Services,
+    change: &ServiceChange,
+) -> Result<(), Denied> {
+    let old = services.service(&change.service).map(|row| &*row.spec);
+    let new = change.wanted.spec();
+    for spec in old.into_iter().chain(new) {
+        authorization::serve(policy, caller, &change.service, spec)?;
+    }
+    new.map_or(Ok(()), |new| authorization::define(caller, new, old))
+}
+
+/// Checks that the caller may write a job, depend on its new parents, and replace the job of that name.
+///
+/// # Errors
+/// [`Denied`].
+pub fn may_write_job(
+    policy: &Policy,
+    caller: &Caller,
+    jobs: &Jobs,
+    job: &shoal_chronos::Job,
+) -> Result<(), Denied> {
+    let may = |spec, demands| authorization::job(policy, caller, (&job.name, spec), demands);
+    may(&job.spec, &job.demands[..])?;
+    let old = jobs.job(&job.name);
+    if let Trigger::Parents(parents) = &job.spec.trigger {
+        let known = old.map_or(&[][..], JobRow::parents);
+        for parent in parents.iter().filter(|parent| !known.contains(parent)) {
+            let action = format_args!("depend on the job '{parent}'");
+            caller.check_prefix(action, |it| it.covers_name(parent.as_str()))?;
+        }
+    }
+    old.map_or(Ok(()), |old| may(&old.spec, jobs.demands_of(old.number)))
+}
+
+/// Whether a change turns an app into a pod, or the reverse.
+pub fn changes_kind(services: &Services, change: &ServiceChange) -> bool {
+    let both = services.service(&change.service).zip(change.wanted.spec());
+    both.is_some_and(|(old, new)| old.spec.is_pod() != new.is_pod())
+}
+
+/// Checks that an update can be limited to these instance indexes.
+///
+/// # Errors
+/// The reason why it cannot.
+pub fn check_indexes(
+    services: &Services,
+    changes: &[ServiceChange],
+    ranges: &[(u32, u32)],
+) -> Result<(), &'static str> {
+    let one = changes.first().filter(|_| changes.len() == 1);
+    let one = one.and_then(|one| services.service(&one.service).zip(one.wanted.spec()));
+    let (row, spec) = one.ok_or("only an update of one existing app or pod can be limited")?;
+    let instances = services.instances_of(row.number);
+    let mut used = (instances.filter_map(|(id, _)| services.index_of(id))).peekable();
+    let is_selected = |index| ranges.iter().any(|it| (it.0..=it.1).contains(&index));
+    if spec.instances <= row.spec.instances && used.peek().is_some() && !used.any(is_selected) {
+        return Err("no instance of the service has one of them");
+    }
+    Ok(())
+}
+
+/// The newest version of these services, and the deployment that is in progress for them or that made it. The
+/// deployment id is zero if that deployment has been pruned.
+pub fn last_deployed<'a>(
+    services: &'a Services,
+    ids: impl Iterator<Item = &'a ServiceId> + Clone,
+) -> Option<Deployed> {
+    let rows = ids.clone().filter_map(|id| services.service(id));
+    let version = rows.map(|row| row.version).max()?;
+    let running = ids.flat_map(|id| locking(services, id));
+    let all = services.all_deployments();
+    let mut made = running.chain(all.filter(|(_, row)| row.version == version));
+    Some(Deployed {
+        deployment: made.next().map_or(DeploymentId(0), |(id, _)| id),
+        version,
+    })
+}
+
+/// The deployments in progress that lock a service.
+pub fn locking<'a>(
+    services: &'a Services,
+    id: &'a ServiceId,
+) -> impl Iterator<Item = (DeploymentId, &'a DeploymentRow)> {
+    let all = services.deployments();
+    all.filter(move |(_, row)| row.runs() && row.before.iter().any(|(own, _)| own == id))
+}
+
+/// Whether a deployment in progress already rolls out this definition, to the same indexes.
+pub fn is_in_progress(
+    services: &Services,
+    change: &ServiceChange,
+    indexes: Option<&[(u32, u32)]>,
+) -> bool {
+    let row = services.service(&change.service);
+    row.zip(change.wanted.spec()).is_some_and(|(row, new)| {
+        let (old, range) = (&row.spec, services.update_range(row.number));
+        (old.config, &old.definition, old.instances) == (new.config, &new.definition, new.instances)
+            && range.as_deref() == indexes
+            && locking(services, &change.service).next().is_some()
+    })
+}
+
+/// Why a change of `replaced` must not cancel a deployment. Cancelling would leave any other service partly updated,
+/// and would let a new service start beside the instances of a removed one.
+pub fn objection(deployment: &DeploymentRow, replaced: &BTreeSet<&ServiceId>) -> Option<String> {
+    let remaining = deployment.steps.iter().skip(deployment.current as usize);
+    remaining.flatten().find_map(|action| {
+        let id = &action.service;
+        match action.kind == ActionKind::Stop {
+            true => Some(format!("is still removing {id}")),
+            false => (!replaced.contains(id)).then(|| format!("also changes {id}")),
+        }
+    })
+}
+
+/// Whether deployments lock these services, and the changes may cancel all of them.
+pub fn can_supersede(services: &Services, changes: &[ServiceChange]) -> bool {
+    let replaced: BTreeSet<&ServiceId> = changes.iter().map(|one| &one.service).collect();
+    let mut locks = (replaced.iter().flat_map(|id| locking(services, id))).peekable();
+    locks.peek().is_some() && locks.all(|(_, row)| objection(row, &replaced).is_none())
+}

@@ -1,0 +1,103 @@
+//! `POST /shoal/v1/apply`: creates and updates services, jobs and lanes from their native definitions.
+//!
+//! A [`Planner`] turns a request into ledger commands, and tries them on a copy of the ledger. `apply` then commits them,
+//! and `plan` describes them, so both refuse the same requests.
+
+mod deployments;
+mod draft;
+mod plan;
+mod refusal;
+
+use std::sync::Arc;
+
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use shoal_api::service::Deployed;
+use shoal_api::{FormatLevel, ServiceRefusal};
+use shoal_auth::authorize::Caller;
+use shoal_http::body;
+use shoal_http::bounds::Bounds;
+use shoal_http::reply::{self, Reply};
+use shoal_master::batch::Step;
+use shoal_master::{Answer, Refused};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::limits::RECORD_ATTEMPTS;
+use shoal_serve_core::state::Api;
+use shoal_serve_core::{audit, listing, page};
+use shoal_spec::apply::{Applied, Apply};
+
+pub use draft::Planner;
+pub use plan::{Foreign, aside, describe};
+pub use refusal::Refusal;
+
+/// Answers a request.
+pub async fn answer(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    request: Request<Incoming>,
+) -> Reply {
+    match apply(api, caller, master, request).await {
+        Ok(applied) => reply::json(StatusCode::OK, &applied),
+        Err(refusal) => *refusal,
+    }
+}
+
+async fn apply(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    request: Request<Incoming>,
+) -> Result<Applied, Box<Reply>> {
+    let (parts, incoming) = request.into_parts();
+    draft::may_deploy(api, caller).map_err(|denied| reply::forbidden(&denied))?;
+    page::refuse_form(&parts.headers)?;
+    let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
+    let bytes = bytes.map_err(|error| reply::problem(error.status(), error.to_string(), "", ""))?;
+    let wanted = serde_json::from_slice::<Apply>(&bytes).map(Arc::new);
+    let wanted = wanted.map_err(|error| Refusal::invalid("invalid request", &error))?;
+    for name in wanted.service.keys() {
+        audit::name_object(&shoal_marathon::absolute("", name));
+    }
+    (wanted.job.keys().chain(wanted.lane.keys())).for_each(|name| audit::name_object(name));
+    for _ in 0..RECORD_ATTEMPTS {
+        let view = listing::read(master, "no leader can be reached").await;
+        let view = view.map_err(|why| reply::unchanged(why, ""))?;
+        let (level, wanted) = (view.state.level(), Arc::clone(&wanted));
+        let planner = Planner::new(api, caller, view);
+        let draft = tokio::task::spawn_blocking(move || planner.draft(&wanted, Vec::new())).await;
+        let mut draft = draft.map_err(|error| reply::unchanged(error.to_string(), ""))??;
+        let steps = draft.steps.drain(..).map(|(_, step)| step).collect();
+        match commit(master, level, steps).await {
+            Ok(started) => return Ok(draft.applied(&started)),
+            Err(Refused::Conflict | Refused::Service(ServiceRefusal::Changed(_))) => {}
+            Err(refused) => return Err(Refusal::from(refused).into()),
+        }
+    }
+    Err(Refusal::from(Refused::Conflict).into())
+}
+
+/// Commits the steps, and returns the deployments that they started. Below level 3, each step is a command of its own.
+async fn commit(
+    master: &Mailbox,
+    level: FormatLevel,
+    steps: Vec<Step>,
+) -> Result<Vec<Deployed>, Refused> {
+    let requests = match level >= FormatLevel(3) && steps.len() > 1 {
+        true => vec![shoal_master::Request::Batch(steps)],
+        false => steps.into_iter().map(Step::into).collect(),
+    };
+    let mut started = Vec::new();
+    for request in requests {
+        match master.ask(request).await {
+            Answer::Batch(all) => started = all,
+            Answer::Deployed(one) => started.push(one),
+            Answer::Done => {}
+            Answer::Refused(refused) => return Err(refused),
+            Answer::State(_) | Answer::RunCreated(_) | Answer::File(_) | Answer::Explained(_) => {
+                unreachable!("a change has no such answer")
+            }
+        }
+    }
+    Ok(started)
+}

@@ -1,0 +1,74 @@
+//! Why definitions cannot be applied.
+
+use std::fmt::Display;
+
+use http::StatusCode;
+use shoal_auth::authorize::Denied;
+use shoal_http::reply::{self, Reply};
+use shoal_master::Refused;
+
+/// The table of a definition, such as `service`, and its id or name.
+pub(super) type Subject = (&'static str, String);
+
+/// A refusal, as a response and as a message for an editor.
+#[derive(Debug)]
+pub struct Refusal {
+    /// The table and the name of the definition that is refused, if they are known.
+    pub subject: Option<Subject>,
+    /// The problem and its fix.
+    pub message: String,
+    reply: Box<Reply>,
+}
+
+impl Refusal {
+    pub(super) fn new(status: StatusCode, error: &str, hint: &str) -> Refusal {
+        let separator = if hint.is_empty() { "" } else { "; " };
+        Refusal::of(
+            format!("{error}{separator}{hint}"),
+            reply::problem(status, error, "", hint),
+        )
+    }
+
+    pub(super) fn invalid(error: &str, detail: &impl Display) -> Refusal {
+        let detail = reply::excerpt(detail);
+        let reply = reply::problem(StatusCode::BAD_REQUEST, error, &detail, "");
+        Refusal::of(format!("{error}: {detail}"), reply)
+    }
+
+    fn of(message: String, reply: Reply) -> Refusal {
+        Refusal {
+            subject: None,
+            message,
+            reply: Box::new(reply),
+        }
+    }
+}
+
+/// Names the definition that an error is about.
+pub(super) fn about<E: Into<Refusal>>(table: &'static str, name: &str) -> impl Fn(E) -> Refusal {
+    move |error| Refusal {
+        subject: Some((table, name.to_owned())),
+        ..error.into()
+    }
+}
+
+impl From<Denied> for Refusal {
+    fn from(denied: Denied) -> Refusal {
+        Refusal::of(
+            shoal_serve_core::authorization::explain(&denied),
+            reply::forbidden(&denied),
+        )
+    }
+}
+
+impl From<Refused> for Refusal {
+    fn from(refused: Refused) -> Refusal {
+        Refusal::of(refused.to_string(), crate::v1::refusal(&refused))
+    }
+}
+
+impl From<Refusal> for Box<Reply> {
+    fn from(refusal: Refusal) -> Box<Reply> {
+        refusal.reply
+    }
+}
