@@ -5,6 +5,7 @@
 
 pub mod auto_promote;
 pub mod backups;
+pub mod controllers;
 pub mod drive;
 pub mod events;
 pub mod limits;

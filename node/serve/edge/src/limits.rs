@@ -32,16 +32,8 @@ pub const SITE_EXEC_BYTES: usize = shoal_client::limits::EXEC_FRAME_BYTES;
 
 /// Definitions with `sites` in a cluster. One more is refused. Ours.
 pub const SITE_ROLLOUTS: usize = 200;
-/// The interval at which the leader advances the rollouts across sites. Ours.
-pub const ROLLOUT_TICK: Duration = Duration::from_millis(500);
 /// How often a change of a rollout is tried while other writers come first. Then it is refused. Ours.
 pub const ROLLOUT_COMMIT_ATTEMPTS: usize = 10;
-/// Bytes of rollouts that the leader commits at once. The others advance at the next tick. Ours.
-pub const ROLLOUT_COMMIT_BYTES: usize = 4 << 20;
-/// Bytes of a site's error that a rollout stores. The rest is dropped. Ours.
-pub const ROLLOUT_ERROR_BYTES: usize = 500;
-/// How long a new service of a site may take to become healthy. Then the site has failed. Ours.
-pub const SITE_START: Duration = Duration::from_secs(600);
 /// How long an agent may take to pull the image of a rollout. Then its site has failed. Ours.
 pub const PULL_TIME: Duration = Duration::from_secs(3600);
 /// How often the leader tries to reach a connected agent for a pull. Then its site has failed. Ours.

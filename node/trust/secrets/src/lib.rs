@@ -11,5 +11,4 @@ pub mod delivery;
 pub mod limits;
 pub mod protocol;
 pub mod references;
-pub mod rollout;
 pub mod store;

@@ -1,121 +1,54 @@
-//! What the leader does to complete rotations and evictions.
+//! Runs the controllers for keys and secrets, and completes evictions.
 //!
-//! Each step follows from the records alone, so a new leader resumes the work and only restarts the timers. No step
-//! waits for a node.
-
-use std::sync::Arc;
-use std::time::Duration;
+//! Each step of an eviction follows from the records alone, so a new leader resumes it.
 
 use shoal_api::{NodeId, RaftId};
+use shoal_controllers::keys::{KeyRotation, Step};
+use shoal_controllers::limits::LEADER_TICK;
+use shoal_controllers::restarts::SecretRestarts;
 use shoal_gossip_shell::tags;
 use shoal_host::clock;
-use shoal_ledger::records::{Records, Transaction};
+use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{Answer, Request, View};
+use shoal_master_shell::controllers::drive;
+use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records;
+use shoal_master_shell::status_cache::Board;
 use shoal_offers::AgentOrder;
-use shoal_pki::certificate::to_seconds;
-use shoal_pki::records::GossipKeys;
-use shoal_pki::{Authority, PkiError};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::master::Master;
 use crate::trust::publisher::Feed;
-use crate::trust::snapshot::Snapshot;
-use crate::{eviction, limits, rotation};
+use crate::{eviction, rotation};
 
 /// Runs on every master until it is dropped, and acts while that master leads.
 pub async fn run(master: &Master, feed: Feed) {
-    tokio::join!(
-        rotate_gossip_keys(master, feed.clone()),
-        rotate_cas(master, feed.clone()),
-        evict(master, feed),
-    );
+    let Master { mailbox, board, .. } = master;
+    let keys = || KeyRotation::new(rotation::Store(master.cluster_key.clone()));
+    let rotating = drive(mailbox, board, keys, |step, _| match step {
+        Ok(Step::AdvanceGossipKeys) => tracing::info!("advanced the gossip key rotation"),
+        Ok(Step::RetireBefore(_)) => tracing::info!("retired the previous CA"),
+        Ok(Step::RotateCa) => tracing::info!("rotated the CA because of its age"),
+        Err(error) => tracing::error!(%error, "cannot rotate the cluster's keys"),
+    });
+    tokio::join!(rotating, restart(mailbox, board), evict(master, feed));
 }
 
-/// Waits for a change of the records or for the next tick. Returns the records if this master leads.
-async fn tick(master: &Master, feed: &mut Feed) -> Option<Arc<Snapshot>> {
-    drop(timeout(limits::LEADER_TICK, feed.changed()).await);
-    let published = feed.borrow_and_update().clone()?;
-    let is_leading = master.board.leadership()?.leading;
-    is_leading.then_some(published.snapshot)
-}
-
-/// Whether `since` was set at least `period` ago.
-fn has_lasted<T>(since: Option<&(T, Instant)>, period: Duration) -> bool {
-    since.is_some_and(|(_, since)| since.elapsed() >= period)
-}
-
-async fn rotate_gossip_keys(master: &Master, mut feed: Feed) {
-    let mut stage: Option<(Vec<Vec<u8>>, Instant)> = None;
-    loop {
-        let snapshot = tick(master, &mut feed).await;
-        let keys = snapshot.map(|snapshot| rotation::gossip_keys(&snapshot.records));
-        let Some(seen) = keys.filter(rotation::is_rotating).map(|keys| keys.sealed) else {
-            stage = None;
-            continue;
-        };
-        stage.take_if(|(timed, _)| *timed != seen);
-        if !has_lasted(stage.as_ref(), limits::GOSSIP_KEY_STAGE) {
-            stage.get_or_insert((seen, Instant::now()));
-            continue;
-        }
-        let advance = |records: &Records, transaction: &mut Transaction| {
-            let keys = rotation::gossip_keys(records);
-            if keys.sealed == seen {
-                let keys = rotation::next_stage(keys, &master.cluster_key);
-                transaction.put(GossipKeys::NAME, &keys);
-            }
-            Ok(())
-        };
-        commit(master, "advanced the gossip key rotation", advance).await;
-    }
-}
-
-async fn rotate_cas(master: &Master, mut feed: Feed) {
-    let mut grace: Option<(u32, Instant)> = None;
-    let mut due: Option<((), Instant)> = None;
-    loop {
-        let snapshot = tick(master, &mut feed).await;
-        let Some((authority, current)) = snapshot
-            .as_ref()
-            .and_then(|snapshot| Some((&snapshot.authority, snapshot.authority.current().ok()?)))
-        else {
-            grace = None;
-            continue;
-        };
-        let is_over = has_lasted(grace.as_ref(), limits::CA_GRACE);
-        if let Some((generation, _)) = grace.take_if(|_| is_over) {
-            let retire = |records: &Records, transaction: &mut Transaction| {
-                rotation::retire_before(generation, records, transaction)
-            };
-            commit(master, "retired the previous CA", retire).await;
-        } else if authority.trusted().count() > 1 {
-            grace.get_or_insert((current.generation, Instant::now()));
-        } else {
-            grace = None;
-        }
-        let now = clock::calendar();
-        let age = to_seconds(now).saturating_sub(current.created);
-        let is_due = age >= limits::CA_ROTATION_AGE.as_secs().cast_signed();
-        due = is_due.then(|| due.unwrap_or(((), Instant::now())));
-        if has_lasted(due.as_ref(), limits::CA_ROTATION_DELAY) {
-            let rotate =
-                |records: &Records, transaction: &mut Transaction| match Authority::of(records)?
-                    .current()?
-                    .generation
-                    == current.generation
-                {
-                    true => rotation::rotate_ca(records, transaction, &master.cluster_key, now),
-                    false => Ok(()),
-                };
-            commit(master, "rotated the CA because of its age", rotate).await;
-        }
-    }
+/// Runs only the controller for secrets, which needs no CA.
+pub async fn restart(mailbox: &Mailbox, board: &Board) {
+    let restarting = drive(mailbox, board, SecretRestarts::default, |service, _| {
+        tracing::info!(service, "a secret changed; started a rolling restart");
+        counter(&catalogue::SECRET_ROLLOUTS, &[]).increment(1);
+    });
+    restarting.await;
 }
 
 async fn evict(master: &Master, mut feed: Feed) {
     loop {
-        let Some(snapshot) = tick(master, &mut feed).await else {
+        drop(timeout(LEADER_TICK, feed.changed()).await);
+        let is_leading = master.board.leadership().is_some_and(|it| it.leading);
+        let published = feed.borrow_and_update().clone().filter(|_| is_leading);
+        let Some(snapshot) = published.map(|it| it.snapshot) else {
             continue;
         };
         let (evicting, evicted) = (&snapshot.evicting, &snapshot.bundle.evicted);
@@ -130,21 +63,9 @@ async fn evict(master: &Master, mut feed: Feed) {
             let is_outside = remove_from_quorum(master, &view, node).await;
             if !evicting.contains(id) {
                 mark_gone(master, &view, node).await;
-                continue;
+            } else if is_outside {
+                revoke(master, id).await;
             }
-            if !is_outside {
-                continue;
-            }
-            let revoke = |records: &Records, transaction: &mut Transaction| {
-                let (key, now) = (&master.cluster_key, clock::calendar());
-                eviction::revoke(id, records, transaction, key, now)
-            };
-            commit(
-                master,
-                "revoked an evicted master and rotated the CA",
-                revoke,
-            )
-            .await;
         }
     }
 }
@@ -189,17 +110,14 @@ async fn ask(master: &Master, node: NodeId, request: Request) -> bool {
     matches!(answer, Answer::Done)
 }
 
-/// Commits a change and logs it. A change that fails is attempted again at a later tick.
-async fn commit(
-    master: &Master,
-    done: &str,
-    change: impl Fn(&Records, &mut Transaction) -> Result<(), PkiError>,
-) {
+/// A revocation that fails is attempted again at a later tick.
+async fn revoke(master: &Master, id: &str) {
     let updated = records::update(&master.mailbox, |records, transaction| {
-        change(records, transaction).map(|()| !transaction.is_empty())
+        let (key, now) = (&master.cluster_key, clock::calendar());
+        eviction::revoke(id, records, transaction, key, now).map(|()| !transaction.is_empty())
     });
     match updated.await {
-        Ok(Ok(true)) => tracing::info!("{done}"),
+        Ok(Ok(true)) => tracing::info!("revoked an evicted master and rotated the CA"),
         Ok(Ok(false)) => {}
         Ok(Err(error)) => tracing::error!(%error, "cannot rotate the cluster's keys"),
         Err(refused) => tracing::debug!(%refused, "a step of a rotation is refused"),

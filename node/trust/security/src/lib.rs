@@ -13,7 +13,6 @@ pub mod limits;
 pub mod master;
 pub mod offline;
 pub mod plain_secrets;
-mod rollouts;
 pub mod rotation;
 mod secrets;
 mod seed;

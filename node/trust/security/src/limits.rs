@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use shoal_controllers::limits::CA_ROTATION_AGE;
+
 /// How long a join token for masters is valid by default.
 pub const MASTER_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
 /// How many masters can join with one token by default.
@@ -62,16 +64,6 @@ pub const QUORUM_PROBE_AGAIN: Duration = Duration::from_millis(200);
 /// How long that check may take. Longer: the master sends its nodes to other masters. An election is faster.
 pub const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
 
-/// How often the leader checks whether a step of a rotation or an eviction is due.
-pub const LEADER_TICK: Duration = Duration::from_millis(250);
-/// How long nodes have to receive one stage of a gossip key rotation. A key is unusable after at most three stages.
-pub const GOSSIP_KEY_STAGE: Duration = Duration::from_secs(2);
-/// How long the previous CA stays trusted after a rotation. A node that is slower renews when it next connects.
-pub const CA_GRACE: Duration = Duration::from_secs(8);
-/// The age at which the leader rotates the CA: half of its lifetime.
-pub const CA_ROTATION_AGE: Duration = Duration::from_secs(1_825 * 86_400);
-/// How long a leader must see that age before it rotates. A rotation revokes the join tokens, and the clock may be wrong.
-pub const CA_ROTATION_DELAY: Duration = Duration::from_hours(24);
 /// How long a request to evict a master waits for the revocation. Longer: it reports the eviction as started.
 pub const EVICTION_WAIT: Duration = Duration::from_secs(6);
 

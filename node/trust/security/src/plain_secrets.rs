@@ -13,7 +13,7 @@ use shoal_peer::Connection;
 use shoal_pki::ClusterKey;
 use tokio::sync::mpsc;
 
-use crate::{rollouts, secrets};
+use crate::{leader, secrets};
 
 /// Delivers secrets to agents, and restarts the services of a changed secret, until `stop` is set.
 pub fn start(
@@ -36,7 +36,7 @@ pub fn start(
         };
         tokio::select! {
             () = accepting => {}
-            () = rollouts::run(&mailbox, &board) => {}
+            () = leader::restart(&mailbox, &board) => {}
             () = stop.wanted() => {}
         }
     });

@@ -5,10 +5,41 @@
 //! so a later request never delays an earlier one.
 
 use shoal_api::Timestamp;
+use shoal_controllers::keys::{KeyStore, Status, Step};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_pki::certificate::from_seconds;
 use shoal_pki::records::{GossipKeys, JoinTokenRecord};
 use shoal_pki::{Authority, ClusterKey, PkiError};
+
+/// Gives the controller access to these transactions.
+#[derive(Debug)]
+pub(crate) struct Store(pub ClusterKey);
+
+impl KeyStore for Store {
+    fn status(&self, records: &Records) -> Option<Status> {
+        let (authority, keys) = (Authority::of(records).ok()?, gossip_keys(records));
+        let current = authority.current().ok()?;
+        Some(Status {
+            gossip_stage: is_rotating(&keys).then(|| keys.sealed.join(&0)),
+            generation: current.generation,
+            created: from_seconds(current.created),
+            trusts_earlier: authority.trusted().count() > 1,
+        })
+    }
+
+    fn write(&self, step: Step, records: &Records, now: Timestamp) -> Result<Transaction, String> {
+        let mut writes = Transaction::new(records);
+        let written = match step {
+            Step::AdvanceGossipKeys => {
+                writes.put(GossipKeys::NAME, &next_stage(gossip_keys(records), &self.0));
+                Ok(())
+            }
+            Step::RetireBefore(generation) => retire_before(generation, records, &mut writes),
+            Step::RotateCa => rotate_ca(records, &mut writes, &self.0, now),
+        };
+        written.map(|()| writes).map_err(|error| error.to_string())
+    }
+}
 
 /// The gossip keys in the ledger.
 pub fn gossip_keys(records: &Records) -> GossipKeys {

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 use crate::master::Master;
 use crate::trust::publisher::{self, Feed};
 use crate::trust::{self, Local};
-use crate::{leader, rollouts, seed};
+use crate::{leader, seed};
 
 /// Runs the services until `stop` is set.
 pub fn start(
@@ -30,7 +30,6 @@ pub fn start(
                 () = accepting => {}
                 () = publisher::run(&master, &local, published) => {}
                 () = leader::run(&master, feed.clone()) => {}
-                () = rollouts::run(&master.mailbox, &master.board) => {}
             }
         };
         tokio::select! {

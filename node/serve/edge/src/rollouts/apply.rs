@@ -1,17 +1,16 @@
 //! Checks a new version of a definition against the cluster, and works out what it changes.
 
 use http::StatusCode;
+use shoal_controllers::rollouts::record::Rollout;
+use shoal_controllers::rollouts::{Member, Object, change_to, object, select};
+use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_serve_core::publishing;
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
 
-use super::act::{Member, change_to};
-use super::decide::Object;
-use super::observe::{object, select};
 use super::permit::{Permit, samples};
-use super::record::Rollout;
 use crate::limits::SITE_ROLLOUTS;
 
 /// The result of a request, and the record to write unless it changes nothing.
@@ -111,7 +110,7 @@ fn compare(
     let (mut applied, mut changes) = (AppliedSites::default(), Vec::new());
     for site in selected.keys() {
         let rendered = wanted.render(&sites, site);
-        let member = rendered.and_then(|rendered| Member::read(wanted.kind, &rendered));
+        let member = rendered.and_then(|it| Member::read(&it, state.level(), clock::calendar()));
         let member = member.map_err(|why| {
             let error = format!("the definition is invalid for the site {site}");
             Box::new(reply::problem(

@@ -7,18 +7,22 @@ use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_api::job::JobName;
 use shoal_auth::authorize::{Caller, Denied, Sight};
+use shoal_controllers::rollouts::Member;
+use shoal_controllers::rollouts::record::Rollout;
+use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::State;
 use shoal_serve_core::authorization;
 use shoal_serve_core::state::Api;
 use shoal_spec::read::{Kind, MultiSite};
 
-use super::act::Member;
-use super::record::Rollout;
-
 /// The samples of a definition, as the ledger would store them.
 pub(super) fn samples(wanted: &MultiSite) -> Result<Vec<Member>, Box<Reply>> {
-    let read = |all: Vec<_>| all.iter().map(|it| Member::read(wanted.kind, it)).collect();
+    let read = |all: Vec<_>| {
+        all.iter()
+            .map(|it| Member::read(it, shoal_api::FormatLevel::NEWEST, clock::calendar()))
+            .collect()
+    };
     wanted.samples().and_then(read).map_err(|why: String| {
         let error = format!("invalid {} '{:.200}'", wanted.kind.table(), wanted.name);
         Box::new(reply::problem(

@@ -1,6 +1,7 @@
 //! Reads rollouts for other routes, and changes nothing.
 
 use shoal_auth::authorize::{Caller, Sight};
+use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::reply::ReplyBody;
 use shoal_master::{State, View};
 use shoal_serve_core::state::Api;
@@ -10,7 +11,6 @@ use shoal_v1::responses::ErrorBody;
 
 use super::apply;
 use super::permit::{Permit, sees};
-use super::record::Rollout;
 
 /// The rollouts that a caller can see, except those that are being removed.
 pub(crate) fn visible(state: &State, sight: &Sight) -> impl Iterator<Item = SiteRollout> {

@@ -5,88 +5,41 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use shoal_api::task::Demand;
-use shoal_api::{AgentId, Image};
+use shoal_api::AgentId;
+use shoal_controllers::rollouts::{Outcome, Pull};
 use shoal_http::limits::HTTP_BODY_BYTES;
 use shoal_http::query::encode;
-use shoal_master::State;
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_proxy::exposure::Selection;
 use shoal_serve_core::state::Api;
-use shoal_spec::read::Rendered;
 use shoal_v1::responses::ErrorBody;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::act::Member;
-use super::decide::Outcome;
 use crate::limits::{PULL_ATTEMPTS, PULL_RETRY, PULL_TIME};
 
-/// An image, and the agents that need it.
-pub(super) struct Pull {
-    image: Image,
-    /// The secret with the credentials for its registry.
-    secret: Option<Arc<str>>,
-    agents: Vec<(AgentId, String)>,
-}
-
-impl Pull {
-    /// `None` if the member has no image.
-    pub fn of(state: &State, site: &str, rendered: &Rendered, member: &Member) -> Option<Pull> {
-        let (task, demands, own) = match member {
-            Member::Service(app) => (&app.spec.task, &app.spec.demands[..], &[][..]),
-            Member::Job(job) => (&job.spec.task, &job.demands[..], &job.spec.secrets[..]),
-        };
-        let demanded = demands.iter().flat_map(|demand| {
-            let Demand::Secrets(secrets) = demand else {
-                return &[][..];
-            };
-            &secrets[..]
+/// Returns when all agents have the image, or one has failed.
+pub(super) async fn run(pull: Pull, api: Arc<Api>, master: Mailbox) -> Outcome {
+    let secret = pull.secret.map(|name| format!("?secret={}", encode(&name)));
+    let uri = format!("/pull{}", secret.unwrap_or_default());
+    let body = Bytes::from(serde_json::to_vec(&pull.image).expect("an image is plain data"));
+    let mut pulls = JoinSet::new();
+    for (agent, name) in pull.agents {
+        let request = Request::post(&uri).header(http::header::HOST, "agent");
+        let request = request
+            .body(Full::new(body.clone()))
+            .expect("it is well-formed");
+        let (api, master) = (Arc::clone(&api), master.clone());
+        pulls.spawn(async move {
+            let pulled = timeout(PULL_TIME, ask(&api, &master, agent, request)).await;
+            let pulled =
+                pulled.unwrap_or_else(|_| Err("the pull of the image timed out".to_owned()));
+            pulled.map_err(|why| format!("agent {name}: {why}"))
         });
-        let secret = demanded.chain(own).find(|secret| secret.is_pull_config());
-        let selection = Selection::of(&rendered.comparisons);
-        let takes = selection.filter();
-        let agents = state.offers.agents().filter(|(_, row)| {
-            row.is_connected() && row.info.site().as_deref() == Some(site) && takes(&row.info)
-        });
-        Some(Pull {
-            image: Image::clone(task.image.as_ref()?),
-            secret: secret.map(|secret| Arc::clone(&secret.name)),
-            agents: agents
-                .map(|(id, row)| (id, row.info.name.to_string()))
-                .collect(),
-        })
     }
-
-    /// Accepts a copy that the agents have, so that a rollback does not depend on the registry.
-    pub fn accept_cached(&mut self) {
-        self.image.fresh = false;
+    while let Some(pulled) = pulls.join_next().await {
+        pulled.map_err(|error| error.to_string())??;
     }
-
-    /// Returns when all agents have the image, or one has failed.
-    pub async fn run(self, api: Arc<Api>, master: Mailbox) -> Outcome {
-        let secret = self.secret.map(|name| format!("?secret={}", encode(&name)));
-        let uri = format!("/pull{}", secret.unwrap_or_default());
-        let body = Bytes::from(serde_json::to_vec(&self.image).expect("an image is plain data"));
-        let mut pulls = JoinSet::new();
-        for (agent, name) in self.agents {
-            let request = Request::post(&uri).header(http::header::HOST, "agent");
-            let request = request
-                .body(Full::new(body.clone()))
-                .expect("it is well-formed");
-            let (api, master) = (Arc::clone(&api), master.clone());
-            pulls.spawn(async move {
-                let pulled = timeout(PULL_TIME, ask(&api, &master, agent, request)).await;
-                let pulled =
-                    pulled.unwrap_or_else(|_| Err("the pull of the image timed out".to_owned()));
-                pulled.map_err(|why| format!("agent {name}: {why}"))
-            });
-        }
-        while let Some(pulled) = pulls.join_next().await {
-            pulled.map_err(|error| error.to_string())??;
-        }
-        Ok(0)
-    }
+    Ok(0)
 }
 
 /// An agent that disconnects is skipped: the site either turns dark, or that agent pulls when it starts a task.

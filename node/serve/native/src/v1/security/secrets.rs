@@ -6,12 +6,12 @@ use serde::Serialize;
 use shoal_auth::grant::SecretUse::{List, Read, Write};
 use shoal_auth::prefix::Prefix;
 use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName};
+use shoal_controllers::restarts;
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::Request;
 use shoal_pki::{Authority, ClusterKey};
 use shoal_secrets::references::{self, Reference};
-use shoal_secrets::rollout;
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
 
@@ -80,7 +80,7 @@ impl Call<'_> {
                 let error = "this master has the wrong cluster key, and is stopping";
                 return Err(Box::new(reply::unchanged(error, "try another master")));
             }
-            rollout::request(&view.state.services, name, transaction);
+            restarts::request(&view.state.services, name.as_str(), transaction);
             let now = clock::calendar();
             store::set(records, transaction, key, name, &value, now).map_err(rejection)
         });

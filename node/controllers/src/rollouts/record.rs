@@ -9,7 +9,7 @@ use shoal_spec::site_rollouts::{RolloutState, SiteProgress, SiteRollout, SiteSta
 
 /// A definition and its rollout. The record's name is the id of the service, or the name of the job.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Rollout {
+pub struct Rollout {
     /// The newest version.
     #[prost(message, required, tag = "1")]
     pub target: Version,
@@ -22,10 +22,13 @@ pub(super) struct Rollout {
     /// Whether the target has passed all sites that were connected.
     #[prost(bool, tag = "4")]
     pub is_complete: bool,
+    /// Whether the definition is being removed from its sites.
     #[prost(bool, tag = "5")]
     pub is_removing: bool,
+    /// A [`Pause`].
     #[prost(enumeration = "Pause", tag = "6")]
     pub pause: i32,
+    /// By name.
     #[prost(btree_map = "string, message", tag = "7")]
     pub sites: BTreeMap<String, Site>,
 }
@@ -36,7 +39,7 @@ impl Record for Rollout {
 
 /// One version of the definition.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Version {
+pub struct Version {
     /// From 1. A rollback gets a new number too.
     #[prost(uint64, tag = "1")]
     pub number: u64,
@@ -57,16 +60,20 @@ impl Version {
 
 /// Why no further wave starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(super) enum Pause {
+pub enum Pause {
+    /// The rollout is not paused.
     None = 0,
+    /// The canary sites are finished.
     Promotion = 1,
+    /// An operator paused it.
     Operator = 2,
+    /// Too many sites failed.
     Failures = 3,
 }
 
 /// One site's part in a rollout.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Site {
+pub struct Site {
     /// The ledger's number of the service or the job that the rollout created. Numbers are never reused, so an
     /// object that an operator created under the same name is never changed or removed.
     #[prost(uint64, optional, tag = "1")]
@@ -80,6 +87,7 @@ pub(super) struct Site {
     /// The version that `phase` is about.
     #[prost(uint64, tag = "4")]
     pub attempt: u64,
+    /// A [`Phase`].
     #[prost(enumeration = "Phase", tag = "5")]
     pub phase: i32,
     /// The version of the service that the attempt wrote, in nanoseconds.
@@ -91,6 +99,7 @@ pub(super) struct Site {
     /// Whether an operator resumed after this attempt failed. It then no longer counts against the budget.
     #[prost(bool, tag = "8")]
     pub is_excused: bool,
+    /// Whether most of its agents are disconnected.
     #[prost(bool, tag = "9")]
     pub is_dark: bool,
     /// Whether the target selects it.
@@ -106,12 +115,18 @@ pub(super) struct Site {
 
 /// The progress of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(super) enum Phase {
+pub enum Phase {
+    /// No attempt is in progress.
     Idle = 0,
+    /// The agents pull the image.
     Pulling = 1,
+    /// The leader writes the service or the job.
     Writing = 2,
+    /// The leader waits until that is healthy.
     Watching = 3,
+    /// The attempt failed.
     Failed = 4,
+    /// The leader removes the service or the job.
     Removing = 5,
 }
 
@@ -129,7 +144,7 @@ impl Site {
         self.phase() == Phase::Failed && self.attempt == version
     }
 
-    pub fn state(&self, target: u64) -> SiteState {
+    pub(super) fn state(&self, target: u64) -> SiteState {
         match self.phase() {
             _ if !self.is_selected => SiteState::Removing,
             _ if self.version == target => SiteState::Updated,
@@ -207,6 +222,7 @@ impl Rollout {
         Ok(())
     }
 
+    /// Its state in the API.
     pub fn state(&self) -> RolloutState {
         let is_active = |site: &Site| {
             let state = site.state(self.target.number);

@@ -32,12 +32,15 @@ pub(super) struct Observation {
 
 /// What exists under the name of a site's service or job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Object {
+pub enum Object {
+    /// Nothing.
     #[default]
     Absent,
     /// A removed service whose instances are still stopping.
     Stopping,
+    /// A service or a job.
     Present {
+        /// Its number in the ledger.
         number: u64,
         /// Whether it declares this site.
         is_of_site: bool,
@@ -55,15 +58,16 @@ pub(super) enum Health {
 }
 
 /// The error of an action, or for a write the version that it gave the service.
-pub(super) type Outcome = Result<i64, String>;
+pub type Outcome = Result<i64, String>;
 
 /// What the leader does at a site. It is returned again until its outcome is observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Action {
+pub enum Action {
     /// Pull the image of this version.
     Pull(u64),
     /// Write the service or the job of this version.
     Write(u64),
+    /// Remove the service or the job.
     Remove,
 }
 

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use shoal_api::job::JobName;
 use shoal_api::service::DeploymentId;
 use shoal_api::site::policy_in;
-use shoal_api::{AgentId, ServiceId, Timestamp};
+use shoal_api::{AgentId, AgentInfo, ServiceId, Timestamp};
 use shoal_builtin::Services;
 use shoal_builtin::limits::{CRASH_LOOP_FAILURES, CREATION_WATCH};
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
 use shoal_marathon::STANDARD_WATCH;
 use shoal_master::{State, View};
-use shoal_proxy::exposure::Selection;
 use shoal_spec::model::{Constraint, Sites};
 use shoal_spec::read::{Kind, MultiSite};
 
@@ -24,21 +23,12 @@ use crate::limits::SITE_START;
 ///
 /// The ledger forgets the attributes of an agent in maintenance. A site therefore stays selected while one of the
 /// agents that `rollout` remembers is missing and can return.
-pub(super) fn select(
-    state: &State,
-    sites: &Sites,
-    rollout: &Rollout,
-) -> BTreeMap<String, Vec<String>> {
+pub fn select(state: &State, sites: &Sites, rollout: &Rollout) -> BTreeMap<String, Vec<String>> {
     let words: Vec<_> = sites.constraints.iter().map(Constraint::words).collect();
-    let selection = Selection::of(&words);
-    let (takes, offers) = (selection.filter(), &state.offers);
+    let (agents, offers) = (matching(state, &words), &state.offers);
     let mut selected = BTreeMap::<String, Vec<String>>::new();
-    for (agent, row) in offers.agents() {
-        if let Some(site) = row
-            .info
-            .site()
-            .filter(|it| sites.matches(it) && takes(&row.info))
-        {
+    for (agent, info) in agents {
+        if let Some(site) = info.site().filter(|it| sites.matches(it)) {
             selected
                 .entry(site.to_string())
                 .or_default()
@@ -56,6 +46,20 @@ pub(super) fn select(
         }
     }
     selected
+}
+
+/// The agents that satisfy constraints. An invalid constraint matches no agent.
+pub(super) fn matching<'a>(
+    state: &'a State,
+    words: &[Vec<String>],
+) -> Vec<(AgentId, &'a AgentInfo)> {
+    let parse = |words: &Vec<String>| shoal_marathon::constraint(&words.clone().into()).ok();
+    let constraints: Option<Vec<_>> = words.iter().map(parse).collect();
+    let takes = constraints.as_deref().map(shoal_builtin::agent_filter);
+    let agents = state.offers.agents().map(|(id, row)| (id, &*row.info));
+    agents
+        .filter(|(_, info)| takes.as_ref().is_some_and(|takes| takes(info)))
+        .collect()
 }
 
 /// Whether each site that has agents is dark.
@@ -117,7 +121,7 @@ pub(super) fn sites(
 }
 
 /// What exists under the name `member`.
-pub(super) fn object(state: &State, kind: Kind, member: &str, site: &str) -> Object {
+pub fn object(state: &State, kind: Kind, member: &str, site: &str) -> Object {
     let found = match kind {
         Kind::Service => {
             let Ok(id) = ServiceId::new(member) else {
@@ -143,7 +147,7 @@ pub(super) fn object(state: &State, kind: Kind, member: &str, site: &str) -> Obj
 }
 
 /// The deployment in progress for a service.
-pub(super) fn locking<'a>(
+pub(crate) fn locking<'a>(
     services: &'a Services,
     id: &ServiceId,
 ) -> Option<(DeploymentId, &'a DeploymentRow)> {

@@ -1,0 +1,26 @@
+//! The limits of the controllers.
+
+use std::time::Duration;
+
+/// How often an idle controller checks for work while the records do not change.
+pub const IDLE_TICK: Duration = Duration::from_secs(60);
+/// How often the leader checks whether a step of a rotation, a restart or an eviction is due.
+pub const LEADER_TICK: Duration = Duration::from_millis(250);
+
+/// How long nodes have to receive one stage of a gossip key rotation. A key is unusable after at most three stages.
+pub const GOSSIP_KEY_STAGE: Duration = Duration::from_secs(2);
+/// How long the previous CA stays trusted after a rotation. A node that is slower renews when it next connects.
+pub const CA_GRACE: Duration = Duration::from_secs(8);
+/// The age at which the leader rotates the CA: half of its lifetime.
+pub const CA_ROTATION_AGE: Duration = Duration::from_secs(1_825 * 86_400);
+/// How long a leader must see that age before it rotates. A rotation revokes the join tokens, and the clock may be wrong.
+pub const CA_ROTATION_DELAY: Duration = Duration::from_hours(24);
+
+/// The interval at which the leader advances the rollouts across sites. Ours.
+pub const ROLLOUT_TICK: Duration = Duration::from_millis(500);
+/// Bytes of rollouts that the leader commits at once. The others advance at the next tick. Ours.
+pub const ROLLOUT_COMMIT_BYTES: usize = 4 << 20;
+/// Bytes of a site's error that a rollout stores. The rest is dropped. Ours.
+pub const ROLLOUT_ERROR_BYTES: usize = 500;
+/// How long a new service of a site may take to become healthy. Then the site has failed. Ours.
+pub const SITE_START: Duration = Duration::from_secs(600);

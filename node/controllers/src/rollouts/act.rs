@@ -1,0 +1,200 @@
+//! Builds the pulls and the requests that change the service or the job of one site.
+
+use std::sync::Arc;
+
+use shoal_api::job::JobName;
+use shoal_api::task::Demand;
+use shoal_api::{AgentId, FormatLevel, Image, ServiceId, ServiceRefusal, Timestamp};
+use shoal_builtin::jobs::WriteMode;
+use shoal_builtin::services::{Others, ServiceChange, Wanted};
+use shoal_builtin::{JobsCommand, ServicesCommand};
+use shoal_chronos::Job;
+use shoal_marathon::App;
+use shoal_master::{Answer, Refused, Request, State, View};
+use shoal_spec::export::is_same_job;
+use shoal_spec::read::{Kind, Rendered};
+use shoal_spec::store;
+use shoal_workload::{KeyError, Workload};
+
+use super::controller::PortCheck;
+use super::decide::Outcome;
+use super::observe::{locking, matching};
+
+/// A site's service or job, as the ledger stores it.
+#[derive(Debug)]
+pub enum Member {
+    /// A service.
+    Service(Box<App>),
+    /// A job.
+    Job(Box<Job>),
+}
+
+impl Member {
+    /// Compiles the definition of one site, or returns why it is invalid.
+    pub fn read(
+        Rendered { name, spec, .. }: &Rendered,
+        level: FormatLevel,
+        now: Timestamp,
+    ) -> Result<Member, String> {
+        let member = match spec {
+            Workload::Service(own) => {
+                store::service(name, own, level).map(|it| Member::Service(Box::new(it)))
+            }
+            Workload::Job(own) => {
+                store::job(name, own, level, now).map(|it| Member::Job(Box::new(it)))
+            }
+            Workload::Lane(_) => unreachable!("a lane has no `sites`"),
+        };
+        member.map_err(|errors| KeyError::join(&errors))
+    }
+}
+
+/// The change that gives a service this definition.
+pub fn change_to(view: &View, App { id, mut spec }: App) -> ServiceChange {
+    let row = view.state.services.service(&id);
+    if let Some(row) = row {
+        shoal_spec::export::keep_equivalent(&id, &row.spec, &mut spec);
+    }
+    ServiceChange {
+        known: row.map(|row| row.version),
+        service: id,
+        wanted: Wanted::Kept(Box::new(spec)),
+    }
+}
+
+/// How an action continues.
+pub(super) enum Next {
+    /// The next round tries again.
+    Wait,
+    Ask(Box<Request>),
+    Pull(Box<Pull>),
+    Done(Outcome),
+}
+
+pub(super) fn write_job(state: &State, job: Job, now: Timestamp) -> Next {
+    let jobs = &state.jobs;
+    if jobs
+        .job(&job.name)
+        .is_some_and(|old| is_same_job(&old.spec, &job.spec))
+    {
+        return Next::Done(Ok(0));
+    }
+    let site = shoal_api::site::policy_in(&job.demands);
+    if let Some(Err(why)) = site.map(|own| jobs.check_site_size(&job.name, &own.site)) {
+        return Next::Done(Err(why));
+    }
+    match jobs.write_command(job.into_write(WriteMode::Apply, now), state.level(), now) {
+        Some(command) => Next::Ask(Box::new(Request::ChangeJobs(command))),
+        None => Next::Done(Ok(0)),
+    }
+}
+
+pub(super) fn write_service(view: &View, app: App, ports: &impl PortCheck) -> Next {
+    let (services, changes) = (&view.state.services, [change_to(view, app)]);
+    let [change] = &changes;
+    if let Some((row, spec)) = services.service(&change.service).zip(change.wanted.spec()) {
+        let is_running =
+            locking(services, &change.service).is_some_and(|(_, it)| it.paused.is_none());
+        let is_same =
+            (&row.spec.definition, row.spec.instances) == (&spec.definition, spec.instances);
+        if services.are_current(&changes) || is_same && is_running {
+            return Next::Done(Ok(row.version.as_nanos()));
+        }
+    }
+    if let Some(conflict) = ports.conflict(&view.state, &changes) {
+        return Next::Done(Err(conflict));
+    }
+    let [change] = changes;
+    change_service(&view.state, change)
+}
+
+/// Supersedes a deployment in progress, unless that also changes other services.
+fn change_service(state: &State, change: ServiceChange) -> Next {
+    let others = match locking(&state.services, &change.service) {
+        Some((_, deployment)) if deployment.before.len() == 1 => Others::Cancel,
+        Some(_) => return Next::Wait,
+        None => Others::Respect,
+    };
+    Next::Ask(Box::new(Request::ChangeServices(ServicesCommand::Change {
+        changes: vec![change],
+        groups: Vec::new(),
+        others,
+    })))
+}
+
+/// `None` means that the next round should try again.
+pub(super) fn outcome(answer: Answer) -> Option<Outcome> {
+    if let Answer::Deployed(deployed) = &answer {
+        return Some(Ok(deployed.version.as_nanos()));
+    }
+    let Answer::Refused(refused) = answer else {
+        return Some(Ok(0));
+    };
+    let is_final = if let Refused::Service(refusal) = &refused {
+        !refusal.is_race() && !matches!(refusal, ServiceRefusal::Locked(_))
+    } else {
+        matches!(refused, Refused::Job(_) | Refused::TooLarge)
+    };
+    is_final.then(|| Err(refused.to_string()))
+}
+
+/// Removes a member. The leader repeats this while the member exists.
+pub(super) fn remove(state: &State, kind: Kind, member: &str) -> Next {
+    match (kind, ServiceId::new(member), JobName::new(member)) {
+        (Kind::Service, Ok(service), _) => {
+            let change = ServiceChange {
+                known: state.services.service(&service).map(|row| row.version),
+                service,
+                wanted: Wanted::Nothing,
+            };
+            change_service(state, change)
+        }
+        (Kind::Job, _, Ok(job)) => {
+            Next::Ask(Box::new(Request::ChangeJobs(JobsCommand::Remove(job))))
+        }
+        (Kind::Service | Kind::Job, ..) => Next::Wait,
+    }
+}
+
+/// An image, and the agents that need it.
+#[derive(Debug)]
+pub struct Pull {
+    /// The image.
+    pub image: Image,
+    /// The secret with the credentials for its registry.
+    pub secret: Option<Arc<str>>,
+    /// The agents, with their names.
+    pub agents: Vec<(AgentId, String)>,
+}
+
+impl Pull {
+    /// `None` if the member has no image.
+    pub(super) fn of(
+        state: &State,
+        site: &str,
+        rendered: &Rendered,
+        member: &Member,
+    ) -> Option<Pull> {
+        let (task, demands, own) = match member {
+            Member::Service(app) => (&app.spec.task, &app.spec.demands[..], &[][..]),
+            Member::Job(job) => (&job.spec.task, &job.demands[..], &job.spec.secrets[..]),
+        };
+        let demanded = demands.iter().flat_map(|demand| {
+            let Demand::Secrets(secrets) = demand else {
+                return &[][..];
+            };
+            &secrets[..]
+        });
+        let secret = demanded.chain(own).find(|secret| secret.is_pull_config());
+        let image = Image::clone(task.image.as_ref()?);
+        let is_connected = |id| state.offers.agent(id).is_some_and(|row| row.is_connected());
+        let agents = matching(state, &rendered.comparisons).into_iter();
+        let agents =
+            agents.filter(|(id, it)| it.site().as_deref() == Some(site) && is_connected(*id));
+        Some(Pull {
+            image,
+            secret: secret.map(|secret| Arc::clone(&secret.name)),
+            agents: agents.map(|(id, it)| (id, it.name.to_string())).collect(),
+        })
+    }
+}
