@@ -17,6 +17,7 @@ use crate::invariants::{
     VOLUMES_KEEP_THEIR_INDEX, VOTES_ARE_KEPT,
 };
 use crate::invariants::{DARK_SITES_ARE_SPARED, SITE_TIMES_RUN_ONCE, STANDBYS_START_WHEN_NEEDED};
+use crate::invariants::{KEYS_OVERLAP, ROLLOUTS_KEEP_THEIR_WAVES, SECRETS_REACH_INSTANCES};
 use crate::invariants::{ONE_LOCK_HOLDER, SESSIONS_KEEP_ORDER, WRITES_ARE_LINEARIZABLE};
 use crate::lanes::checks::{ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE, SLOTS_ARE_RESERVED};
 use crate::worlds::World;
@@ -63,6 +64,14 @@ pub enum Plant {
     KvSyncLocally,
     /// A write is answered before the server's copy of the store has it.
     KvAnswerBeforeChange,
+    /// A controller acts on a transaction that lost a conflict.
+    ControllersIgnoreConflicts,
+    /// The controllers of a later leader do not start.
+    ControllersMissFailover,
+    /// The controllers' timers follow the calendar, which can jump.
+    ControllersUseCalendar,
+    /// The record of a restart is deleted although the master refused the restart.
+    RefusedRestartCountsAsDone,
 }
 
 /// A bug in a world, and the promises that it breaks: it must be found as what it is.
@@ -193,6 +202,18 @@ pub const PLANTED: &[Planted] = {
         planted(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
         planted(World::Kv, KvSyncLocally, &[WRITES_ARE_LINEARIZABLE]),
         planted(World::Kv, KvAnswerBeforeChange, &[SESSIONS_KEEP_ORDER]),
+        planted(
+            World::Controllers,
+            ControllersIgnoreConflicts,
+            &[ROLLOUTS_KEEP_THEIR_WAVES],
+        ),
+        planted(World::Controllers, ControllersMissFailover, &[CONVERGENCE]),
+        planted(World::Controllers, ControllersUseCalendar, &[KEYS_OVERLAP]),
+        planted(
+            World::Controllers,
+            RefusedRestartCountsAsDone,
+            &[SECRETS_REACH_INSTANCES],
+        ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),

@@ -25,13 +25,15 @@ pub enum World {
     Sites,
     /// Masters that serve ZooKeeper clients.
     Kv,
+    /// Masters that run rollouts across sites, restarts for secrets, and key rotations.
+    Controllers,
     /// A random subset of all features and faults, with snapshots, restores and an upgrade.
     Whole,
 }
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 8] = [
+    pub const ALL: [World; 9] = [
         World::Replicas,
         World::Lanes,
         World::Cluster,
@@ -39,6 +41,7 @@ impl World {
         World::Services,
         World::Sites,
         World::Kv,
+        World::Controllers,
         World::Whole,
     ];
 
@@ -52,6 +55,7 @@ impl World {
             World::Services => "services",
             World::Sites => "sites",
             World::Kv => "kv",
+            World::Controllers => "controllers",
             World::Whole => "whole",
         }
     }
@@ -70,6 +74,7 @@ impl World {
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
             World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
             World::Kv => Cluster::of_kv(seed, faulty, plant).run(faulty),
+            World::Controllers => Cluster::of_controllers(seed, faulty, plant).run(faulty),
             World::Whole => Cluster::whole(seed, faulty, plant).run(faulty),
             World::Alone => Cluster::alone(seed, faulty, plant).run(faulty),
         }

@@ -6,6 +6,7 @@
 mod agent;
 mod alone;
 mod builtin;
+pub(crate) mod controllers;
 mod drains;
 mod echo;
 mod encore;
@@ -98,6 +99,7 @@ enum Driver {
     Times,
     Alone,
     Services,
+    Controllers,
     Kv,
     Sites,
     Admin,
@@ -226,6 +228,8 @@ pub struct Cluster {
     sites: Option<sites::Sites>,
     /// ZooKeeper clients, if only they use the cluster.
     kv: Option<kv::Coordination>,
+    /// The leader's controllers, if masters run them.
+    controllers: Option<controllers::Controllers>,
     /// The features of a run of the whole system.
     whole: Option<whole::Whole>,
     lanes: whole::LaneClients,
@@ -314,6 +318,7 @@ impl Cluster {
             alone: None,
             workload: None,
             sites: None,
+            controllers: None,
             kv: None,
             whole: None,
             lanes: whole::LaneClients::default(),
@@ -339,6 +344,7 @@ impl Cluster {
             && self.alone.is_none()
             && self.workload.is_none()
             && self.sites.is_none()
+            && self.controllers.is_none()
             && self.kv.is_none()
     }
 
@@ -376,6 +382,7 @@ impl Cluster {
             (Driver::Times, self.times.is_some()),
             (Driver::Alone, self.alone.is_some()),
             (Driver::Services, self.workload.is_some()),
+            (Driver::Controllers, self.controllers.is_some()),
             (Driver::Kv, self.kv.is_some()),
             (Driver::Sites, self.sites.is_some()),
             (Driver::Admin, self.whole.is_some()),
@@ -410,6 +417,9 @@ impl Cluster {
         }
         if self.workload.is_some() {
             return self.live_with_services(calm);
+        }
+        if self.controllers.is_some() {
+            return self.live_with_controllers(calm);
         }
         if self.kv.is_some() {
             return self.live_with_kv(calm);
@@ -457,6 +467,7 @@ impl Cluster {
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));
         counts.extend(self.workload.map(|own| ("restores", own.restores)));
         counts.extend(self.kv.iter().flat_map(kv::Coordination::counts));
+        counts.extend(self.controllers.into_iter().flat_map(|own| own.counts));
         let of_lanes = self.lanes.checks.violation;
         let mut violation = of_lanes.or_else(|| self.watch.violation().cloned());
         let mut coverage = crate::coverage::Coverage::default();
@@ -618,6 +629,7 @@ impl Cluster {
             Driver::Times => self.keep_adding(),
             Driver::Alone => self.look_after_jobs(),
             Driver::Services => self.operate_services(),
+            Driver::Controllers => self.operate_controllers(),
             Driver::Kv => self.operate_kv(),
             Driver::Sites => self.operate_sites(),
             Driver::Admin => self.administer(),

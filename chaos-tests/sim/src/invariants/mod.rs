@@ -12,6 +12,7 @@ mod given_up_jobs_rest;
 mod heals_cause_no_outage;
 mod histories_merge;
 mod instances_stay;
+mod keys_overlap;
 mod losses_are_noticed;
 mod no_failed_assertion;
 mod no_overcommit;
@@ -34,6 +35,8 @@ mod reconciliations_are_current;
 mod reports_are_durable;
 mod rescinds_are_told;
 mod restores_wait_and_adopt;
+mod rollouts_keep_their_waves;
+mod secrets_reach_instances;
 mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
@@ -81,6 +84,7 @@ pub use given_up_jobs_rest::NAME as GIVEN_UP_JOBS_REST;
 pub use heals_cause_no_outage::NAME as HEALS_CAUSE_NO_OUTAGE;
 pub use histories_merge::NAME as HISTORIES_MERGE;
 pub use instances_stay::NAME as INSTANCES_STAY;
+pub use keys_overlap::NAME as KEYS_OVERLAP;
 pub use losses_are_noticed::NAME as LOSSES_ARE_NOTICED;
 pub use no_failed_assertion::NAME as NO_FAILED_ASSERTION;
 pub use no_overcommit::NAME as NO_OVERCOMMIT;
@@ -103,6 +107,8 @@ pub use reconciliations_are_current::NAME as RECONCILIATIONS_ARE_CURRENT;
 pub use reports_are_durable::NAME as REPORTS_ARE_DURABLE;
 pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
 pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
+pub use rollouts_keep_their_waves::NAME as ROLLOUTS_KEEP_THEIR_WAVES;
+pub use secrets_reach_instances::NAME as SECRETS_REACH_INSTANCES;
 pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
 pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
 pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
@@ -229,6 +235,8 @@ pub enum Fact<'a> {
         /// Its value.
         value: u64,
     },
+    /// Virtual time has reached this instant.
+    Time(Instant),
     /// This many ZooKeeper clients believe that they hold the lock.
     LockHolders(usize),
     /// A session has read a node that only it writes.
@@ -456,6 +464,18 @@ impl Watch {
         watch
             .invariants
             .push(Box::new(writes_are_linearizable::WritesAreLinearizable));
+        watch
+    }
+
+    /// The invariants of the leader's controllers, and those of the quorum.
+    pub fn of_controllers() -> Watch {
+        let mut watch = Watch::of_replicas();
+        let own: [Box<dyn Invariant>; 3] = [
+            Box::new(keys_overlap::KeysOverlap::default()),
+            Box::new(secrets_reach_instances::SecretsReachInstances::default()),
+            Box::new(rollouts_keep_their_waves::RolloutsKeepTheirWaves::default()),
+        ];
+        watch.invariants.extend(own);
         watch
     }
 

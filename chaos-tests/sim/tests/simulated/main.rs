@@ -2,6 +2,7 @@
 
 mod alone;
 mod cluster;
+mod controllers;
 mod gossip;
 mod kv;
 mod lanes;

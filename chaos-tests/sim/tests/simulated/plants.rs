@@ -104,3 +104,14 @@ fn bugs_in_the_coordination_store_are_found() {
 fn the_shared_section_of_release_0_2_is_found() {
     find_all(World::Whole, &["ShareSection"]);
 }
+
+#[test]
+fn bugs_in_the_controllers_are_found() {
+    let names = [
+        "ControllersIgnoreConflicts",
+        "ControllersMissFailover",
+        "ControllersUseCalendar",
+        "RefusedRestartCountsAsDone",
+    ];
+    find_all(World::Controllers, &names);
+}

@@ -1,0 +1,186 @@
+//! A cluster whose masters run the leader's controllers. Each agent is a site.
+//!
+//! An operator rolls out a service and a job, changes a secret and rotates keys while leaders change. After the faults
+//! all of that must complete. Then the rollouts are removed, and must leave nothing behind.
+
+mod operator;
+pub(crate) mod records;
+mod shell;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::{Attribute, AttributeValue, Dice, Instant};
+use shoal_controllers::restarts::Pending;
+use shoal_controllers::rollouts::record::Rollout;
+use shoal_master::{Answer, Ask};
+use shoal_spec::site_rollouts::RolloutState;
+
+use super::builtin::any;
+use super::operator::{DESK, Order};
+use super::services::Phase;
+use super::{AGENTS, Cluster, Driver, Event, MASTERS, Packet};
+use crate::faults::{Fault, Planned};
+use crate::invariants::{Fact, Watch};
+use crate::network::{Death, Host, Weather, between};
+use crate::plant::Plant;
+use operator::Operator;
+use records::{Keys, ROLLOUTS};
+use shell::Shell;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// How often the controllers receive their inputs.
+const TICK: Duration = Duration::from_millis(50);
+/// The time to converge after the faults. It exceeds the recovery of a site plus two rollouts.
+const CONVERGES_WITHIN: Duration = Duration::from_secs(300);
+
+/// The state of this world.
+#[derive(Debug)]
+pub(super) struct Controllers {
+    dice: Dice,
+    operator: Operator,
+    /// By master. Absent while it is being stepped.
+    shells: [Option<Shell>; MASTERS],
+    /// The outstanding requests of controllers.
+    answers: BTreeMap<Ask, Option<Answer>>,
+    /// How often each kind of effect occurred.
+    pub(super) counts: BTreeMap<&'static str, u64>,
+}
+
+/// Adds changes of the leader, dark sites and jumps of the masters' calendars.
+fn add_faults(dice: &mut Dice, end: Instant, plan: &mut Vec<Planned>) {
+    let mut at = Instant::ZERO + between(dice, 5 * SECOND, 10 * SECOND);
+    while at < end {
+        let host = Host(dice.below(MASTERS as u64) as usize);
+        let (fault, longest) = match dice.below(5) {
+            0 | 1 => (Fault::Depose, 4),
+            2 => (Fault::Pause { host }, 12),
+            3 => (
+                Fault::Crash {
+                    host,
+                    death: Death::Process,
+                    wipe: false,
+                },
+                4,
+            ),
+            4.. => {
+                let group = vec![Host(MASTERS + dice.below(AGENTS as u64) as usize)];
+                let rest = (0..MASTERS).map(Host).collect();
+                (Fault::Split { group, rest }, 40)
+            }
+        };
+        let lasts = between(dice, SECOND, longest * SECOND).min(end.since(at));
+        plan.push(Planned { at, lasts, fault });
+        let host = Host(dice.below(MASTERS as u64) as usize);
+        let fault = Fault::Clock {
+            host,
+            ahead: any(dice, [-5, 5]) * 1_000_000_000,
+        };
+        plan.push(Planned {
+            at: at - 2 * SECOND,
+            lasts: SECOND,
+            fault,
+        });
+        at = at + between(dice, SECOND, 10 * SECOND);
+    }
+}
+
+impl Cluster {
+    /// A cluster with controllers, and with faults for the duration `faulty`.
+    pub fn of_controllers(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
+        let (mut dice, mut plan) = (
+            Dice::new(seed).child("controllers"),
+            Cluster::plan(seed, faulty),
+        );
+        add_faults(&mut dice, Instant::ZERO + faulty, &mut plan);
+        let mut world = Cluster::assemble(seed, plan, plant, AGENTS);
+        for (number, agent) in world.agents.iter_mut().enumerate() {
+            agent.info.attributes.push(Attribute {
+                name: Arc::from(shoal_api::site::ATTRIBUTE),
+                value: AttributeValue::Text(Arc::from(format!("shop-{number}"))),
+            });
+            agent.info.version = Arc::from(env!("CARGO_PKG_VERSION"));
+            agent.lends = None;
+        }
+        world.controllers = Some(Controllers {
+            operator: Operator::new(dice.child("operator")),
+            dice,
+            shells: Default::default(),
+            answers: BTreeMap::new(),
+            counts: BTreeMap::new(),
+        });
+        world.watch = Watch::of_controllers();
+        world.begin();
+        world
+    }
+
+    fn controllers(&mut self) -> &mut Controllers {
+        self.controllers.as_mut().expect("this world has them")
+    }
+
+    /// Runs the faults, the convergence and the removal.
+    pub(super) fn live_with_controllers(&mut self, calm: Instant) {
+        self.run_until(calm);
+        self.network.set_weather(Weather::FAIR);
+        self.controllers().operator.phase = Phase::Converging;
+        self.expect_within(CONVERGES_WITHIN, Cluster::unfinished_work);
+        self.converged();
+        self.controllers().operator.phase = Phase::Removing;
+        self.expect_within(CONVERGES_WITHIN, |world| {
+            let state = &world.newest.1;
+            let services = state.services.services().map(|(id, _)| id.as_str());
+            let rollouts = state.records.list::<Rollout>().map(|(name, _)| name);
+            let jobs = state.jobs.jobs().map(|(name, _)| name.as_str());
+            let left = services
+                .chain(jobs)
+                .chain(rollouts)
+                .find(|it| *it != records::WEB)?;
+            Some(format!("{left} is not removed"))
+        });
+    }
+
+    pub(super) fn operate_controllers(&mut self) {
+        let now = self.queue.now();
+        self.queue
+            .push(now + TICK, Event::Operate(Driver::Controllers));
+        self.tell(&Fact::Time(now));
+        for host in (0..MASTERS).map(Host) {
+            let state = self.hosts.get(host);
+            if state.up && state.paused_until <= now {
+                self.run_controllers(host);
+            }
+        }
+        if let Some(own) = &mut self.controllers
+            && own.dice.chance(100)
+            && let Some(request) = own.operator.next_request(&self.newest.1)
+        {
+            let to = Host(own.dice.below(MASTERS as u64) as usize);
+            self.send_datagram(DESK, to, Packet::Order(Order::Drains(Box::new(request))));
+        }
+    }
+
+    /// The first thing that a controller has not completed.
+    fn unfinished_work(&self) -> Option<String> {
+        let state = &self.newest.1;
+        let keys = Keys::of(&state.records);
+        if keys.stage < keys.last_stage || keys.oldest < keys.generation {
+            return Some(format!("a rotation does not finish: {keys:?}"));
+        }
+        if let Some((service, _)) = state.records.list::<Pending>().next() {
+            return Some(format!("{service} is not restarted"));
+        }
+        if let Some((id, _)) = state.services.deployments().find(|(_, row)| row.runs()) {
+            return Some(format!("deployment {id} does not end"));
+        }
+        ROLLOUTS.into_iter().find_map(|(name, _)| {
+            let rollout: Rollout = state.records.get(name).unwrap_or_default();
+            let updated = rollout.sites.iter().filter(|(site, it)| {
+                it.version == rollout.target.number
+                    && records::deployed(state, name, site) == records::command(&rollout.target)
+            });
+            let is_done = updated.count() == AGENTS && rollout.state() == RolloutState::Complete;
+            (!is_done).then(|| format!("{name} does not reach every site: {rollout:?}"))
+        })
+    }
+}

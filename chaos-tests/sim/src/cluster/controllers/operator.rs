@@ -1,0 +1,121 @@
+//! The operator, whose requests are those that the API would send to its master.
+
+use serde_json::json;
+use shoal_api::Dice;
+use shoal_api::task::Demand;
+use shoal_builtin::Services;
+use shoal_builtin::services::Wanted;
+use shoal_controllers::restarts;
+use shoal_controllers::rollouts::record::Rollout;
+use shoal_ledger::records::Transaction;
+use shoal_master::{Request, State};
+use shoal_spec::read::Kind;
+
+use super::records::{self, Keys, ROLLOUTS, WEB};
+use crate::cluster::builtin::any;
+use crate::cluster::services::{Phase, change};
+use crate::cluster::whole::secret;
+
+/// The end of a script that exits with an error.
+const FAILS: &str = " 1 0";
+
+#[derive(Debug)]
+pub(super) struct Operator {
+    dice: Dice,
+    pub(super) phase: Phase,
+    /// The number of definitions so far.
+    defined: u64,
+    /// The API reads the services before it begins the transaction that sets a secret.
+    setting_secret: Option<Services>,
+}
+
+impl Operator {
+    pub(super) fn new(dice: Dice) -> Operator {
+        Operator {
+            dice,
+            phase: Phase::Operating,
+            defined: 0,
+            setting_secret: None,
+        }
+    }
+
+    pub(super) fn next_request(&mut self, state: &State) -> Option<Request> {
+        let records = &state.records;
+        if records::web(state).is_none() {
+            return Some(self.deploy_web(state));
+        }
+        if let Some(services) = self.setting_secret.take() {
+            let mut transaction = Keys::change(records, |keys| keys.secret += 1);
+            restarts::request(&services, &secret().name, &mut transaction);
+            return Some(Request::ChangeRecords(transaction));
+        }
+        Some(Request::ChangeRecords(
+            match (self.phase == Phase::Operating, self.dice.below(20)) {
+                (true, 0) => Keys::change(records, |keys| keys.last_stage = keys.stage + 3),
+                (true, 1) => Keys::change(records, |keys| keys.generation += 1),
+                (true, 2) => return Some(self.deploy_web(state)),
+                (true, 3..6) => {
+                    self.setting_secret = Some(state.services.clone());
+                    return None;
+                }
+                (true, 6..) | (false, _) => self.steer(state)?,
+            },
+        ))
+    }
+
+    /// A script that runs for days, and differs from all earlier ones.
+    fn script(&mut self) -> String {
+        self.defined += 1;
+        format!("{} 0 0", 1_000_000_000 + self.defined)
+    }
+
+    fn deploy_web(&mut self, state: &State) -> Request {
+        let service = json!({ "command": self.script(), "instances": 2, "cpus": 0.01 });
+        let service = serde_json::from_value(service).expect("it is a service");
+        let mut app =
+            shoal_spec::store::service(WEB, &service, state.level()).expect("it is valid");
+        app.spec.demands.push(Demand::Secrets(vec![secret()]));
+        let wanted = Wanted::Spec(Box::new(app.spec));
+        Request::ChangeServices(change(&app.id, records::web(state), wanted))
+    }
+
+    fn steer(&mut self, state: &State) -> Option<Transaction> {
+        let (name, kind) = any(&mut self.dice, ROLLOUTS);
+        let mut rollout: Rollout = state.records.get(name).unwrap_or_default();
+        let is_absent = rollout.target.number == 0 || rollout.is_removing;
+        let is_broken = rollout.target.definition.contains(FAILS);
+        match (self.phase, self.dice.below(24)) {
+            (Phase::Removing, _) if is_absent => return None,
+            (Phase::Converging, _) if is_absent || is_broken => {
+                rollout.define(self.definition(name, kind))
+            }
+            (Phase::Operating, roll) if is_absent || roll < 2 => {
+                rollout.define(self.definition(name, kind))
+            }
+            (Phase::Removing, _) | (Phase::Operating, 2) => rollout.is_removing = true,
+            (Phase::Operating, 3) => rollout.roll_back().ok()?,
+            (Phase::Operating, 4 | 5) => rollout.suspend().ok()?,
+            (Phase::Operating | Phase::Converging, _) => rollout.resume().ok()?,
+        }
+        let mut transaction = Transaction::new(&state.records);
+        transaction.put(name, &rollout);
+        Some(transaction)
+    }
+
+    fn definition(&mut self, name: &str, kind: Kind) -> String {
+        let sites = json!({
+            "match": "shop-*",
+            "canaries": any::<&[&str], 2>(&mut self.dice, [&[], &["shop-2"]]),
+            "wave": any(&mut self.dice, [1, 2, 3]),
+            "max_failures": self.dice.below(2),
+        });
+        let mut keys =
+            json!({ "command": self.script(), "image": "shop:1", "cpus": 0.01, "sites": sites });
+        if kind == Kind::Job {
+            keys["schedule"] = json!("0 0 29 2 *");
+        } else if self.phase == Phase::Operating && self.dice.chance(200) {
+            keys["command"] = json!(format!("{}{FAILS}", self.defined));
+        }
+        json!({ "kind": kind, "name": name, "definition": keys }).to_string()
+    }
+}

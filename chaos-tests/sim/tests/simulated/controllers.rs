@@ -1,0 +1,34 @@
+//! The leader's controllers under leader changes and faults.
+
+use std::time::Duration;
+
+use shoal_sim::worlds::World;
+
+const FAULTY: Duration = Duration::from_secs(60);
+
+#[test]
+fn rollouts_restarts_and_rotations_are_safe_and_complete() {
+    let mut seen = Vec::new();
+    for seed in 1..=8 {
+        let report = World::Controllers.run(seed, FAULTY, None);
+        assert_eq!(report.violation, None, "seed {seed}");
+        seen.extend(report.counts.iter().map(|(name, _)| *name));
+    }
+    for name in [
+        "pulls",
+        "failed sites",
+        "awaiting_promotion",
+        "halted",
+        "secret restarts",
+        "key stages",
+        "retired CAs",
+    ] {
+        assert!(seen.contains(&name), "no seed has {name}");
+    }
+}
+
+#[test]
+fn one_seed_is_one_run() {
+    let trace = || World::Controllers.run(3, FAULTY, None).trace;
+    assert_eq!(trace(), trace());
+}
