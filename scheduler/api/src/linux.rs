@@ -89,6 +89,7 @@ impl Demand {
             | Demand::SiteTask(_)
             | Demand::Lane(_)
             | Demand::LaneTask(_) => FormatLevel(2),
+            Demand::Role(_) | Demand::Constraints(_) => FormatLevel(3),
             Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
             Demand::HealthCheck(_)
             | Demand::Check(_)
@@ -122,10 +123,18 @@ fn highest_level<'a>(demands: impl Iterator<Item = &'a Demand>) -> FormatLevel {
 }
 
 impl ServiceSpec {
-    /// The lowest level at which masters and agents can decode the volumes and demands of its tasks.
+    /// The lowest level at which masters can decode its tasks and agents can run them.
     pub fn task_level(&self) -> FormatLevel {
-        let containers = self.containers().iter().flat_map(|one| &one.demands);
-        highest_level(self.demands.iter().chain(containers)).max(self.volume_level())
+        let containers = || self.containers().iter().flat_map(|one| &one.demands);
+        // An older agent would report each container to its site, and give each a loopback of its own.
+        let is_one_unit = self.is_pod()
+            && (self.site().is_some() || containers().any(|it| *it == Demand::NoNetwork));
+        let least = if is_one_unit {
+            FormatLevel(3)
+        } else {
+            self.volume_level()
+        };
+        highest_level(self.demands.iter().chain(containers())).max(least)
     }
 }
 

@@ -14,7 +14,8 @@ use crate::service::{
     InstanceId, ServiceCheck, ServiceHealth, ServiceId, ServiceSpec, TaskTemplate, parse_uuid,
     parts, uuid,
 };
-use crate::task::Demand;
+use crate::site::PINS_FRAMEWORK;
+use crate::task::{Assignment, Demand};
 
 /// What runs together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +114,31 @@ impl ServiceSpec {
     pub fn is_checked(&self) -> bool {
         let mut containers = self.containers().iter();
         !self.health.is_empty() || containers.any(|container| container.health.is_some())
+    }
+}
+
+impl Assignment {
+    /// The name of its container, if it belongs to an instance or a standby of a pod.
+    pub fn pod_container(&self) -> Option<&str> {
+        self.spec.host()?;
+        let is_of_service = matches!(
+            self.key.framework.as_str(),
+            "shoal-services" | PINS_FRAMEWORK
+        );
+        self.spec.name.split('.').next().filter(|_| is_of_service)
+    }
+
+    /// Whether it belongs to a task group, and is not the first task of that group.
+    pub fn is_sidecar(&self) -> bool {
+        let group = self.spec.host().and_then(|host| host.group);
+        group.is_some_and(|group| group.first != self.key.launch)
+    }
+
+    /// Whether its agent creates a network namespace for it. The containers of a pod without a network share one that
+    /// has only a loopback.
+    pub fn needs_network_namespace(&self) -> bool {
+        !self.spec.networks().is_empty()
+            || (self.spec.has_no_network() && self.pod_container().is_some())
     }
 }
 

@@ -71,7 +71,7 @@ impl Services {
             reach,
         } = order;
         self.count(&mut changes);
-        self.check_change(&changes, &groups)?;
+        self.check_change(&changes, &groups, now.level)?;
         self.check_site_sizes(&changes)?;
         let layers = self.layers(&changes, &groups)?;
         let locked = self.admit(&changes, others)?;
@@ -156,6 +156,7 @@ impl Services {
         &self,
         changes: &[ServiceChange],
         groups: &[GroupChange],
+        level: FormatLevel,
     ) -> Result<(), ServiceRefusal> {
         let (mut services, mut instances) = (self.services.len(), self.instances.len() as u64);
         for change in changes {
@@ -165,12 +166,13 @@ impl Services {
             }
             if let (Some(row), Some(spec)) = (row, change.wanted.spec())
                 && row.spec.is_pod() != spec.is_pod()
+                && level2::fixes_containers(level)
             {
                 return Err(ServiceRefusal::OtherKind(change.service.clone()));
             }
             if let (Some(row), Some(spec)) = (row, change.wanted.spec())
                 && (row.spec.is_resident() || spec.is_resident())
-                && !homes::are_same(&row.spec, spec)
+                && !homes::can_follow(&row.spec, spec, level)
             {
                 return Err(ServiceRefusal::Resident(change.service.clone()));
             }
@@ -271,7 +273,7 @@ impl Services {
         let known = known.map(|row| (row.number, row.spec.config, left(row)));
         match (wanted, known) {
             (Wanted::Spec(spec) | Wanted::Kept(spec), None) => {
-                let number = self.create(&service, version, Arc::new(*spec));
+                let number = self.create(&service, version, Arc::new(*spec), level);
                 act(Phase::Start, ActionKind::Start, &service, number);
                 act(Phase::Layer(layer), ActionKind::Scale, &service, number);
             }
@@ -304,8 +306,14 @@ impl Services {
         }
     }
 
-    fn create(&mut self, id: &ServiceId, version: Timestamp, spec: Arc<ServiceSpec>) -> u64 {
-        let taken_over = self.take_unknown_number(id, &spec);
+    fn create(
+        &mut self,
+        id: &ServiceId,
+        version: Timestamp,
+        spec: Arc<ServiceSpec>,
+        level: FormatLevel,
+    ) -> u64 {
+        let taken_over = self.take_unknown_number(id, &spec, level);
         let number = taken_over.unwrap_or_else(|| self.next(Counter::LastService));
         let row = ServiceRow {
             number,

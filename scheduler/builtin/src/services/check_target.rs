@@ -25,15 +25,21 @@ struct Health {
 pub(super) fn direct_to_host(demands: &mut [Demand], spec: &ServiceSpec, agent_version: &str) {
     // An agent of release 0.1 cannot resolve the placeholder or fall back to loopback.
     let is_old = FormatLevel::of_agent(agent_version) == FormatLevel::FIRST;
-    if is_old || (spec.health.is_empty() && spec.readiness.is_none()) {
+    if is_old || (!spec.is_checked() && spec.readiness.is_none()) {
         return;
     }
-    let definition: Definition = serde_json::from_slice(&spec.definition).unwrap_or_default();
+    let is_native = (spec.definition).starts_with(crate::extension::WORKLOAD_PREFIX.as_bytes());
+    let definition: Definition = match is_native {
+        true => Definition::default(),
+        false => serde_json::from_slice(&spec.definition).unwrap_or_default(),
+    };
     let mut health = definition.health.iter();
     for demand in demands {
         if let Demand::HealthCheck(check) = demand
-            && let Some(Health { protocol }) = health.next()
-            && !protocol.starts_with("MESOS_")
+            && (is_native
+                || health
+                    .next()
+                    .is_some_and(|it| !it.protocol.starts_with("MESOS_")))
         {
             use_host(&mut check.probe);
         } else if let Demand::Check(check) = demand

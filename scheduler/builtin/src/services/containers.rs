@@ -167,6 +167,10 @@ impl Services {
         }
         let ((cause, state), healthy) = (placed.whole(), placed.all_healthy());
         let cause = placed.containers[cause].clone();
+        // The readiness check runs in the main container. An orphan may list its containers in another order.
+        let spec = self.definition_of(id);
+        let main = spec.as_ref().and_then(|spec| spec.containers().first());
+        let is_main = main.is_none_or(|main| main.name == placed.containers[at].name);
         let placed = Placed::clone(placed);
         self.instances
             .update(&id, |own| own.stage = row.stage.clone());
@@ -179,7 +183,7 @@ impl Services {
             reason: seen.reason.filter(|_| cause.message == *seen.message),
             findings: Findings {
                 healthy,
-                check: None,
+                check: seen.findings.check.filter(|_| is_main),
             },
             message: &cause.message,
             networks: seen.networks,
@@ -275,8 +279,9 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_replaced_as_an_app_is_and_never_becomes_one() {
+    fn a_pod_is_replaced_as_an_app_is_and_cannot_become_one_at_level_2() {
         let mut world = World::new(3);
+        world.now.level = shoal_api::FormatLevel(2);
         set(&mut world, pod(2, 1)).unwrap();
         assert_eq!(world.place().len(), 4);
         world.pass(Duration::from_secs(2));

@@ -10,19 +10,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shoal_api::operation::Change;
-use shoal_api::service::{parse_uuid, uuid};
+use shoal_api::service::{ServiceKind, parse_uuid, uuid};
 use shoal_api::{
-    AgentId, AgentInfo, Disk, InstanceId, Reservation, ReservationKind, Resource, Resources,
-    ServiceId, ServiceSpec, Terms, Value, Volume,
+    AgentId, AgentInfo, Amount, Disk, FormatLevel, InstanceId, Reservation, ReservationKind,
+    Resource, Resources, ServiceId, ServiceSpec, Terms, Value, Volume,
 };
 use shoal_ledger::Row;
 
 use super::disks::{self, Allocation};
-use super::eligible::{Eligibility, supports_level};
+use super::eligible::supports_level;
 use super::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
 use super::row::Due;
-use super::{Consequence, Context, Moment, ServiceRow, Services};
+use super::{Consequence, Context, Moment, ServiceRow, Services, level2};
+use crate::extension::WORKLOAD_PREFIX;
 use crate::fleet::Fleet;
+use crate::placement::{Candidate, Search};
 use crate::plan::Plan;
 
 /// What reservations for a home are labelled with.
@@ -81,19 +83,69 @@ pub fn volume_id(home: InstanceId, at: usize) -> String {
     format!("{}-{at}", name_of(home))
 }
 
-/// Whether the homes of one definition will do for the other.
-pub(super) fn are_same(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    one.holding == other.holding && one.task.resources == other.task.resources
+/// Whether the homes of `old` can serve `new`. Marathon's API keeps its rule that the resources are fixed.
+pub(super) fn can_follow(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> bool {
+    let is_native = |spec: &ServiceSpec| spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
+    let may_resize = !level2::fixes_containers(level)
+        && (is_native(old) || is_native(new) || old.is_pod() != new.is_pod());
+    old.holding == new.holding && (may_resize || old.task.resources == new.task.resources)
 }
 
-/// Whether all is there that an instance needs to come back.
+pub(super) fn is_volume(resource: &Resource) -> bool {
+    resource
+        .terms
+        .as_ref()
+        .is_some_and(|terms| terms.volume().is_some())
+}
+
+/// Whether all volumes of a home are among these resources.
 fn is_whole(resources: &Resources, home: InstanceId, spec: &ServiceSpec) -> bool {
-    let kept = kept(resources, home);
-    let terms = kept.iter().filter_map(|resource| resource.terms.as_ref());
-    let volumes = terms.filter(|terms| terms.volume().is_some()).count();
-    let mut wanted = spec.task.resources.iter();
-    volumes == spec.holding.volumes.len()
-        && wanted.all(|one| kept.scalar(&one.name) >= spec.task.resources.scalar(&one.name))
+    kept(resources, home).filter(is_volume).len() == spec.holding.volumes.len()
+}
+
+/// The terms of what is reserved for a home.
+fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
+    let label = (Arc::from(LABEL), Some(Arc::from(name_of(home))));
+    Terms {
+        reservations: vec![Reservation {
+            kind: ReservationKind::Dynamic,
+            role: spec.holding.role.clone(),
+            principal: None,
+            labels: vec![label],
+        }],
+        ..Terms::default()
+    }
+}
+
+/// The amounts by which `one` exceeds `other`, without their terms. Volumes do not count.
+fn excess(one: &Resources, other: &Resources) -> Resources {
+    let [one, other] = [one, other].map(|all| all.filter(|it| !is_volume(it)));
+    let amounts = one.iter().filter_map(|Resource { name, .. }| {
+        let more = one.scalar(name).0 - other.scalar(name).0;
+        (more > 0).then(|| Resource::plain(name, Value::Scalar(Amount(more))))
+    });
+    Resources::from_list(amounts).unwrap_or_default()
+}
+
+/// The unreserved resources that an instance needs to return to a home on this agent.
+pub(super) fn growth(agent: &AgentInfo, home: InstanceId, spec: &ServiceSpec) -> Resources {
+    excess(&spec.task.resources, &kept(&agent.resources, home))
+}
+
+/// Whether `free` has room for an instance of a service in one of its homes on an agent. `None` if it has none there.
+pub(super) fn can_return(
+    agent: &AgentInfo,
+    free: &Resources,
+    service: u64,
+    spec: &ServiceSpec,
+) -> Option<bool> {
+    let volumes = agent.resources.iter().filter(|it| is_volume(it));
+    let homes = volumes.filter_map(|it| parse_uuid(label_of(it.terms.as_deref()?)?));
+    let fits = homes.filter(|(own, _)| *own == service).map(|(_, number)| {
+        let home = InstanceId { service, number };
+        free.contains(&growth(agent, home, spec)) && choose_ports(free, spec, home).is_some()
+    });
+    fits.max()
 }
 
 /// What a new home is made of.
@@ -110,16 +162,7 @@ struct Plot {
 
 impl Plot {
     fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<Plot> {
-        let label = (Arc::from(LABEL), Some(Arc::from(name_of(home))));
-        let terms = Terms {
-            reservations: vec![Reservation {
-                kind: ReservationKind::Dynamic,
-                role: spec.holding.role.clone(),
-                principal: None,
-                labels: vec![label],
-            }],
-            ..Terms::default()
-        };
+        let terms = terms_of(home, spec);
         let volumes = spec.holding.volumes.iter();
         let volumes = volumes
             .zip(disks::allocate(&spec.holding, free)?)
@@ -159,7 +202,7 @@ impl Plot {
 }
 
 /// What a new instance needs of `free`, apart from volumes on PATH and MOUNT disks. `None` if those disks are missing.
-pub(super) fn needs(
+pub(crate) fn needs(
     instance: InstanceId,
     spec: &ServiceSpec,
     free: &Resources,
@@ -173,12 +216,12 @@ pub(super) fn needs(
 pub(super) fn place(
     services: &Services,
     (id, row, definition): (&ServiceId, &ServiceRow, Definition<'_>),
-    open: &mut [Open<'_>],
+    (open, search): (&mut [Open<'_>], &mut Search),
     now: Context<'_>,
     (most, plan): (usize, &mut Plan<Claim>),
 ) -> usize {
     let spec = definition.spec;
-    let mut rules = Eligibility::new(services, row, spec, now);
+    let mut rules = services.filter(row, spec, now);
     let mut homes = waiting_homes(services, row, now.fleet);
     let offered: BTreeMap<InstanceId, usize> = offered(&homes, open, spec).into_iter().collect();
     // At format level 1 nothing has an index, and an instance takes any home: an offered one first.
@@ -195,6 +238,13 @@ pub(super) fn place(
         match by_index.get_mut(&definition.index).and_then(Vec::pop) {
             Some((home, agent)) => {
                 if let Some(info) = now.fleet.agent(agent) {
+                    // An agent may have several homes of a system service, but runs one instance at a time.
+                    if row.goal.spec.kind == ServiceKind::Everywhere
+                        && !rules.allows(instance, agent, info)
+                    {
+                        plan.unplaced += 1;
+                        continue;
+                    }
                     rules.add(agent, info);
                 }
                 returning.push((service, Some(home)));
@@ -217,18 +267,18 @@ pub(super) fn place(
                 let own = offered.get(&home).map(|at| &mut open[*at]);
                 own.and_then(|own| come_back(service, home, own)).is_some()
             }
-            None => open.iter_mut().any(|one| {
-                let (agent, info) = (one.offer.agent, one.agent);
-                let is_free = one.is_for(spec) && one.placement.launches.is_empty();
-                let may = is_free && rules.allows(service.2, agent, info);
-                let found = may.then(|| settle_in(service, one)).flatten();
-                found.inspect(|info| rules.add(agent, info)).is_some()
-            }),
+            None => {
+                let found = search.find(open, &mut rules, service.2, |_, one| {
+                    one.placement.launches.is_empty()
+                });
+                found.is_some_and(|(at, _)| {
+                    let (agent, info) = (open[at].target.agent, settle_in(service, &mut open[at]));
+                    info.inspect(|info| rules.add(agent, info)).is_some()
+                })
+            }
         };
-        match is_placed {
-            true => placed += 1,
-            false => plan.unplaced += 1,
-        }
+        placed += usize::from(is_placed);
+        plan.unplaced += usize::from(!is_placed);
     }
     placed
 }
@@ -248,13 +298,13 @@ pub(super) fn waiting_homes(
     services.vacant(row.number).filter(is_there).collect()
 }
 
-/// The agents of the vacant homes that a pending instance may return to.
-pub(super) fn pending_agents(
+/// The vacant homes that a pending instance may return to, by agent.
+pub(super) fn pending_homes(
     services: &Services,
     row: &ServiceRow,
     instance: InstanceId,
     fleet: &dyn Fleet,
-) -> Vec<AgentId> {
+) -> BTreeMap<AgentId, InstanceId> {
     let (homes, index) = (
         waiting_homes(services, row, fleet),
         services.index_of(instance),
@@ -262,7 +312,7 @@ pub(super) fn pending_agents(
     let own = homes
         .into_iter()
         .filter(|(home, _)| services.index_of_home(*home) == index);
-    own.map(|(_, agent)| agent).collect()
+    own.map(|(home, agent)| (agent, home)).collect()
 }
 
 /// Which of these homes are offered, each with the offer: no two have the same volume.
@@ -276,35 +326,57 @@ fn offered(
         by_agent.entry(*agent).or_default().push(*home);
     }
     let mut offered = Vec::new();
-    for (at, one) in open.iter().enumerate().filter(|(_, one)| one.is_for(spec)) {
-        let there = by_agent.get(&one.offer.agent).into_iter().flatten();
-        let there = there.filter(|home| is_whole(&one.free, **home, spec));
+    let all = open.iter().enumerate();
+    for (at, one) in all.filter(|(_, one)| one.is_open_to(&spec.holding.role)) {
+        let there = by_agent.get(&one.target.agent).into_iter().flatten();
+        let there = there.filter(|home| is_whole(&one.target.free, **home, spec));
         offered.extend(there.map(|home| (*home, at)));
     }
     offered
 }
 
-/// An instance gets what is kept at a home.
+/// Returns an instance to its home, and resizes the reservation if its definition needs other amounts.
 fn come_back<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     home: InstanceId,
     open: &mut Open<'a>,
 ) -> Option<&'a AgentInfo> {
-    if !supports_level(open.agent, definition.spec.task_level()) {
+    if !supports_level(open.target.info, definition.spec.task_level()) {
         return None;
     }
-    let (ports, taken) = choose_ports(&open.free, definition.spec, instance)?;
-    let wanted = with_ports(&kept(&open.free, home), &taken)?;
-    let place = (open.offer.agent, open.agent);
-    let launch = launch(id, definition, instance, &ports, wanted.clone(), place)?;
-    open.free.subtract(&wanted).ok()?;
+    let (spec, held) = (definition.spec, kept(&open.target.info.resources, home));
+    let (ports, taken) = choose_ports(&open.target.free, spec, instance)?;
+    let mut wanted = with_ports(&held, &taken)?;
+    let (mut needed, more) = (wanted.clone(), growth(open.target.info, home, spec));
+    needed.add(&more).ok()?;
+    let reserved = |plain: Resources| plain.on_terms(|_| terms_of(home, spec)).ok();
+    let (more, less) = (
+        reserved(more)?,
+        reserved(excess(&held, &spec.task.resources))?,
+    );
+    wanted
+        .add(&more)
+        .and_then(|()| wanted.subtract(&less))
+        .ok()?;
+    let mut changes = Vec::from_iter((!more.is_empty()).then_some(Change::Reserve(more)));
+    changes.extend((!less.is_empty()).then_some(Change::Unreserve(less)));
+    // An accept with changes cannot be split, so it has one launch.
+    if !open.is_open_to(&spec.holding.role)
+        || (!changes.is_empty() && !open.placement.launches.is_empty())
+    {
+        return None;
+    }
+    let place = (open.target.agent, open.target.info);
+    let launch = launch(id, definition, instance, &ports, wanted, place)?;
+    open.target.free.subtract(&needed).ok()?;
+    open.placement.changes = changes;
     open.placement.launches.push(launch);
     open.placement.claims.push(Claim {
         instance,
         ports,
         home: Some(home),
     });
-    Some(open.agent)
+    Some(open.target.info)
 }
 
 /// An instance gets a home of its own, if there is room.
@@ -312,13 +384,13 @@ fn settle_in<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     open: &mut Open<'a>,
 ) -> Option<&'a AgentInfo> {
-    let plot = Plot::of(instance, definition.spec, &open.free)?;
-    if !open.free.contains(&plot.plain) {
+    let plot = Plot::of(instance, definition.spec, &open.target.free)?;
+    if !open.target.free.contains(&plot.plain) {
         return None;
     }
-    let (ports, taken) = choose_ports(&open.free, definition.spec, instance)?;
+    let (ports, taken) = choose_ports(&open.target.free, definition.spec, instance)?;
     let wanted = with_ports(&plot.whole, &taken)?;
-    let place = (open.offer.agent, open.agent);
+    let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
     // Nothing else is taken of this offer: what is left of it is offered again at once.
     open.placement.changes = vec![Change::Reserve(plot.reserved), Change::Create(plot.volumes)];
@@ -328,7 +400,7 @@ fn settle_in<'a>(
         ports,
         home: Some(instance),
     });
-    Some(open.agent)
+    Some(open.target.info)
 }
 
 impl Services {
@@ -350,11 +422,9 @@ impl Services {
     /// may have taken over volumes that are too small for its definition.
     pub fn indexes_with_volumes(&self, service: u64, fleet: &dyn Fleet) -> BTreeSet<u32> {
         let exists = |home: InstanceId, agent: AgentId| {
-            fleet.agent(agent).is_none_or(|info| {
-                let kept = kept(&info.resources, home);
-                let mut terms = kept.iter().filter_map(|it| it.terms.as_ref());
-                terms.any(|terms| terms.volume().is_some())
-            })
+            fleet
+                .agent(agent)
+                .is_none_or(|info| kept(&info.resources, home).iter().any(is_volume))
         };
         let homes = self.homes_of(service).filter(|(home, row)| {
             !row.doomed
@@ -480,14 +550,15 @@ mod tests {
     use shoal_api::service::Unreachable;
     use shoal_api::task::Demand;
     use shoal_api::{
-        Amount, DiskKind, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role,
-        TaskState,
+        DiskKind, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role, TaskState,
     };
     use shoal_ledger::Module as _;
 
-    use super::super::tests::{World, id, spec};
+    use super::super::tests::{World, id, operate, spec};
     use super::super::{Scale, ServicesCommand, plan};
     use super::*;
+    use crate::placement::Cause;
+    use crate::services::obstacles;
 
     fn database(config: u64) -> ServiceSpec {
         let mut spec = spec(1, config);
@@ -542,21 +613,7 @@ mod tests {
         let [placement] = &plan.placements[..] else {
             panic!("{plan:?}");
         };
-        for change in &placement.changes {
-            let (before, after) = match change {
-                Change::Reserve(all) => {
-                    let free = |r: &Resource| r.terms.as_ref().unwrap().without_top();
-                    (all.on_terms(free), all)
-                }
-                Change::Create(all) => {
-                    let bare = |r: &Resource| r.terms.as_ref().unwrap().without_volume();
-                    (all.on_terms(bare), all)
-                }
-                other => panic!("{other:?}"),
-            };
-            info.resources.remove(&before.unwrap()).unwrap();
-            info.resources.add(after).unwrap();
-        }
+        operate(&mut info.resources, &placement.changes);
         let ([claim], [Launch::Task { spec, .. }]) =
             (&placement.claims[..], &placement.launches[..])
         else {
@@ -666,8 +723,8 @@ mod tests {
         let plan = plan::place(&world.services, now, [&offer]);
         assert_eq!((plan.placements.len(), plan.unplaced), (0, 1));
         let free = [(other.0, &other.1.resources)];
-        let found = plan::obstacles(&world.services, &id("/db"), free, now);
-        assert_eq!(found, [Some(plan::Obstacle::Scarce("volumes"))]);
+        let found = obstacles(&world.services, &id("/db"), free, now);
+        assert_eq!(found, [Some(Cause::Scarce("volumes"))]);
         let mut out = Vec::new();
         world.services.lose_homes_on(down.0, &mut out);
         assert_eq!(out, [Consequence::Wipe(first.instance, down.0)]);
@@ -700,12 +757,12 @@ mod tests {
     }
 
     /// How many placements the plan has for one offer of the machine, and the obstacle that `shoal why` reports.
-    fn attempt(world: &World, machine: &(AgentId, AgentInfo)) -> (usize, Option<plan::Obstacle>) {
+    fn attempt(world: &World, machine: &(AgentId, AgentInfo)) -> (usize, Option<Cause>) {
         let (offer, fleet) = (all_of(machine), vec![machine.clone()]);
         let now = world.now.with(&fleet);
         let plan = plan::place(&world.services, now, [&offer]);
         let free = [(machine.0, &machine.1.resources)];
-        let found = plan::obstacles(&world.services, &id("/db"), free, now);
+        let found = obstacles(&world.services, &id("/db"), free, now);
         (plan.placements.len(), found[0])
     }
 
@@ -715,10 +772,7 @@ mod tests {
         spec.holding.volumes[0].size = Amount(10_000);
         spec.holding.accepts = Accepts::Disks(vec![Some(disks::tests::any(DiskKind::Mount))]);
         world.set(&[("/db", spec)]).unwrap();
-        assert_eq!(
-            attempt(&world, &machine),
-            (0, Some(plan::Obstacle::Scarce("disk")))
-        );
+        assert_eq!(attempt(&world, &machine), (0, Some(Cause::Scarce("disk"))));
         let disk = Resources::from_list([disks::tests::disk(DiskKind::Mount, "/mnt/a", 64)]);
         machine.1.resources.add(&disk.unwrap()).unwrap();
         let first = run(&mut world, &mut machine);
@@ -739,10 +793,7 @@ mod tests {
             what: Mount::Sandbox(Arc::from("data")),
         }])];
         world.set(&[("/db", spec)]).unwrap();
-        assert_eq!(
-            attempt(&world, &machine),
-            (0, Some(plan::Obstacle::Constraint))
-        );
+        assert_eq!(attempt(&world, &machine), (0, Some(Cause::Constraint)));
         machine.1.version = Arc::from("0.2.0");
         assert_eq!(attempt(&world, &machine), (1, None));
     }

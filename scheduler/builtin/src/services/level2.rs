@@ -31,3 +31,8 @@ pub fn separate(snapshot: &mut Snapshot) {
 pub(super) fn overlooks_held_orphans(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether a service stays an app or a pod permanently, and one with volumes keeps its resources.
+pub(super) fn fixes_containers(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

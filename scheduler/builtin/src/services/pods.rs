@@ -10,15 +10,17 @@ use bytes::Bytes;
 use shoal_api::call::{AgentName, Launch};
 use shoal_api::executor::Hosted;
 use shoal_api::pod::Container;
-use shoal_api::service::ServicePort;
+use shoal_api::service::{ServiceCheck, ServicePort};
 use shoal_api::task::Demand;
 use shoal_api::{
-    AgentId, InstanceId, Resource, Resources, ServiceId, ServiceSpec, TaskId, TaskSpec, Terms,
+    AgentId, AgentInfo, InstanceId, Resources, ServiceId, ServiceSpec, TaskId, TaskSpec, Terms,
 };
 
-use super::networks;
+use super::check_target::direct_to_host;
+use super::homes::is_volume;
 use super::plan::{Definition, check, health_check, in_capitals, name_of, with_ports};
 use super::reserved::on_their_terms;
+use super::{networks, site};
 
 /// An instance on its way to an agent.
 struct Instance<'a> {
@@ -35,7 +37,7 @@ struct Instance<'a> {
     port_variables: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// The group of an instance with these ports and `resources` on an agent, with the name of its machine; `None` if the
+/// The group of an instance with these ports and `resources` on an agent; `None` if the
 /// pod makes no sense, which was refused when it was written.
 pub(super) fn launch(
     service: &ServiceId,
@@ -43,13 +45,13 @@ pub(super) fn launch(
     id: InstanceId,
     ports: &[u16],
     resources: Resources,
-    (agent, host): (AgentId, &Arc<str>),
+    (agent, info): (AgentId, &AgentInfo),
 ) -> Option<Launch> {
     let spec = definition.spec;
     let executor = id.executor(service).ok()?;
     let variable = |name: &str, value: &str| (Arc::from(name), Arc::from(value));
     let mut variables: Vec<(Arc<str>, Arc<str>)> = vec![
-        (Arc::from("HOST"), Arc::clone(host)),
+        (Arc::from("HOST"), Arc::clone(&info.http.host)),
         variable("MARATHON_APP_VERSION", &definition.version.to_string()),
         variable("MESOS_EXECUTOR_ID", executor.as_str()),
     ];
@@ -74,7 +76,17 @@ pub(super) fn launch(
         let next = first + usize::from(container.ports);
         let held = of_machine(spec.ports.get(first..next)?, ports.get(first..next)?);
         let own = take(&mut left, &with_ports(&container.task.resources, &held)?)?;
-        tasks.push(Arc::new(task(&instance, container, own)?));
+        let readiness = spec.readiness.as_ref().filter(|_| tasks.is_empty());
+        let mut demands = container.demands.clone();
+        if let Some(readiness) = readiness {
+            let (probe, pace) = (readiness.probe.clone(), readiness.pace);
+            demands.push(check(&ServiceCheck { probe, pace }, &instance.inside)?);
+        }
+        demands.extend(spec.site().cloned().map(Arc::new).map(Demand::Site));
+        demands.extend(site::demand(service, definition, ports));
+        let mut task = task(&instance, container, own, demands)?;
+        direct_to_host(&mut task.demands, spec, &info.version);
+        tasks.push(Arc::new(task));
         first = next;
     }
     let mut rest = take(&mut left, &spec.pod.as_ref()?.overhead)?;
@@ -114,10 +126,6 @@ fn of_machine(wanted: &[ServicePort], ports: &[u16]) -> Vec<u16> {
 
 /// Takes so much out of what an instance has, on the terms on which that is there; `None` if it has less.
 fn take(left: &mut Resources, wanted: &Resources) -> Option<Resources> {
-    let is_volume = |one: &Resource| {
-        let terms = one.terms.as_ref();
-        terms.is_some_and(|terms| terms.volume().is_some())
-    };
     let taken = on_their_terms(wanted, &left.filter(|one| !is_volume(one)))?;
     left.subtract(&taken).ok()?;
     let plain = taken.on_terms(|_| Terms::default()).ok()?;
@@ -148,11 +156,15 @@ fn endpoints(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
 }
 
 /// One of its tasks, with what is its own.
-fn task(instance: &Instance<'_>, container: &Container, resources: Resources) -> Option<TaskSpec> {
+fn task(
+    instance: &Instance<'_>,
+    container: &Container,
+    resources: Resources,
+    mut demands: Vec<Demand>,
+) -> Option<TaskSpec> {
     let template = &container.task;
     let (service, name) = (instance.service, &container.name);
     let id = instance.id.container_task(service, name).ok()?;
-    let mut demands = container.demands.clone();
     if !template.uris.is_empty() {
         demands.push(Demand::Uris(template.uris.clone()));
     }
@@ -190,9 +202,10 @@ fn task(instance: &Instance<'_>, container: &Container, resources: Resources) ->
 mod tests {
     use shoal_api::network::{Mapping, Network, Outside, Transport};
     use shoal_api::pod::Pod;
-    use shoal_api::{Amount, Disk, Origin, Reservation, Role, Timestamp, Value, Volume};
+    use shoal_api::{Amount, Disk, Reservation, Resource, Role, Timestamp, Value, Volume};
 
-    use super::super::tests::{id, spec};
+    use super::super::tests::sidecars::{in_site, readiness};
+    use super::super::tests::{World, id, spec};
     use super::*;
 
     /// Two containers with a port each.
@@ -231,12 +244,8 @@ mod tests {
             service: 1,
             number: 2,
         };
-        let agent = AgentId {
-            origin: Origin(1),
-            number: 0,
-        };
-        let (service, host) = (id("/shop/web"), Arc::from("10.0.0.1"));
-        let place = (agent, &host);
+        let (agent, info) = World::new(1).agents.list.remove(0);
+        let (service, place) = (id("/shop/web"), (agent, &info));
         match launch(&service, definition, instance, ports, resources, place)? {
             Launch::Hosted(hosted) => Some(*hosted),
             other => panic!("{other:?}"),
@@ -267,6 +276,20 @@ mod tests {
         assert_eq!(value(back, "MESOS_TASK_ID"), Some(back.id.as_str()));
         let less = Resources::parse("cpus:2.1;mem:63;ports:[31000-31001]").unwrap();
         assert!(launched(&spec, &ports, less).is_none());
+    }
+
+    #[test]
+    fn all_containers_are_in_the_site_and_the_first_is_checked_for_readiness() {
+        let (mut spec, ports) = (pod(), [31_000, 31_001]);
+        spec.readiness = Some(readiness());
+        spec.demands = vec![in_site()];
+        let all = with_ports(&spec.task.resources, &ports).unwrap();
+        let hosted = launched(&spec, &ports, all).unwrap();
+        for (task, is_checked) in hosted.tasks.iter().zip([true, false]) {
+            assert_eq!(task.check().is_some(), is_checked);
+            assert_eq!(task.site(), spec.site());
+            assert_eq!(task.site_task().unwrap().ports.len(), 2);
+        }
     }
 
     #[test]

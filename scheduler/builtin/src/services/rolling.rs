@@ -263,7 +263,8 @@ impl Rollout<'_> {
         let chosen = balance::choose(outdated, spare - replaced.len(), spec, self.fleet);
         // The readiness of an index can be a second old, so look at the agent again.
         let chosen = chosen.into_iter().filter(|(_, id, agent)| {
-            let has_room = |agent| system::has_room(self.fleet, agent, spec, Some(*id));
+            let has_room =
+                |agent| system::can_start(self.fleet, agent, (id.service, spec), Some(*id));
             !self.is_system() || agent.is_some_and(has_room)
         });
         stop.extend(replaced);

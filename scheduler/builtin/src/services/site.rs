@@ -10,7 +10,7 @@ use shoal_api::site::SiteTask;
 use shoal_api::task::Demand;
 use shoal_api::{
     AgentId, AgentInfo, InstanceId, Instant, Plant, Resources, ServiceId, ServiceRefusal,
-    ServiceSpec, TaskId,
+    ServiceSpec, TaskId, TaskSpec,
 };
 
 use super::plan::{self, Definition};
@@ -191,7 +191,7 @@ pub struct Standby<'a> {
 }
 
 impl Standby<'_> {
-    /// Its task on an agent, with resources and ports out of `free`. `None` if it does not fit.
+    /// Its task or task group on an agent, with resources and ports out of `free`. `None` if it does not fit.
     pub fn launch(self, agent: (AgentId, &AgentInfo), free: &Resources) -> Option<Launch> {
         let (id, row) = self.service;
         let instance = InstanceId {
@@ -205,21 +205,34 @@ impl Standby<'_> {
             index: Some(self.index),
         };
         let (ports, taken) = reserved::fit(free, definition.spec, instance)?;
-        let launch = plan::launch(id, definition, instance, &ports, taken, agent)?;
-        let Launch::Task { agent, mut spec } = launch else {
-            return None;
-        };
-        let task = Arc::make_mut(&mut spec);
+        let mut launch = plan::launch(id, definition, instance, &ports, taken, agent)?;
         let path = id.as_str().trim_start_matches('/').replace('/', "_");
-        task.id = TaskId::new(&format!("{path}.standby-{}-{}", self.serial, self.index)).ok()?;
-        let variables = [("MESOS_TASK_ID", task.id.as_str()), (STANDBY_VARIABLE, "1")];
-        let variables = variables.map(|(name, value)| (Arc::from(name), Arc::from(value)));
-        task.environment.extend(variables);
-        for demand in task.demands.iter_mut() {
-            if let Demand::SiteTask(own) = demand {
-                Arc::make_mut(own).is_standby = true;
+        let name = format!("{path}.standby-{}-{}", self.serial, self.index);
+        if let Launch::Task { spec, .. } = &mut launch {
+            make_standby(Arc::make_mut(spec), &name)?;
+        } else if let Launch::Hosted(pod) = &mut launch {
+            Arc::make_mut(&mut pod.executor).id = TaskId::new(&name).ok()?;
+            for (task, container) in pod.tasks.iter_mut().zip(definition.spec.containers()) {
+                let task = Arc::make_mut(task);
+                task.environment
+                    .extend([(Arc::from("MESOS_EXECUTOR_ID"), Arc::from(&*name))]);
+                make_standby(task, &format!("{name}-{}", container.name))?;
             }
         }
-        Some(Launch::Task { agent, spec })
+        Some(launch)
     }
+}
+
+/// Turns the task of an instance into that of a standby.
+fn make_standby(task: &mut TaskSpec, id: &str) -> Option<()> {
+    task.id = TaskId::new(id).ok()?;
+    let variables = [("MESOS_TASK_ID", id), (STANDBY_VARIABLE, "1")];
+    let variables = variables.map(|(name, value)| (Arc::from(name), Arc::from(value)));
+    task.environment.extend(variables);
+    for demand in task.demands.iter_mut() {
+        if let Demand::SiteTask(own) = demand {
+            Arc::make_mut(own).is_standby = true;
+        }
+    }
+    Some(())
 }

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, InstanceId, ServiceSpec};
+use shoal_api::{AgentId, FormatLevel, InstanceId, ServiceSpec};
 use shoal_ledger::Proto;
 
 use super::index::{IndexRow, Readiness};
 use super::rolling::{Generation, Member, Progress};
-use super::{Consequence, Context, ServiceRow, Services, reserved};
+use super::{Consequence, Context, ServiceRow, Services, homes};
 use crate::fleet::Fleet;
+use crate::placement::{ANY_INSTANCE, Needs};
 use crate::spread::Spread;
 
 /// The minimum healthy count among `agents` agents. One instance may always stop, because an agent cannot
@@ -31,12 +32,29 @@ pub(super) fn has_room(
     spec: &ServiceSpec,
     replaced: Option<InstanceId>,
 ) -> bool {
-    let any = InstanceId {
-        service: 0,
-        number: 0,
-    };
     fleet.is_schedulable(agent)
-        && reserved::fit(&fleet.available(agent, replaced), spec, any).is_some()
+        && Needs::service(spec)
+            .fit(&fleet.available(agent, replaced), ANY_INSTANCE)
+            .is_some()
+}
+
+/// The same for a system service, which may have volumes on the agent or need a newer agent.
+pub(super) fn can_start(
+    fleet: &dyn Fleet,
+    agent: AgentId,
+    (service, spec): (u64, &ServiceSpec),
+    replaced: Option<InstanceId>,
+) -> bool {
+    let (info, level) = (fleet.agent(agent), spec.task_level());
+    // Release 0.2 ignores the agent's version here, so its definitions must too.
+    if level > FormatLevel(2)
+        && info.is_some_and(|info| FormatLevel::of_agent(&info.version) < level)
+    {
+        return false;
+    }
+    info.filter(|_| spec.is_resident() && fleet.is_schedulable(agent))
+        .and_then(|info| homes::can_return(info, &fleet.available(agent, replaced), service, spec))
+        .unwrap_or_else(|| has_room(fleet, agent, spec, replaced))
 }
 
 /// The wanted state of a system service.
@@ -141,6 +159,15 @@ impl Services {
         });
     }
 
+    /// The agent of each index that has volumes. No other agent gets such an index, even while this one is away.
+    fn volume_agents(&self, row: &ServiceRow) -> BTreeMap<u32, AgentId> {
+        let homes = self.homes_of(row.number);
+        let homes = homes.filter(|(_, home)| !home.doomed && row.goal.spec.is_resident());
+        homes
+            .filter_map(|(id, home)| Some((self.index_of_home(id)?, home.agent)))
+            .collect()
+    }
+
     fn layout(&self, row: &ServiceRow, now: Context<'_>) -> Layout {
         let mut layout = Layout {
             rows: BTreeMap::new(),
@@ -165,7 +192,14 @@ impl Services {
         let used = self.identified(row.number);
         let used = used.filter_map(|(.., identity)| Some(identity?.index));
         let used: BTreeSet<u32> = used.chain(stored.values().copied()).collect();
-        let mut free = (0..=u32::MAX).filter(|index| !used.contains(index));
+        let volumes = self.volume_agents(row);
+        let at_home: BTreeMap<AgentId, u32> = volumes
+            .iter()
+            .rev()
+            .map(|(index, at)| (*at, *index))
+            .collect();
+        let mut free =
+            (0..=u32::MAX).filter(|index| !used.contains(index) && !volumes.contains_key(index));
         // Agents that have an instance come first, so that UNIQUE and MAX_PER do not move it.
         let mut agents = now.fleet.agents();
         agents.sort_by_key(|id| (!running.contains_key(id), !stored.contains_key(id)));
@@ -176,8 +210,14 @@ impl Services {
                 continue;
             };
             let own = member.map(|member| member.index).into_iter();
-            let mut own = own.chain(stored.get(&agent).copied());
-            let own = own.find(|index| !layout.rows.contains_key(index));
+            let mut own = own.chain(
+                [&stored, &at_home]
+                    .into_iter()
+                    .filter_map(|it| it.get(&agent).copied()),
+            );
+            let own = own.find(|index| {
+                !layout.rows.contains_key(index) && volumes.get(index).is_none_or(|at| *at == agent)
+            });
             let is_wanted = member.is_some() || readiness != Readiness::Frozen;
             let Some(index) = own.or_else(|| is_wanted.then(|| free.next())?) else {
                 continue;
@@ -220,6 +260,7 @@ impl Services {
 
 /// Evaluates the constraints of a system service for one agent after another.
 struct Matcher<'a> {
+    service: u64,
     spec: &'a ServiceSpec,
     fleet: &'a dyn Fleet,
     newest: Spread<'a>,
@@ -228,10 +269,9 @@ struct Matcher<'a> {
 
 impl<'a> Matcher<'a> {
     fn new(row: &'a ServiceRow, fleet: &'a dyn Fleet) -> Matcher<'a> {
-        let spread = |spec: &'a ServiceSpec| {
-            Spread::new(&spec.task.constraints, []).in_region(fleet.home_region())
-        };
+        let spread = |spec: &'a ServiceSpec| Spread::new(&spec.task.constraints).in_fleet(fleet);
         Matcher {
+            service: row.number,
             spec: &row.goal.spec,
             fleet,
             newest: spread(&row.goal.spec),
@@ -257,7 +297,7 @@ impl<'a> Matcher<'a> {
         Some(if !is_schedulable {
             Readiness::Frozen
         } else if generation == Some(Generation::Newest)
-            || has_room(self.fleet, agent, self.spec, replaced)
+            || can_start(self.fleet, agent, (self.service, self.spec), replaced)
         {
             Readiness::Ready
         } else {

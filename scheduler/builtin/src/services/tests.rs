@@ -5,6 +5,7 @@ use std::time::Duration;
 use shoal_api::check::Findings;
 use shoal_api::holding::Holding;
 use shoal_api::offer::Offer;
+use shoal_api::operation::Change;
 use shoal_api::service::{
     Backoff, Constraint, Field, ProbePort, Rule, ServiceHealth, ServicePort, ServiceProbe, Share,
     TaskTemplate, Trial, Unreachable, Upgrade, Verdict, Victim,
@@ -12,10 +13,11 @@ use shoal_api::service::{
 use shoal_api::standing::Restarts;
 use shoal_api::{
     AgentId, AgentInfo, Command, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin,
-    Resources, Role, TaskState,
+    Resources, Role, TaskState, Terms,
 };
 
 mod indexes;
+pub(super) mod sidecars;
 mod system;
 
 use super::*;
@@ -32,9 +34,9 @@ pub(super) struct World {
 
 /// Idle agents, some of them cordoned.
 #[derive(Clone)]
-pub(super) struct Agents {
-    pub(super) list: Vec<(AgentId, AgentInfo)>,
-    pub(super) cordoned: BTreeSet<u64>,
+pub(crate) struct Agents {
+    pub(crate) list: Vec<(AgentId, AgentInfo)>,
+    pub(crate) cordoned: BTreeSet<u64>,
 }
 
 impl Fleet for Agents {
@@ -59,11 +61,29 @@ impl Fleet for Agents {
     }
 }
 
+/// Applies the reservations and volumes of a placement to the resources of its agent.
+pub(super) fn operate(resources: &mut Resources, changes: &[Change]) {
+    let undo = |all: &Resources, step: fn(&Terms) -> Terms| {
+        all.on_terms(|one| step(one.terms.as_ref().unwrap()))
+            .unwrap()
+    };
+    for change in changes {
+        let (before, after) = match change {
+            Change::Reserve(all) => (undo(all, Terms::without_top), all.clone()),
+            Change::Unreserve(all) => (all.clone(), undo(all, Terms::without_top)),
+            Change::Create(all) => (undo(all, Terms::without_volume), all.clone()),
+            other => panic!("{other:?}"),
+        };
+        resources.remove(&before).unwrap();
+        resources.add(&after).unwrap();
+    }
+}
+
 pub(super) fn id(path: &str) -> ServiceId {
     ServiceId::new(path).unwrap()
 }
 
-pub(super) fn spec(instances: u32, config: u64) -> ServiceSpec {
+pub(crate) fn spec(instances: u32, config: u64) -> ServiceSpec {
     ServiceSpec {
         instances,
         task: TaskTemplate {
@@ -186,11 +206,15 @@ impl World {
     }
 
     pub(super) fn hear(&mut self, task: &Arc<str>, state: TaskState) {
+        self.hear_findings(task, state, Findings::default());
+    }
+
+    fn hear_findings(&mut self, task: &Arc<str>, state: TaskState, findings: Findings) {
         let seen = Seen {
             reason: None,
             task,
             state,
-            findings: Findings::default(),
+            findings,
             message: &Arc::from(""),
             networks: &[],
         };
@@ -263,7 +287,11 @@ impl World {
                 },
                 framework: FrameworkId::new("services").unwrap(),
                 agent: *agent,
-                role: Role::any(),
+                role: self
+                    .services
+                    .roles_waiting(self.now.time)
+                    .pop_first()
+                    .unwrap_or_else(Role::any),
                 resources: info.resources.clone(),
             })
             .collect()
@@ -282,6 +310,13 @@ impl World {
                 .find(|offer| offer.id == placement.offer)
                 .unwrap();
             let host = Arc::clone(&agents.agent(offer.agent).unwrap().http.host);
+            let (_, info) = self
+                .agents
+                .list
+                .iter_mut()
+                .find(|it| it.0 == offer.agent)
+                .unwrap();
+            operate(&mut info.resources, &placement.changes);
             for claim in &placement.claims {
                 let mut out = Vec::new();
                 self.services

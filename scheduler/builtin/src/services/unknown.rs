@@ -7,10 +7,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::{InstanceId, ServiceId, ServiceSpec};
+use shoal_api::{FormatLevel, InstanceId, ServiceId, ServiceSpec};
 use shoal_ledger::Proto;
 
-use super::{Consequence, Context, Others, Pace, ServiceChange, Services, ServicesCommand, Wanted};
+use super::{
+    Consequence, Context, Others, Pace, ServiceChange, Services, ServicesCommand, Wanted, level2,
+};
 
 /// A service number of an earlier incarnation that no current service has.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -88,10 +90,11 @@ impl Services {
     }
 
     /// The newest unknown service whose instances can belong to this definition.
-    fn adoptable(&self, path: &ServiceId, spec: &ServiceSpec) -> Option<u64> {
-        let same_kind = self.unknown_at(path);
-        let same_kind = same_kind.filter(|(_, row)| row.is_pod == spec.is_pod());
-        same_kind.map(|(number, _)| number).last()
+    fn adoptable(&self, path: &ServiceId, spec: &ServiceSpec, level: FormatLevel) -> Option<u64> {
+        let all = self.unknown_at(path);
+        let fitting =
+            all.filter(|(_, row)| row.is_pod == spec.is_pod() || !level2::fixes_containers(level));
+        fitting.map(|(number, _)| number).last()
     }
 
     /// The number for a new service that takes over the orphans at its path, if there are any.
@@ -99,8 +102,9 @@ impl Services {
         &mut self,
         path: &ServiceId,
         spec: &ServiceSpec,
+        level: FormatLevel,
     ) -> Option<u64> {
-        let number = self.adoptable(path, spec)?;
+        let number = self.adoptable(path, spec, level)?;
         self.recovery.unknown.remove(&number);
         Some(number)
     }
@@ -181,7 +185,7 @@ impl Services {
                 continue;
             };
             let is_empty = self.instances_of(row.number).next().is_none();
-            let newer = self.adoptable(&path, &row.spec);
+            let newer = self.adoptable(&path, &row.spec, now.level);
             let Some(newer) = newer.filter(|newer| is_empty && *newer > row.number) else {
                 continue;
             };

@@ -98,10 +98,13 @@ impl Missing {
                 }),
             },
         };
-        let Launch::Task { spec, .. } = &launch else {
-            return None;
-        };
-        offer.resources.subtract(&spec.resources).ok()?;
+        if let Launch::Task { spec, .. } = &launch {
+            offer.resources.subtract(&spec.resources).ok()?;
+        } else if let Launch::Hosted(pod) = &launch {
+            for spec in pod.tasks.iter().chain([&pod.executor]) {
+                offer.resources.subtract(&spec.resources).ok()?;
+            }
+        }
         Some(launch)
     }
 }

@@ -7,7 +7,6 @@ use prost::Message;
 use shoal_api::ring::Ring;
 use shoal_api::session::MasterMessage;
 use shoal_api::{AgentId, FormatLevel, Index, Instant, ServiceId};
-use shoal_builtin::extension;
 use shoal_builtin::services::ServiceRow;
 use shoal_offers::AgentRow;
 use shoal_site::plan::{Job, Member, Plan, Published, Selector, Service};
@@ -92,7 +91,10 @@ impl State {
             let previous = versions.filter(|spec| spec.config != row.spec.config);
             let former = row.goal.former.iter().map(|former| &former.spec);
             let specs = former.chain(previous.last()).chain([&row.spec]);
-            tasks.extend(specs.map(|spec| &spec.task));
+            for spec in specs {
+                tasks.push(&spec.task);
+                tasks.extend(spec.containers().iter().map(|one| &one.task));
+            }
         }
         let images = tasks.iter().filter_map(|task| task.image.as_ref());
         let names: BTreeSet<String> = images.map(|image| image.name.to_string()).collect();
@@ -107,7 +109,7 @@ fn supports_sites(agent: &AgentRow) -> bool {
 fn service(id: &ServiceId, row: &ServiceRow) -> Service {
     let goal = &row.goal;
     let policy = goal.spec.site();
-    let extension = extension::of_definition(&row.spec.definition).unwrap_or_default();
+    let extension = shoal_workload::extension_of(&row.spec.definition).unwrap_or_default();
     let published = extension.ports.into_iter().filter_map(|(name, port)| {
         let selectors = port.publish_on.into_iter();
         Some(Published {

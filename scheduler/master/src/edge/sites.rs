@@ -26,8 +26,10 @@ pub struct Site<'a> {
     pub services: Vec<(&'a ServiceId, &'a ServiceRow)>,
     /// The jobs that declare it.
     pub jobs: Vec<(&'a JobName, &'a JobRow)>,
-    /// Its standbys that hold resources, including those that are being killed.
+    /// Its standbys that hold resources, including those that are being killed. Of a pod, the main container.
     pub standbys: Vec<TaskRef<'a>>,
+    /// The other containers of its standbys.
+    pub sidecars: Vec<TaskRef<'a>>,
 }
 
 impl<'a> Site<'a> {
@@ -98,7 +100,10 @@ impl State {
                 .filter(|_| spec.is_standby() && task.row.holds())
             {
                 let site = sites.entry(Arc::clone(&policy.site)).or_default();
-                site.standbys.push(task);
+                match task.row.assignment.is_sidecar() {
+                    true => site.sidecars.push(task),
+                    false => site.standbys.push(task),
+                }
             }
         }
         for site in sites.values_mut() {

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::{AgentId, FormatLevel, Resources, ServiceId, TaskState, Timestamp};
-use shoal_builtin::services::{Fate, ServiceRow, feasibility};
-use shoal_builtin::{Fleet, Spread};
+use shoal_api::{AgentId, Resources, ServiceId, TaskState, Timestamp};
+use shoal_builtin::Fleet;
+use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Search, Target};
+use shoal_builtin::services::{Fate, ServiceRow};
 use shoal_offers::TaskRef;
 
 use super::Site;
@@ -39,6 +40,14 @@ pub(super) fn compare(state: &State, site: &Site<'_>, wall: Timestamp, changes: 
     let foreign = site.standbys.iter().filter(is_foreign);
     let foreign = foreign.filter(|task| is_wanted(task) && task.row.kill.is_none());
     changes.kill.extend(foreign.map(|task| task.key.clone()));
+    // Sidecars stop with their main container.
+    let kept = site.standbys.iter();
+    let kept = kept.filter(|task| task.row.kill.is_none() && !changes.kill.contains(task.key));
+    let pods: BTreeSet<_> = kept.map(|task| task.row.assignment.host()).collect();
+    let left = site.sidecars.iter();
+    let left =
+        left.filter(|task| task.row.kill.is_none() && !pods.contains(&task.row.assignment.host()));
+    changes.kill.extend(left.map(|task| task.key.clone()));
 }
 
 fn agent_of(task: &TaskRef<'_>) -> AgentId {
@@ -93,6 +102,7 @@ impl<'a> Service<'a> {
         let mut taken: Vec<AgentId> = kept.iter().map(agent_of).collect();
         let mut is_complete = kept
             .iter()
+            .flat_map(|one| self.containers(*one))
             .all(|one| one.row.reported != TaskState::Staging);
         while taken.len() < wanted {
             let Some(agent) = self.best_agent(&taken) else {
@@ -112,6 +122,16 @@ impl<'a> Service<'a> {
         changes
             .kill
             .extend(surplus.iter().map(|one| one.key.clone()));
+    }
+
+    /// A standby and its sidecars.
+    fn containers(&self, main: TaskRef<'a>) -> impl Iterator<Item = TaskRef<'a>> {
+        let (pod, all) = (
+            main.row.assignment.host(),
+            self.site.sidecars.iter().copied(),
+        );
+        all.filter(move |task| task.row.assignment.host() == pod)
+            .chain([main])
     }
 
     /// The standbys to keep, and the others: outdated, too many, or beside an instance although an agent is empty.
@@ -143,36 +163,49 @@ impl<'a> Service<'a> {
 
     /// The member with the fewest tasks of the service on which one more standby fits.
     fn best_agent(&self, standbys: &[AgentId]) -> Option<AgentId> {
+        let fleet = self.state.fleet();
         let members = self.site.members.iter().map(|(agent, _)| *agent);
-        let fitting = members.filter(|agent| self.fits(*agent, standbys, &Resources::new()));
-        fitting.min_by_key(|agent| self.load(*agent, standbys))
+        let members = members.filter(|agent| fleet.is_schedulable(*agent));
+        let all: Vec<_> = members.filter_map(|it| Target::of(&fleet, it)).collect();
+        let found =
+            Search::new(&all).find(&all, &mut self.filter(standbys), ANY_INSTANCE, |_, _| true);
+        found.map(|(at, _)| all[at].agent)
     }
 
-    /// Whether one more task of the service fits on an agent once `freed` is free. Constraints count `standbys` too.
-    fn fits(&self, agent: AgentId, standbys: &[AgentId], freed: &Resources) -> bool {
-        let (fleet, spec) = (self.state.fleet(), &self.row.goal.spec);
-        let others = self.instances.iter().chain(standbys);
-        let others = others.filter_map(|agent| fleet.agent(*agent));
-        let spread = Spread::new(&spec.task.constraints, others).in_region(fleet.home_region());
-        let is_allowed = fleet.agent(agent).is_some_and(|info| {
-            spread.allows(info) && FormatLevel::of_agent(&info.version) > FormatLevel::FIRST
-        });
-        if !is_allowed || !fleet.is_schedulable(agent) {
-            return false;
-        }
-        let mut free = fleet.available(agent, None);
-        free.add(freed).is_ok() && feasibility::claim(&free, spec).is_some()
+    /// The service's filter. Its constraints count `standbys` too.
+    fn filter(&self, standbys: &[AgentId]) -> Filter<'a> {
+        let placed = self.instances.iter().chain(standbys).copied();
+        Filter::new(
+            Needs::service(&self.row.goal.spec),
+            &self.state.fleet(),
+            placed,
+        )
+    }
+
+    /// Whether one more instance fits on an agent once `freed` is free.
+    fn fits(&self, agent: AgentId, freed: &Resources) -> bool {
+        let (fleet, filter) = (self.state.fleet(), self.filter(&[]));
+        let target = Target::of(&fleet, agent).filter(|_| fleet.is_schedulable(agent));
+        target.is_some_and(|mut it| {
+            it.free.add(freed).is_ok() && filter.fit(ANY_INSTANCE, &it).is_some()
+        })
     }
 
     /// An idle standby whose room a pending instance needs.
     fn in_the_way(&self) -> Option<&TaskRef<'a>> {
-        let members: BTreeSet<AgentId> = self.site.members.iter().map(|(id, _)| *id).collect();
-        let has_room = |agent: &AgentId| self.fits(*agent, &[], &Resources::new());
-        if members.iter().any(has_room) {
+        if self.best_agent(&[]).is_some() {
             return None;
         }
         self.standbys.iter().find(|task| {
-            !is_serving(task) && self.fits(agent_of(task), &[], &task.row.assignment.spec.resources)
+            let executor = task
+                .row
+                .assignment
+                .host()
+                .and_then(|key| self.state.offers.task(&key));
+            let rows = self.containers(**task).map(|one| one.row).chain(executor);
+            let held = rows.flat_map(|row| row.assignment.spec.resources.iter().cloned());
+            !is_serving(task)
+                && Resources::from_list(held).is_ok_and(|held| self.fits(agent_of(task), &held))
         })
     }
 }

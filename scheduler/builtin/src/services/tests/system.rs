@@ -1,6 +1,7 @@
 //! System services, reconciled per agent.
 
 use super::indexes::constrained;
+use super::sidecars::{in_site, with_sidecar, with_volume};
 use super::*;
 
 fn system(config: u64) -> ServiceSpec {
@@ -129,4 +130,71 @@ fn a_service_changes_its_kind_and_is_suspended() {
     world.deploy(spec(4, 3));
     assert_eq!(world.column(|one| one.config), [3; 4]);
     assert!(world.is_deployed());
+}
+
+#[test]
+fn each_agent_keeps_its_index_and_its_volumes() {
+    let mut world = World::with_disks(4);
+    let late = world.agents.list.pop().unwrap();
+    (0..3).for_each(|agent| world.set_attribute(agent, "edge", "yes"));
+    world.deploy(with_volume(on_edge(1, "yes")));
+    let first = world.homes();
+    assert_eq!(first.len(), 3);
+
+    // One agent stops matching, one is down for maintenance, and a new one joins.
+    world.agents.list.push(late);
+    world.set_attribute(0, "edge", "no");
+    let down = world.agents.list.remove(1);
+    world.sync();
+    world.set_attribute(2, "edge", "yes");
+    world.sync();
+    assert_eq!(world.column(|one| (one.index, one.agent)), [(2, 2), (3, 3)]);
+    world.agents.list.insert(1, down);
+    world.set_attribute(0, "edge", "yes");
+    world.sync();
+    let all = world.homes();
+    assert_eq!(all[..3], first);
+
+    // No agent has room for a second volume, so the update must count on the first.
+    let update = with_volume(with_sidecar(on_edge(2, "yes")));
+    world.deploy(update.clone());
+    assert_eq!(world.column(|one| one.config), [2; 4]);
+    world.deploy(ServiceSpec {
+        instances: 0,
+        ..update.clone()
+    });
+    assert_eq!(world.homes(), []);
+    world.deploy(update);
+    assert_eq!(world.homes(), all);
+}
+
+#[test]
+fn a_service_keeps_its_volumes_when_it_becomes_a_system_service() {
+    let mut world = World::with_disks(2);
+    world.agents.cordoned.insert(0);
+    world.deploy(with_volume(spec(1, 1)));
+    let first = world.homes();
+    world.deploy(with_volume(spec(0, 1)));
+    world.agents.cordoned.clear();
+    world.deploy(with_volume(system(2)));
+    assert_eq!(world.column(|one| (one.index, one.agent)), [(0, 1), (1, 0)]);
+    assert_eq!(world.homes()[..1], first);
+}
+
+#[test]
+fn an_agent_that_is_too_old_for_an_update_keeps_its_instance() {
+    let [mut of_site, mut closed] = [2, 2].map(|config| with_sidecar(system(config)));
+    of_site.demands = vec![in_site()];
+    closed.pod.as_mut().unwrap().containers[0].demands = vec![shoal_api::task::Demand::NoNetwork];
+    for update in [of_site, closed] {
+        let mut world = World::new(2);
+        world.agents.list[0].1.version = Arc::from("0.2.0");
+        world.agents.list[1].1.version = Arc::from("0.3.0");
+        world.deploy(system(1));
+        world.deploy(update);
+        assert_eq!(world.by_agent(), [(0, 1), (1, 2)]);
+        world.agents.list[0].1.version = Arc::from("0.3.0");
+        world.sync();
+        assert_eq!(world.by_agent(), [(0, 2), (1, 2)]);
+    }
 }
