@@ -398,9 +398,10 @@ impl Agent {
     /// Has the preparations of a task end that was killed meanwhile.
     fn give_up(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
-        let spec = &self.book.tasks[task].assignment.spec;
-        let fetches =
-            !spec.uris().is_empty() || spec.image().is_some() || !spec.networks().is_empty();
+        let own = &self.book.tasks[task].assignment;
+        let fetches = !own.spec.uris().is_empty()
+            || own.spec.image().is_some()
+            || own.needs_network_namespace();
         if fetches && kill.is_some_and(|kill| kill.recorded <= self.written) {
             let task = task.clone();
             self.output(Output::GiveUp { task });

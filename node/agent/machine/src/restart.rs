@@ -27,6 +27,8 @@ pub(crate) struct Held {
     sequence: u64,
     /// The end of the task; none if its process still runs, and is to be killed.
     end: Option<Minted>,
+    /// It is a standby's sidecar that has finished. It runs again in the next takeover.
+    pub is_done: bool,
 }
 
 /// How often a task's process has ended in this life of the agent.
@@ -87,14 +89,25 @@ impl Agent {
         if self.standby_exited(task) {
             return;
         }
-        // A task of a group that finishes well has done its part.
+        // A task of a group that finishes well has done its part. A standby needs all its tasks for the next takeover.
         let is_of_group = self.book.tasks[task].assignment.spec.host().is_some();
         let is_done = |policy: &RestartPolicy| {
             end.state() == TaskState::Finished
-                && (is_of_group || policy.restarts.finished == Finished::Done)
+                && match is_of_group {
+                    true => !self.is_standby(task),
+                    false => policy.restarts.finished == Finished::Done,
+                }
         };
         let policy = self.restart_policy(task).filter(|policy| !is_done(policy));
         let last = self.runtime[task].tries.as_deref().copied();
+        // A standby's sidecar that has finished waits without a deadline, and cannot reach the limit.
+        let rests = end.state() == TaskState::Finished
+            && self.book.tasks[task].assignment.is_sidecar()
+            && self.runtime[task].kill.is_none();
+        let policy = policy.map(|mut policy| {
+            policy.restarts.limit.take_if(|_| rests);
+            policy
+        });
         let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.now)) else {
             self.end(task, end);
             return;
@@ -108,7 +121,7 @@ impl Agent {
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         (runtime.stage, runtime.kill) = (Stage::Down, None);
         runtime.tries = Some(Box::new(tries));
-        self.hold_until(task, Some(end), tries.until);
+        self.hold_until(task, Some(end), (!rests).then_some(tries.until));
     }
 
     /// A task has just been said to be too ill to go on.
@@ -118,14 +131,21 @@ impl Agent {
             return;
         }
         self.end_watch(task);
-        self.hold_until(task, None, self.now + limits::HELD);
+        self.hold_until(task, None, Some(self.now + limits::HELD));
     }
 
-    fn hold_until(&mut self, task: &TaskKey, end: Option<Minted>, until: Instant) {
+    fn hold_until(&mut self, task: &TaskKey, end: Option<Minted>, until: Option<Instant>) {
         let sequence = self.book.tasks[task].next_sequence() - 1;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-        runtime.held = Some(Box::new(Held { sequence, end }));
-        self.timers.set(Timer::Held(task.clone()), until);
+        runtime.held = Some(Box::new(Held {
+            sequence,
+            end,
+            is_done: until.is_none(),
+        }));
+        match until {
+            Some(until) => self.timers.set(Timer::Held(task.clone()), until),
+            None => self.timers.stop(&Timer::Held(task.clone())),
+        }
     }
 
     /// Takes away what is held of a task.

@@ -111,7 +111,28 @@ impl Agent {
         let mut keys = self.site_tasks.keys.iter();
         let key = keys.find(|key| key.task.as_str() == id && self.is_standby(key));
         if let Some(key) = key.cloned() {
-            act(self, &key);
+            self.pod_of(&key).iter().for_each(|task| act(self, task));
+        }
+    }
+
+    /// The tasks of an instance or a standby that have not ended. The first represents it in the site.
+    fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
+        let own = &self.book.tasks[task].assignment;
+        match own.host().zip(own.spec.host()) {
+            Some((executor, host)) => self.members(&executor, host.group),
+            None => vec![task.clone()],
+        }
+    }
+
+    /// Starts the idle containers of serving standbys. The agent may have stopped between two containers of a pod.
+    fn complete_takeovers(&mut self) {
+        let keys = self.site_tasks.keys.iter();
+        let idle = keys.filter(|key| {
+            self.runtime[*key].stage == Stage::Dormant
+                && self.pod_state(&self.pod_of(key)).is_active()
+        });
+        for task in idle.cloned().collect::<Vec<_>>() {
+            self.take_over(&task);
         }
     }
 
@@ -135,6 +156,9 @@ impl Agent {
         if self.keeper == Keeper::Unheard || self.site.plan().is_none() {
             return;
         }
+        if !self.is_stopping() {
+            self.complete_takeovers();
+        }
         let keys = self.site_tasks.keys.iter();
         let local = Local {
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
@@ -156,6 +180,7 @@ impl Agent {
 
     fn process(&self, task: &TaskKey) -> Option<Process> {
         let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let pod = Some(self.pod_of(task)).filter(|pod| pod.first() == Some(task))?;
         let ports = own.ports.iter().map(|(name, number)| Port {
             name: name.to_string(),
             number: u32::from(*number),
@@ -165,10 +190,35 @@ impl Agent {
             task: task.task.as_str().to_owned(),
             configured: own.configured.as_nanos(),
             is_standby: own.is_standby,
-            state: self.site_state(task, own).into(),
+            state: self.pod_state(&pod).into(),
             is_ready: false,
             ports: ports.collect(),
         })
+    }
+
+    /// The state of the task that is furthest from serving. A pod is idle only if all its containers are.
+    fn pod_state(&self, pod: &[TaskKey]) -> State {
+        let states = pod.iter().filter_map(|task| {
+            let spec = &self.book.tasks[task].assignment.spec;
+            let (own, group) = (spec.site_task()?, spec.host().and_then(|host| host.group));
+            let is_partial = group.is_some_and(|group| pod.len() < group.tasks as usize);
+            let state = self.site_state(task, own);
+            Some(if state == State::Idle && is_partial {
+                State::Preparing
+            } else {
+                state
+            })
+        });
+        let worst = states.min_by_key(|state| match state {
+            State::Stopping => 0,
+            State::Preparing => 1,
+            State::Starting => 2,
+            State::Restarting => 3,
+            State::Unhealthy => 4,
+            State::Healthy => 5,
+            State::Idle => 6,
+        });
+        worst.unwrap_or(State::Stopping)
     }
 
     fn site_state(&self, task: &TaskKey, own: &SiteTask) -> State {
@@ -182,6 +232,7 @@ impl Agent {
             Stage::Writing | Stage::Recovered | Stage::Asked => State::Starting,
             Stage::Running if self.passes_checks(task, own) => State::Healthy,
             Stage::Running => State::Unhealthy,
+            Stage::Down if runtime.held.as_ref().is_some_and(|held| held.is_done) => State::Healthy,
             Stage::Down => State::Restarting,
             Stage::Ended => State::Stopping,
         }
@@ -192,6 +243,7 @@ impl Agent {
         let mut checks = self.book.tasks[task].assignment.spec.health_checks();
         let is_healthy = checks.next().is_none() || findings.healthy == Some(true);
         let is_ready = own.ready_statuses.is_empty()
+            || self.book.tasks[task].assignment.is_sidecar()
             || (own.ready_statuses.iter()).any(|ok| findings.check == Some(Found::Http(Some(*ok))));
         is_healthy && is_ready
     }

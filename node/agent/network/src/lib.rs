@@ -137,7 +137,7 @@ impl Networks {
     /// For people: which cannot be had, and why. Nothing is left of any.
     pub fn attach(&self, task: &Assignment) -> Result<Option<Place>, String> {
         let wanted = task.spec.networks();
-        if wanted.is_empty() {
+        if !task.needs_network_namespace() {
             return Ok(None);
         }
         for (right, bit) in [
@@ -638,7 +638,7 @@ fn parse<T: DeserializeOwned>(file: &Path) -> io::Result<T> {
 impl Lease {
     fn place(&self, forwarder: Option<Ipv4Addr>) -> Place {
         let joined = self.joined();
-        let addresses: Vec<IpAddr> = joined
+        let mut addresses: Vec<IpAddr> = joined
             .iter()
             .flat_map(|one| one.addresses.clone())
             .collect();
@@ -647,11 +647,14 @@ impl Lease {
             Part::Plugins { result, .. } => plugins::resolver(result),
         });
         let forwarder = forwarder.filter(|_| joined.iter().any(|network| network.is_local));
-        let resolver = resolver.or_else(|| {
+        let mut resolver = resolver.or_else(|| {
             let gateway = forwarder?;
             let fallback = ResolvConf::read(resolver::UPSTREAM_FILE);
             Some(ResolvConf::of_host().for_bridge(gateway, &fallback))
         });
+        if joined.is_empty() {
+            (addresses, resolver) = (vec![Ipv4Addr::LOCALHOST.into()], Some(String::new()));
+        }
         Place {
             network: OwnNetwork {
                 space: space::path(&self.space).display().to_string(),

@@ -1,5 +1,7 @@
 //! The life of a standby, on one member of a site of two. The tests write the other member's notes.
 
+mod pods;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -171,6 +173,8 @@ struct World {
     disk: Vec<Record>,
     /// What the keeper knows about the standby.
     process: Option<Process>,
+    /// The same about its sidecar.
+    sidecar: Option<Process>,
     connection: ConnectionId,
     /// Whether the neighbour sends notes, in which it has a healthy instance.
     is_neighbour_up: bool,
@@ -183,8 +187,8 @@ struct World {
 }
 
 impl World {
-    /// An agent with a session and a plan, whose standby is being prepared.
-    fn preparing() -> World {
+    /// An agent with a session and a plan.
+    fn new() -> World {
         let mut world = World {
             agent: machine(Instant::ZERO, 1, 1, Vec::new()),
             now: Instant::ZERO,
@@ -192,6 +196,7 @@ impl World {
             boot: 1,
             disk: Vec::new(),
             process: None,
+            sidecar: None,
             connection: ConnectionId(0),
             is_neighbour_up: true,
             passes_check: true,
@@ -201,8 +206,13 @@ impl World {
         };
         world.list();
         world.connect();
-        let (fence, plan, assignment) = (fence(5), plan("shop", 5), standby());
+        let (fence, plan) = (fence(5), plan("shop", 5));
         world.command(MasterMessage::SitePlan { fence, plan });
+        world
+    }
+
+    fn preparing() -> World {
+        let (mut world, fence, assignment) = (World::new(), fence(5), standby());
         world.command(MasterMessage::Launch { fence, assignment });
         world.expect(20, &["prepare"], TaskState::Staging);
         world
@@ -245,16 +255,22 @@ impl World {
                 return Some(Input::Checkpointed { ticket });
             }
             Output::Spawn(spawn) => {
-                assert_eq!((spawn.start, &self.process), (Start::Again, &None));
+                assert_eq!(
+                    (spawn.start, &*self.process_of(&spawn.task)),
+                    (Start::Again, &None)
+                );
                 self.requests.push("spawn".to_owned());
                 let at = self.wall();
-                return Some(self.report(match self.obstacle {
-                    None => Process::Running { since: at },
-                    Some(why) => Process::NotStarted {
-                        failure: Failure::Setup(Arc::from(why)),
-                        at,
+                return Some(self.report(
+                    spawn.task,
+                    match self.obstacle {
+                        None => Process::Running { since: at },
+                        Some(why) => Process::NotStarted {
+                            failure: Failure::Setup(Arc::from(why)),
+                            at,
+                        },
                     },
-                }));
+                ));
             }
             Output::Probe { task, kind, .. } => return Some(self.probe(task, kind)),
             Output::Send {
@@ -269,7 +285,7 @@ impl World {
             }
             Output::Prepare(_) => self.requests.push("prepare".to_owned()),
             Output::Signal { signal, .. } => self.requests.push(format!("{signal:?}")),
-            Output::Forget { .. } => self.process = None,
+            Output::Forget { task } => *self.process_of(&task) = None,
             Output::Dial { connection, .. } => self.connection = connection,
             Output::Note { bytes, .. } => self.last_note = Datagram::decode(bytes).unwrap(),
             _ => {}
@@ -290,22 +306,37 @@ impl World {
         Timestamp::from_nanos(self.now.as_nanos().try_into().unwrap())
     }
 
-    fn report(&mut self, process: Process) -> Input {
-        self.process = Some(process.clone());
-        let task = key();
+    fn process_of(&mut self, task: &TaskKey) -> &mut Option<Process> {
+        match *task == key() {
+            true => &mut self.process,
+            false => &mut self.sidecar,
+        }
+    }
+
+    fn report(&mut self, task: TaskKey, process: Process) -> Input {
+        *self.process_of(&task) = Some(process.clone());
         Input::Keeper(KeeperEvent::Task(KeeperTask { task, process }))
     }
 
     fn exit(&mut self) {
-        let (end, at) = (End::Exit(Exit::Code(1)), self.wall());
-        let ended = self.report(Process::Ended { end, at });
+        self.exit_with(key(), 1);
+    }
+
+    fn exit_with(&mut self, task: TaskKey, code: u8) {
+        let (end, at) = (End::Exit(Exit::Code(code)), self.wall());
+        let ended = self.report(task, Process::Ended { end, at });
         self.step(ended);
     }
 
     fn list(&mut self) {
         self.step(Input::Calendar(self.wall()));
-        let task = key();
-        let known = (self.process.clone()).map(|process| KeeperTask { task, process });
+        let known = [
+            (key(), self.process.clone()),
+            (pods::sidecar(), self.sidecar.clone()),
+        ];
+        let known = known
+            .into_iter()
+            .filter_map(|(task, process)| process.map(|process| KeeperTask { task, process }));
         self.step(Input::Keeper(KeeperEvent::Listed(Vec::from_iter(known))));
     }
 
@@ -318,6 +349,7 @@ impl World {
     /// Also replaces the log with its image.
     fn reboot(&mut self) {
         (self.boot, self.process, self.disk) = (self.boot + 1, None, self.agent.image());
+        self.sidecar = None;
         self.restart();
     }
 
@@ -388,6 +420,7 @@ impl World {
     /// The standby in the agent's last note.
     fn announced(&self) -> State {
         let note = Note::decode(self.last_note.content.clone()).unwrap();
+        assert_eq!(note.processes.len(), 1);
         note.processes[0].state()
     }
 }

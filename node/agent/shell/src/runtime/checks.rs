@@ -77,6 +77,9 @@ impl Driver {
     ) {
         let workshop = self.preparer.workshop.clone();
         let host = match assignment.spec.networks() {
+            [] if assignment.needs_network_namespace() => {
+                Arc::new(Host::at(vec![[127, 0, 0, 1].into()]))
+            }
             [] => {
                 let advertised = || Arc::new(Host::named(&workshop.around.http.host));
                 Arc::clone(self.checks.host.get_or_insert_with(advertised))

@@ -216,7 +216,7 @@ impl Preparer {
         let fetches = |spawn: &Spawn| {
             let spec = &spawn.assignment.spec;
             !spec.uris().is_empty()
-                || !spec.networks().is_empty()
+                || spawn.assignment.needs_network_namespace()
                 || spec.image().is_some()
                 || (has_cluster_secrets && spec.secrets().next().is_some())
         };
@@ -393,7 +393,7 @@ impl Workshop {
         let volumes = [&spec.resources, &spawn.host_volumes].map(|all| self.sandboxes.volumes(all));
         !has_devices
             && volumes.iter().all(Vec::is_empty)
-            && spec.networks().is_empty()
+            && !spawn.assignment.needs_network_namespace()
             && spec.uris().is_empty()
             && docker::of(&self.around, &spawn.assignment).is_none()
     }
@@ -621,6 +621,7 @@ impl Workshop {
         }
         let mut seclusion = isolation.seclusion(&task, view, mounts, means)?;
         seclusion.network = place.map(|place| place.network.clone());
+        seclusion.no_network &= place.is_none();
         let mut spec = command::spec(assignment, view.sandbox, &around.http, identity);
         if let Some(root) = root {
             let all = (&mut spec, &mut confinement, &mut seclusion);
