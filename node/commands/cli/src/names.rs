@@ -153,7 +153,8 @@ pub fn tasks_of<'a>(
     container: Option<&str>,
 ) -> Result<Vec<&'a ResolvedTask>, Failure> {
     let container = container_of(resolved, container)?;
-    // An instance of an earlier definition may have had no containers.
+    // An update may have added the first sidecar or removed the last.
+    let container = container.or((resolved.kind == Kind::Service).then_some(MAIN_CONTAINER));
     let is_it = |task: &&ResolvedTask| {
         container.is_none() || task.container.is_none() || task.container.as_deref() == container
     };

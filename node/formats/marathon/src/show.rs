@@ -195,7 +195,9 @@ pub fn task(
     instance: &InstanceRow,
     placed: &Placed,
 ) -> Value {
-    let name = format!("{}._app.1", own.name(id));
+    // An instance of an older version may still have sidecars.
+    let main = placed.containers.first().map_or("_app", |one| &one.name);
+    let name = format!("{}.{main}.1", own.name(id));
     let mut task = json!({
         "id": name,
         "appId": id.as_str(),

@@ -68,7 +68,7 @@ impl Prefix {
             // `ct:DUE:ATTEMPT:NAME:NUMBERS`
             (job::FRAMEWORK_ID, None) => task.split(':').nth(3),
             // `PATH.standby-SERIAL-INDEX`
-            (PINS_FRAMEWORK, None) => task.rsplit_once(".standby-").map(|(path, _)| path),
+            (PINS_FRAMEWORK, _) => task.rsplit_once(".standby-").map(|(path, _)| path),
             _ => None,
         };
         name.is_some_and(|name| self.covers_name(name))

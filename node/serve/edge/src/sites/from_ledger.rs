@@ -141,7 +141,7 @@ fn service(
             () if placed.healthy == Some(false) => "unhealthy",
             () => "starting",
         };
-        let own = instance.task_id(id).map(|own| own.to_string());
+        let own = placed.tasks(instance, id).first().map(ToString::to_string);
         let ports = placed.ports.iter().copied();
         tasks.add(
             placed.agent,

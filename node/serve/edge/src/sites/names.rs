@@ -111,7 +111,7 @@ fn describe(task: &TaskView) -> ResolvedTask {
         phase: Phase::of(task.state, healthy.and_then(|found| found.healthy)),
         index: index.and_then(|index| index.parse().ok()),
         number: instance.or_else(|| JobRunId::parse(key.task.as_str()).map(|run| run.number)),
-        container: None,
+        container: task.assignment.pod_container().map(str::to_owned),
         ports: Vec::new(),
     }
 }

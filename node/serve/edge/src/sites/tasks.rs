@@ -192,6 +192,13 @@ impl Call<'_> {
             resolved.tasks.extend(tasks);
         }
         names::sort(&mut resolved.tasks);
+        resolved.containers = resolved
+            .tasks
+            .iter()
+            .filter_map(|task| task.container.clone())
+            .collect();
+        resolved.containers.sort();
+        resolved.containers.dedup();
         // The plan does not name the users by which ACLs hide a service or a job.
         let may_be_hidden = resolved.kind == Kind::Task || !sight.sees_all(List::ViewTasks);
         if resolved.tasks.is_empty() && may_be_hidden {

@@ -265,7 +265,7 @@ impl<'a> Resolver<'a> {
             (index.parse().ok()).filter(|_| instance.is_some() || spec.is_standby())
         });
         let findings = task.last_report.map(|report| report.source.findings());
-        let container = instance.and_then(|_| InstanceId::container(key.task.as_str()));
+        let container = task.assignment.pod_container();
         ResolvedTask {
             id: key.task.to_string(),
             framework: key.framework.to_string(),
