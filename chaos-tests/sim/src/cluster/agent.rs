@@ -302,7 +302,7 @@ impl Cluster {
         }
         let stream = self.network.open(self.queue.now(), host, to);
         self.agent(host).connections.insert(connection, stream);
-        if self.sites.is_some() || self.whole.is_some() {
+        if self.sites.is_some() || self.whole.is_some() || self.controllers.is_some() {
             let (conn, protocol) = (shoal_master::Conn(stream.0), shoal_api::Protocol::NEWEST);
             self.step_master(to, shoal_master::Input::SessionConnected { conn, protocol });
         }
@@ -525,7 +525,7 @@ impl Cluster {
     fn probe(&mut self, host: Host, task: TaskKey, kind: CheckKind, assignment: &Assignment) {
         let (probe, _) = assignment.spec.probe(kind).expect("it has such a check");
         let probed = Input::Probed {
-            found: self.health_of(&task).unwrap_or(probe.nothing()),
+            found: self.health_of(&task, probe).unwrap_or(probe.nothing()),
             task,
             kind,
             why: Arc::from("nobody looks"),

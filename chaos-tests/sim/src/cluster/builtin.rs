@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shoal_api::check::Pace;
 use shoal_api::holding::{Accepts, Holding, KeptVolume};
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, JobName, JobSpec, News, Overlap, Schedule,
@@ -13,8 +14,8 @@ use shoal_api::job::{
 use shoal_api::pod::{Container, Pod};
 use shoal_api::scaling::{Measure, Measured, Scaling};
 use shoal_api::service::{
-    Backoff, Constraint, Field, Rule, ServiceKind, ServicePort, Share, TaskTemplate, Trial,
-    Unreachable, Upgrade, Verdict, Victim,
+    Backoff, Constraint, Field, ProbePort, Readiness, Rule, ServiceKind, ServicePort, ServiceProbe,
+    Share, TaskTemplate, Trial, Unreachable, Upgrade, Verdict, Victim,
 };
 use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_api::{Amount, Dice, InstanceId, Resources, Role, ServiceId, ServiceSpec, Timestamp};
@@ -190,6 +191,33 @@ pub(super) fn as_pod(mut spec: ServiceSpec, tasks: [TaskTemplate; 2]) -> Service
         containers,
         overhead,
     }));
+    spec
+}
+
+/// Adds a sidecar and a readiness check to a service, or removes them.
+pub(super) fn toggle_sidecar(mut spec: ServiceSpec) -> ServiceSpec {
+    if let Some(mut pod) = spec.pod.take() {
+        let main = pod.containers.remove(0);
+        spec.task.resources = main.task.resources;
+        (spec.health, spec.readiness) = (Vec::from_iter(main.health), None);
+        return spec;
+    }
+    let tasks = [spec.task.clone(), spec.task.clone()];
+    let (mut spec, second) = (as_pod(spec, tasks), Duration::from_secs(1));
+    let main = &mut spec.pod.as_mut().expect("it is a pod").containers[0];
+    (main.ports, main.health) = (spec.ports.len() as u16, spec.health.pop());
+    spec.readiness = Some(Readiness {
+        probe: ServiceProbe::Http {
+            port: ProbePort::Number(80),
+            path: Arc::from("/ready"),
+        },
+        pace: Pace {
+            delay: second,
+            interval: 2 * second,
+            timeout: second,
+        },
+        statuses: vec![200],
+    });
     spec
 }
 
@@ -379,7 +407,11 @@ pub(super) fn of_jobs(
         _ => {
             let spec = job_spec(dice, jobs, &job, wall);
             let mode = any(dice, [WriteMode::Replace, WriteMode::Apply]);
-            let write = JobWrite::new(job, spec, Past::default(), mode, wall);
+            let mut write = JobWrite::new(job, spec, Past::default(), mode, wall);
+            if dice.chance(250) {
+                let role = Role::new(any(dice, ["batch", "data"])).expect("it is a role");
+                write.demands.push(shoal_api::task::Demand::Role(role));
+            }
             JobsCommand::Write(Box::new(write))
         }
     })

@@ -17,7 +17,7 @@ use shoal_builtin::services::{
     InstanceRow, Others, Scale, ServiceChange, ServiceRow, ServicesCommand, Wanted,
 };
 
-use super::builtin::{any, as_pod, of_services, steady_service, with_volume};
+use super::builtin::{any, as_pod, of_services, steady_service, toggle_sidecar, with_volume};
 use super::operator::{DESK, Order};
 use super::restore::Backup;
 use super::whole::{self, Feature, Features};
@@ -50,6 +50,7 @@ pub(super) struct Workload {
     services: Vec<(ServiceId, ServiceSpec)>,
     backup: Option<Backup>,
     takes_backups: bool,
+    toggles_sidecars: bool,
     pub(super) restores: u64,
 }
 
@@ -63,10 +64,15 @@ impl Workload {
             field: Field::Attribute(Arc::from(ATTRIBUTE)),
             rule: Rule::Unlike(Arc::from("edge")),
         });
+        let cache = ServiceSpec {
+            kind: ServiceKind::Everywhere,
+            ..with_volume(system.clone())
+        };
         let services = [
             ("/web", web, Feature::Services),
             ("/db", database, Feature::Volumes),
             ("/logs", system, Feature::Services),
+            ("/cache", cache, Feature::Combinations),
         ];
         let services = services.into_iter().filter(|(.., it)| features.has(*it));
         let services =
@@ -77,6 +83,7 @@ impl Workload {
             services: services.collect(),
             backup: None,
             takes_backups: features.has(Feature::Restores),
+            toggles_sidecars: features.has(Feature::Combinations),
             restores: 0,
         }
     }
@@ -92,12 +99,15 @@ impl Workload {
     }
 
     /// Creates a service that is missing, or else changes one.
-    fn next_command(&mut self, services: &Services) -> Option<ServicesCommand> {
+    fn next_command(&mut self, services: &Services, level: FormatLevel) -> Option<ServicesCommand> {
         let dice = &mut self.dice;
         if self.phase == Phase::Removing {
             return of_services(dice, services, true);
         }
-        let mut all = self.services.iter();
+        let combines = level >= FormatLevel(3);
+        let mut all = self.services.iter().filter(|(_, spec)| {
+            combines || !(spec.is_resident() && spec.kind == ServiceKind::Everywhere)
+        });
         if let Some((id, spec)) = all.find(|(id, _)| services.service(id).is_none()) {
             return Some(change(id, None, Wanted::Spec(Box::new(spec.clone()))));
         }
@@ -111,6 +121,10 @@ impl Workload {
             0 => return Some(change(id, Some(row), Wanted::Nothing)),
             1..8 => return Some(kill(dice, services, row)),
             8..14 if spec.kind == ServiceKind::Counted => spec.instances = 1 + dice.below(4) as u32,
+            16.. if combines && self.toggles_sidecars => {
+                spec = toggle_sidecar(spec);
+                spec.config += 1;
+            }
             8.. => spec.config += 1,
         }
         Some(change(id, Some(row), Wanted::Spec(Box::new(spec))))
@@ -255,7 +269,9 @@ impl Cluster {
             }
             _ => {
                 let to = Host(workload.dice.below(MASTERS as u64) as usize);
-                if let Some(command) = workload.next_command(&self.newest.1.services) {
+                if let Some(command) =
+                    workload.next_command(&self.newest.1.services, self.newest.1.level())
+                {
                     self.send_datagram(DESK, to, Packet::Order(Order::Services(command)));
                 }
             }

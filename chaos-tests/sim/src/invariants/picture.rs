@@ -106,9 +106,9 @@ impl SitePicture {
         self.members.len().div_ceil(2)
     }
 
-    /// The service of a task.
+    /// The service of a task. The main container stands for a pod.
     pub(super) fn service_of(&self, task: &Assignment) -> Option<&ServicePicture> {
-        let own = task.spec.site_task()?;
+        let own = task.spec.site_task().filter(|_| !task.is_sidecar())?;
         self.services.iter().find(|one| one.id == own.service)
     }
 

@@ -66,6 +66,8 @@ struct Site {
     hosts: Vec<Host>,
     /// Whether its agents gossip only with each other and are confined to its work.
     is_remote: bool,
+    /// Whether updates add and remove sidecars.
+    toggles_sidecars: bool,
     services: Vec<Service>,
     /// The period of its job.
     period: Duration,
@@ -119,6 +121,9 @@ impl Sites {
         sites.has_lanes = features.has(Feature::Lanes);
         sites.add_work(&mut dice);
         sites.all[1].is_remote = false;
+        for site in &mut sites.all {
+            site.toggles_sidecars = features.has(Feature::Combinations);
+        }
         sites
     }
 

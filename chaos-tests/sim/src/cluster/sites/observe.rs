@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shoal_agent::Record;
-use shoal_api::check::Found;
+use shoal_api::check::{Found, Probe};
 use shoal_api::job::JobRunId;
 use shoal_api::member::MemberStatus;
 use shoal_api::task::Assignment;
@@ -35,8 +35,12 @@ impl Cluster {
         }
     }
 
-    /// The result of a health check. Only the processes of sites pass theirs.
-    pub(in crate::cluster) fn health_of(&self, task: &TaskKey) -> Option<Found> {
+    /// The result of a check. Only the processes of sites pass health checks, and only they take time to be ready.
+    pub(in crate::cluster) fn health_of(&self, task: &TaskKey, probe: &Probe) -> Option<Found> {
+        if matches!(probe, Probe::Http { path, .. } if &**path == "/ready") {
+            let is_ready = self.sites.is_none() || self.is_healthy(task);
+            return Some(Found::Http(Some(if is_ready { 200 } else { 503 })));
+        }
         self.sites.as_ref()?;
         Some(Found::Tcp(Some(self.is_healthy(task))))
     }
@@ -67,7 +71,7 @@ impl Cluster {
             return;
         };
         sites.started.insert(task.key.clone(), self.queue.now());
-        sites.takeovers += u64::from(task.spec.is_standby());
+        sites.takeovers += u64::from(task.spec.is_standby() && !task.is_sidecar());
         self.log(&format!("host {} starts {}", host.0, task.key.task));
         self.check_site(site, SiteEvent::Starts(member, task));
     }
@@ -167,7 +171,17 @@ impl Cluster {
             let idle = idle.filter(|task| agent.keeper.running(&task.key).is_none());
             let running = running.map(|process| (&*process.assignment, true));
             for (task, runs) in running.chain(idle.map(|task| (task, false))) {
-                if (task.spec.site_task()).is_some_and(|own| own.service == service.id) {
+                if (task.spec.site_task()).is_some_and(|own| own.service == service.id)
+                    && !task.is_sidecar()
+                {
+                    // A pod runs only if all its containers do.
+                    let group = task.spec.host().and_then(|host| host.group);
+                    let pod = agent
+                        .keeper
+                        .processes()
+                        .filter(|it| it.runs() && it.assignment.host() == task.host());
+                    let runs =
+                        runs && group.is_none_or(|group| pod.count() == group.tasks as usize);
                     tasks.push(TaskPicture {
                         member,
                         key: task.key.clone(),

@@ -3,7 +3,7 @@
 use shoal_agent::End;
 use shoal_api::job::Switch;
 use shoal_api::task::Exit;
-use shoal_api::{Dice, ServiceSpec, TaskState};
+use shoal_api::{Dice, FormatLevel, ServiceSpec, TaskState};
 use shoal_builtin::jobs::JobsCommand;
 use shoal_builtin::services::{InstanceRow, Wanted};
 use shoal_lanes::LaneRecord;
@@ -11,6 +11,7 @@ use shoal_ledger::records::Transaction;
 use shoal_master::{Ask, Input, Request, State};
 
 use super::{FIRST, Phase, SECOND, Service, Site, work};
+use crate::cluster::builtin::toggle_sidecar;
 use crate::cluster::services::change;
 use crate::cluster::{Cluster, Deed, Driver, Event, MASTERS};
 use crate::invariants::SiteEvent;
@@ -63,6 +64,9 @@ impl Site {
         let mut spec = ServiceSpec::clone(&row.spec);
         if dice.chance(500) {
             spec.config += 1;
+            if self.toggles_sidecars && state.level() >= FormatLevel(3) {
+                spec = toggle_sidecar(spec);
+            }
         } else {
             let (instances, standby) = service.shape.counts(dice, self.hosts.len());
             spec.instances = instances;
@@ -122,7 +126,11 @@ impl Cluster {
         } else if state.offers.agents().count() == self.agents.len() {
             let is_missing = |one: &&Service| state.services.service(&one.id).is_none();
             for service in site.services.iter().filter(is_missing) {
-                let wanted = Wanted::Spec(Box::new(service.spec.clone()));
+                let mut spec = service.spec.clone();
+                if site.toggles_sidecars && state.level() >= FormatLevel(3) {
+                    spec = toggle_sidecar(spec);
+                }
+                let wanted = Wanted::Spec(Box::new(spec));
                 requests.push(Request::ChangeServices(change(&service.id, None, wanted)));
                 sites.log.push((now, service.describe(&service.spec)));
             }
@@ -212,6 +220,8 @@ impl Cluster {
         let tasks = tasks.map(|process| &process.assignment.spec);
         let tasks = tasks.filter(|spec| spec.site_task().is_some_and(|task| task.service == *id));
         let running: Vec<_> = tasks.map(|spec| spec.id.as_str()).collect();
+        let containers = row.spec.containers().len().max(1);
+        let wanted = wanted * containers;
         if running.len() != wanted {
             return Some(format!("{id} wants {wanted} processes and has {running:?}"));
         }
@@ -223,7 +233,7 @@ impl Cluster {
         });
         let standbys: Vec<_> = standbys.collect();
         let wanted = row.spec.site().map_or(0, |policy| policy.standby) as usize;
-        (standbys != vec![(TaskState::Starting, row.configured); wanted])
+        (standbys != vec![(TaskState::Starting, row.configured); wanted * containers])
             .then(|| format!("{id} wants {wanted} idle standbys and has {standbys:?}"))
     }
 

@@ -26,9 +26,11 @@ pub(in crate::cluster) enum Feature {
     Upgrade,
     /// The clocks of masters, agents or both jump ahead and are corrected.
     WrongClock,
+    /// From level 3, updates add and remove sidecars, and a system service has volumes.
+    Combinations,
 }
 
-const ALL: [Feature; 13] = [
+const ALL: [Feature; 14] = [
     Feature::Services,
     Feature::Sidecars,
     Feature::Volumes,
@@ -42,6 +44,7 @@ const ALL: [Feature; 13] = [
     Feature::Restores,
     Feature::Upgrade,
     Feature::WrongClock,
+    Feature::Combinations,
 ];
 
 /// The features of one run.

@@ -1,0 +1,62 @@
+//! A system service with a volume gains and loses a sidecar, which it reaches over their shared loopback.
+
+use std::fs;
+use std::process::Command;
+
+use crate::cluster::{Cluster, said};
+use crate::machine;
+use crate::wait::{check, seconds, until};
+
+/// Each start appends the instance's index to a file on the volume, and prints that file.
+const SERVICE: &str = r#"
+[service.cache]
+instances = "all"
+network = "none"
+command = "printf $SHOAL_INSTANCE_INDEX >> data/starts; echo starts=$(cat data/starts).; exec sleep 1000"
+volumes = [{ path = "data", size = "16MiB" }]
+"#;
+
+/// The readiness check connects from the main container, and only the sidecar listens.
+const SIDECAR: &str = r#"
+ready = { http = "/", port = 8000, interval = "2s" }
+sidecars.web.command = "exec /usr/bin/python3 -m http.server -d . -b 127.0.0.1 8000"
+"#;
+
+#[test]
+fn a_system_service_keeps_its_volumes_when_a_sidecar_comes_and_goes() {
+    if !rustix::process::geteuid().is_root() {
+        return shoal_testkit::skip("needs root");
+    }
+    if Command::new("ip").arg("-V").output().is_err() || !machine::has("python3") {
+        return shoal_testkit::skip_missing_tool("needs ip and python3");
+    }
+    let cluster = Cluster::start(1, 2);
+    let file = cluster.scratch("cache.toml");
+    let apply = |definition: &str| {
+        fs::write(&file, definition).unwrap();
+        cluster.run(&["apply", "--wait", file.to_str().unwrap()]);
+    };
+    let until_started = |times: usize| {
+        for index in ["0", "1"] {
+            until("the instance prints its volume", seconds(60), || {
+                let logs = cluster.output(&["logs", &format!("cache:{index}")]).stdout;
+                let logs = String::from_utf8_lossy(&logs);
+                check(
+                    logs.contains(&format!("starts={}.", index.repeat(times))),
+                    || logs.to_string(),
+                )
+            });
+        }
+    };
+    apply(SERVICE);
+    until_started(1);
+    fs::write(&file, format!("{SERVICE}{SIDECAR}sidecars.web.cpus = 900")).unwrap();
+    let plan = said(&cluster.output(&["plan", file.to_str().unwrap()]));
+    assert!(plan.contains("needs 900 CPUs"), "{plan}");
+    // Both agents are on this host, so the two sidecars can bind the port only in separate networks.
+    apply(&format!("{SERVICE}{SIDECAR}"));
+    until_started(2);
+    cluster.run(&["rollback", "--wait", "cache"]);
+    until_started(3);
+    cluster.end();
+}
