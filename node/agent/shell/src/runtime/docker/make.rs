@@ -123,6 +123,13 @@ pub fn request(
     })
 }
 
+/// The resources of a container. A run of a local job and a task of a lane use those of their pin.
+fn granted(spawn: &Spawn) -> &shoal_api::Resources {
+    let is_task = !spawn.task.task.is_executor();
+    let of_pin = spawn.holds.as_ref().filter(|_| is_task);
+    of_pin.unwrap_or(&spawn.assignment.spec.resources)
+}
+
 /// By what it is held that its agent holds tasks by.
 fn hold(
     options: &mut Options,
@@ -132,7 +139,7 @@ fn hold(
 ) -> Result<(), String> {
     let (spec, around) = (&spawn.assignment.spec, &workshop.around);
     let isolation = &around.isolation;
-    let (resources, has_quota) = (&spec.resources, means.has(Isolator::Quota));
+    let (resources, has_quota) = (granted(spawn), means.has(Isolator::Quota));
     options.resources(resources, spawn.limits, has_quota);
     for isolator in isolation.isolators() {
         if let Isolator::Pids(most) = isolator {
@@ -170,7 +177,7 @@ fn mount(
     for fixture in &all {
         options.mount(fixture, view.sandbox)?;
     }
-    around.gpus.give(&spawn.task, &spec.resources, true)?;
+    around.gpus.give(&spawn.task, granted(spawn), true)?;
     let devices = around.gpus.devices(&spawn.task).into_iter();
     devices.for_each(|device| options.add("device", device));
     Ok(())
